@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "{{ $value }} elections in shard {{ $labels.shard }} within an hour: check the network and the disks"
       - alert: SkerryMixedReleases
-        expr: count(count by (version) (skerry_build_info)) > 1
+        expr: count(count by (version) (skerry_build_info{job="skerry"})) > 1
         for: 1d
         labels: { severity: ticket }
         annotations:

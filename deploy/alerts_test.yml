@@ -107,9 +107,9 @@ tests:
               summary: "The edge shop-1 has not synced for an hour: check its connection"
   - interval: 1m
     input_series:
-      - series: 'skerry_build_info{version="1", instance="core-1"}'
+      - series: 'skerry_build_info{job="skerry",version="1", instance="core-1"}'
         values: '1x1600'
-      - series: 'skerry_build_info{version="2", instance="core-2"}'
+      - series: 'skerry_build_info{job="skerry",version="2", instance="core-2"}'
         values: '1x1600'
     alert_rule_test:
       - eval_time: 1500m
@@ -152,7 +152,7 @@ tests:
         values: '1x1600'
       - series: 'skerry_certificate_expiry_seconds{file="node-1.pem"}'
         values: '9999999x1600'
-      - series: 'skerry_build_info{version="1"}'
+      - series: 'skerry_build_info{job="skerry",version="1"}'
         values: '1x1600'
       - series: 'skerry_differing_nodes{shard="0"}'
         values: '0x1600'

@@ -42,7 +42,9 @@ pub const GROUP_QUEUE_MAX: usize = 4_096;
 /// Bytes of long frames from edges that a node holds until all their parts have arrived. It holds as many bytes of
 /// answers, in case one has to be sent again.
 pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;
-/// About how many frames these bytes are. The number only sets the size of tables.
+/// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
+pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
+/// About how many frames the held bytes are. The number only sets the size of tables.
 pub const FRAMES_HELD_ESTIMATE: usize = 256;
 /// Answers to an edge of at least this many bytes are held. If the connection breaks, the edge asks only for the rest.
 pub const ANSWER_HELD_BYTES_MIN: usize = 16 << 10;
@@ -298,6 +300,12 @@ pub const AUDIT_LISTED: usize = 100;
 pub const CONTACTS_MAX: usize = 20_000;
 /// Edges with metrics of their own: those that are furthest behind.
 pub const EDGES_SHOWN_MAX: usize = 100;
+/// After counting rows for its metrics, a node rests this many times as long as the count took.
+pub const CENSUS_REST_FACTOR: u32 = 100;
+/// Rows that such a count reads at once.
+pub const CENSUS_STEP_ROWS: usize = 1_000;
+/// The longest request for an enrolment, in bytes. It has room for a receipt with the most and the longest rights.
+pub const ENROL_BYTES_MAX: usize = 80 << 10;
 /// The length to which the version of an edge is cut.
 pub const VERSION_CHARS_MAX: usize = 40;
 /// Tokens of a cluster.

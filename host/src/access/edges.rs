@@ -45,7 +45,7 @@ impl AccessService {
             }
             Err(_) => {
                 // A node that catches up may still have a secret that was replaced.
-                self.0.node.read_index(self.0.node.catalog_shard()).await?;
+                self.catch_up().await?;
                 self.read_receipt(proof, &name, key)?.map(|rights| EdgeAction::Return(key, rights))
             }
         };

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
-use skerry_api::access::{Principal, Principals, Proof};
+use skerry_api::access::{Freshness, Principal, Principals, Proof};
 use skerry_channel::rights::Rights;
 use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::TokenName;
@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
-use crate::limits::{PROPOSAL_TIMEOUT, RECENT_TOKENS_MAX, TICKET_LIFETIME, TOKENS_MAX};
+use crate::limits::{IN_TOUCH, PROPOSAL_TIMEOUT, RECENT_TOKENS_MAX, TICKET_LIFETIME, TOKENS_MAX};
 use crate::node::Node;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -51,7 +51,7 @@ struct Inner {
     turn: Semaphore,
     /// Held while this node asks the leader whether it has missed a token.
     asking: Semaphore,
-    /// When this node last began to ask the leader.
+    /// When this node sent the last question that the leader has answered.
     asked: Mutex<Option<Instant>>,
     recent: Mutex<Recent>,
 }
@@ -226,8 +226,9 @@ impl AccessService {
         let _turn = timeout(CATCH_UP_PATIENCE, self.0.asking.acquire()).await.map_err(busy)?;
         let is_missed = self.0.asked.lock().is_none_or(|asked| asked < arrived);
         if is_missed {
-            *self.0.asked.lock() = Some(Instant::now());
+            let began = Instant::now();
             self.0.node.read_index(self.0.node.catalog_shard()).await?;
+            *self.0.asked.lock() = Some(began);
         }
         Ok(())
     }
@@ -298,7 +299,11 @@ fn only_enrols() -> Problem {
 }
 
 impl Principals for AccessService {
-    fn find<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
+    fn find<'a>(&'a self, text: &'a str, freshness: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
+        let shard = self.0.node.catalog_shard();
+        if freshness == Freshness::Recent && !shard.grants.was_current_within(IN_TOUCH) {
+            return self.0.node.read_index(shard).and_then(|()| self.find(text, Freshness::Any)).boxed();
+        }
         let (hash, now) = (TokenHash::of(text), self.0.node.clock().now_ms());
         // Noted before the row is read, so that no later change is missed.
         let changes = *self.changes().borrow();

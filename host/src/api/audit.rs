@@ -14,7 +14,8 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::serve::Client;
 use skerry_model::env::{Clock as _, SystemClock};
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use tokio::sync::oneshot;
 
 use super::milliseconds;
 use crate::access::AccessService;
@@ -56,23 +57,38 @@ async fn list(
     Ok(Json(Audit { entries: entries.collect() }))
 }
 
-/// Records each request that has changed the cluster, its collections, plugins, tokens or edges.
+/// Records each request that has changed the cluster, its collections, plugins, tokens or edges. Also records a request
+/// whose outcome is unknown, because its client has left or the leader has lost its quorum.
 pub(super) async fn record(
     State(access): State<AccessService>,
     Extension(principal): Extension<Principal>,
     request: Request,
     next: Next,
 ) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let from = request.extensions().get::<Client>().map_or_else(String::new, |client| client.0.to_string());
-    let response = next.run(request).await;
-    if method.is_safe() || !response.status().is_success() {
-        return response;
+    if request.method().is_safe() {
+        return next.run(request).await;
     }
-    tracing::info!(%principal, from, %method, path, "administrative request");
-    let (principal, method, time_ms) = (principal.to_string(), method.to_string(), SystemClock.now_ms());
-    if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
-        tracing::warn!(%error, "the audit log lacks this request");
+    let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
+    let from = request.extensions().get::<Client>().map_or_else(String::new, |client| client.address.to_string());
+    let (refused, was_refused) = oneshot::channel();
+    // On its own task, because this function is cancelled when the client leaves.
+    let recording = tokio::spawn(async move {
+        if was_refused.await == Ok(true) {
+            return;
+        }
+        tracing::info!(%principal, from, %method, path, "administrative request");
+        let (principal, time_ms) = (principal.to_string(), SystemClock.now_ms());
+        if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
+            tracing::warn!(%error, "the audit log lacks this request");
+        }
+    });
+    let response = next.run(request).await;
+    let outcome = response.extensions().get::<Problem>().and_then(|problem| problem.outcome);
+    let is_done = response.status().is_success();
+    // The task ends early only if the node is stopping.
+    let _ = refused.send(!is_done && outcome != Some(Outcome::Unknown));
+    if is_done {
+        let _ = recording.await;
     }
     response
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
-use crate::limits::{FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE};
+use crate::limits::{FRAME_HELD_BYTES_MIN, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE};
 
 /// Unfinished frames and recent answers, by their digest. If they take too much memory, the least used ones are
 /// dropped, and their edges start again.
@@ -31,7 +31,7 @@ struct BySize;
 
 impl Weighter<String, ArrivingFrame> for BySize {
     fn weight(&self, _digest: &String, arriving: &ArrivingFrame) -> u64 {
-        arriving.length as u64
+        arriving.length.max(FRAME_HELD_BYTES_MIN) as u64
     }
 }
 

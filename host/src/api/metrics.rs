@@ -7,10 +7,13 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use skerry_api::openapi::OpenApi;
+use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::OPEN_METRICS;
+use skerry_model::problem::{Problem, ProblemKind};
 use tokio::time::Instant;
 
 use super::Services;
+use crate::env::executor::compute;
 use crate::telemetry::metrics::Metrics;
 
 pub(super) fn routes(services: Services, metrics: Metrics) -> Router {
@@ -21,10 +24,15 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/metrics", "The metrics of this node").answers_as(200, OPEN_METRICS);
 }
 
-async fn show(State((services, metrics)): State<(Services, Metrics)>) -> Response {
-    let Services { node, documents, plugins, archive, sync, .. } = &services;
+async fn show(State((services, metrics)): State<(Services, Metrics)>) -> Result<Response, ProblemResponse> {
+    let Services { node, documents, plugins, archive, sync, .. } = services.clone();
+    metrics.census().refresh(&node);
     let edges = sync.contacts_of_all().await;
-    ([(CONTENT_TYPE, OPEN_METRICS)], metrics.render(node, documents, plugins, archive, sync, &edges)).into_response()
+    // On another thread, because it reads a row for each edge.
+    let render = move || metrics.render(&node, &documents, &plugins, &archive, &sync, &edges);
+    let page = compute(services.node.readers(), render).await;
+    let page = page.ok_or_else(|| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded"))?;
+    Ok(([(CONTENT_TYPE, OPEN_METRICS)], page).into_response())
 }
 
 /// Adds counting and timing to all routes of `router`.

@@ -1,13 +1,15 @@
 //! `/v1/enrol`, `/v1/replicas` and the routes below it.
 
-use skerry_api::extract::Named;
-use skerry_api::openapi::OpenApi;
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::middleware::map_request;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use skerry_api::bodies::{Enrol, Enrolled, Replica, Replicas};
+use skerry_api::extract::Named;
+use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_model::Origin;
@@ -15,12 +17,23 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use super::{Services, milliseconds};
 use crate::consensus::network::message::Contact;
+use crate::limits::ENROL_BYTES_MAX;
 use crate::shard::keys::edge::StoredEdge;
 use crate::sync::SyncService;
 
 /// The route for new edges. Anybody can ask, so requests are not logged.
 pub(super) fn enrolment(services: Services) -> Router {
-    Router::new().route("/v1/enrol", post(enrol)).with_state(services)
+    Router::new().route("/v1/enrol", post(enrol).route_layer(map_request(with_whole_body))).with_state(services)
+}
+
+/// Waits for the whole body. Otherwise slow clients without credentials could occupy all memory for large requests.
+async fn with_whole_body(request: Request) -> Result<Request, ProblemResponse> {
+    let (parts, body) = request.into_parts();
+    let refused = |_| {
+        Problem::new(ProblemKind::TooLarge, format!("the body is incomplete or longer than {ENROL_BYTES_MAX} bytes"))
+    };
+    let whole = to_bytes(body, ENROL_BYTES_MAX).await.map_err(refused)?;
+    Ok(Request::from_parts(parts, Body::from(whole)))
 }
 
 pub(super) fn routes(services: Services) -> Router {

@@ -14,9 +14,9 @@ use skerry_api::access::{Principal, Tenure};
 use skerry_api::bodies::FrameReceived;
 use skerry_api::extract::Parameters;
 use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
-use skerry_api::memory::Reserved;
+use skerry_api::memory::{REQUESTS, Reserved};
 use skerry_api::openapi::OpenApi;
-use skerry_api::payload::RawBody;
+use skerry_api::payload::{RawBody, unreadable};
 use skerry_api::problem::ProblemResponse;
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
@@ -90,16 +90,18 @@ async fn take_part(
     }
     check_digest(&digest)?;
 
-    let part = core.frames.arriving(&digest, length);
+    // Looked up for each use, so that a slow request does not keep a frame in memory that the node has dropped.
+    let part = || core.frames.arriving(&digest, length);
     let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
-        let chunk =
-            chunk.map_err(|error| Problem::new(ProblemKind::Malformed, format!("the part was cut off: {error}")))?;
-        part.add(at, &chunk);
+        let chunk = chunk.map_err(|error| unreadable(&error))?;
+        part().add(at, &chunk);
         at = at.saturating_add(chunk.len());
     }
-    let Some(frame) = part.whole() else {
-        return Ok((StatusCode::ACCEPTED, Json(FrameReceived { received: part.received() })).into_response());
+    let is_complete = part().received() == length;
+    let memory = if is_complete { Some(REQUESTS.reserve(length).await?) } else { None };
+    let Some(frame) = memory.and_then(|memory| Some(memory.hold(part().whole()?))) else {
+        return Ok((StatusCode::ACCEPTED, Json(FrameReceived { received: part().received() })).into_response());
     };
     if frames::digest(&frame) != digest {
         core.frames.forget(&digest);

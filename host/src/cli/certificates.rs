@@ -18,6 +18,8 @@ use skerry_api::cli::Output;
 use skerry_model::env::{Clock, SystemClock};
 
 const AUTHORITY: &str = "ca";
+/// An authority must outlast many renewals of the certificates that it signs.
+const AUTHORITY_DAYS_MIN: u64 = 3_650;
 /// The certificate of the new authority, signed by the old one. Nodes send it with their own certificate, so clients that know
 /// only the old authority trust them.
 const CHAIN: &str = "ca-chain";
@@ -31,7 +33,7 @@ pub(super) struct Certificates {
     /// Output folder. If it already holds an authority, that one signs the new certificates
     #[arg(long, default_value = "./skerry-certificates", value_name = "FOLDER")]
     out: PathBuf,
-    /// Number of days for which the certificates are valid
+    /// Number of days for which the certificates of nodes are valid. A new authority is valid for at least ten years
     #[arg(long, default_value_t = 3_650, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
     days: u64,
     /// Folder with the old authority. It signs a new authority, which is created in --out. Nodes can then get their new
@@ -167,14 +169,14 @@ impl Certificates {
     }
 
     fn authority_params(&self) -> Result<CertificateParams, Error> {
-        let mut params = self.params(Vec::new(), "Skerry cluster authority")?;
+        let mut params = Self::params(Vec::new(), "Skerry cluster authority", self.days.max(AUTHORITY_DAYS_MIN))?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         Ok(params)
     }
 
     fn node_params(&self, node: &Named) -> Result<CertificateParams, Error> {
-        let mut params = self.params(node.hosts.clone(), &format!("Skerry node {}", node.id))?;
+        let mut params = Self::params(node.hosts.clone(), &format!("Skerry node {}", node.id), self.days)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Every node is a TLS client and a TLS server.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -182,13 +184,13 @@ impl Certificates {
         Ok(params)
     }
 
-    fn params(&self, hosts: Vec<String>, name: &str) -> Result<CertificateParams, Error> {
+    fn params(hosts: Vec<String>, name: &str, days: u64) -> Result<CertificateParams, Error> {
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name.push(DnType::CommonName, name);
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
         // Valid from an hour ago, because the clocks of the nodes differ.
         params.not_before = (now - Duration::from_secs(3_600)).into();
-        params.not_after = (now + Duration::from_secs(self.days * 86_400)).into();
+        params.not_after = (now + Duration::from_secs(days * 86_400)).into();
         Ok(params)
     }
 }

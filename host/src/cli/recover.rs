@@ -118,5 +118,9 @@ pub(super) fn access_lines(AccessList { tokens, edges }: &AccessList) -> String 
         if names.is_empty() { String::new() } else { format!("{kind} with access: {shown}{more}\n") }
     };
     let tokens = names("tokens", tokens.iter().map(TokenName::as_str).collect());
-    tokens + &names("edges", edges.iter().map(Origin::as_str).collect())
+    let listed = tokens + &names("edges", edges.iter().map(Origin::as_str).collect());
+    if listed.is_empty() {
+        return listed;
+    }
+    listed + "Without --only-admins, edges that were enrolled later also return, even if they were blocked.\n"
 }

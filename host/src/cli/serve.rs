@@ -284,7 +284,7 @@ pub(super) enum Error {
     CacheNotLocal { http: SocketAddr },
     #[error(transparent)]
     Key(#[from] encryption::Error),
-    #[error("cannot wait for SIGINT and SIGTERM: {0}")]
+    #[error("cannot wait for signals: {0}")]
     Signals(#[source] std::io::Error),
     #[error(transparent)]
     Server(#[from] server::Error),
@@ -296,6 +296,7 @@ impl Serve {
             if self.cache { Options::Cache(self.cache_options()?) } else { Options::Core(Box::new(self.options()?)) };
         logs::begin("info,openraft=error,fjall=warn,lsm_tree=warn", self.log_json);
         let stop = stop_at_signal().map_err(Error::Signals)?;
+        skerry_tls::survive_hangup().map_err(Error::Signals)?;
         match options {
             Options::Core(options) => {
                 let served = format!("node {} serves {}", self.node_id, url(&options));
@@ -408,8 +409,7 @@ fn address(Member { id, http, node }: &Member, scheme: &str) -> (NodeId, NodeAdd
 
 /// The URL at which others reach the node.
 fn url(options: &ServeOptions) -> String {
-    let own = options.members.iter().find(|(id, _)| *id == options.node);
-    own.map_or_else(|| options.http.address.to_string(), |(_, address)| address.http.clone())
+    options.own_address().map_or_else(|| options.http.address.to_string(), |address| address.http.clone())
 }
 
 /// Returns a token that the first SIGINT or SIGTERM cancels.

@@ -44,8 +44,8 @@ pub(super) enum Token {
         /// Let the edge take a name that belongs to the key of another device
         #[arg(long, requires = "enrol")]
         replace_key: bool,
-        /// URL of a core node, as the edge will reach it. Repeat the option for more nodes [default: the URLs that this
-        /// command uses]
+        /// URL of a core node, as the edge will reach it. Repeat the option for more nodes [default: the addresses
+        /// of all nodes, or --url if it names a proxy that terminates TLS]
         #[arg(long, value_name = "URL", requires = "enrol")]
         core: Vec<String>,
     },
@@ -82,11 +82,14 @@ impl Token {
                 let mut created = patiently("creating", client.create_token(&wanted)).await?;
                 if let Some((names, secret)) = for_edges {
                     let cores = match &core[..] {
-                        [] => client.cluster().await?.members.into_iter().map(|member| member.http).collect(),
+                        [] => urls_for_edges(client).await?,
                         named => named.to_vec(),
                     };
-                    let authority = remote.authority()?.filter(|_| cores.iter().any(|url| url.starts_with("https:")));
-                    if authority.is_none() && cores.iter().any(|url| url.starts_with("https:")) {
+                    if core.is_empty() {
+                        output.note(&format!("the edge will connect to {}; --core names other URLs", cores.join(", ")));
+                    }
+                    let authority = remote.authority()?.filter(|_| uses_tls(&cores));
+                    if authority.is_none() && uses_tls(&cores) {
                         let note = "the edge will only trust certificates of public authorities: if an authority of your own \
                                     signs those of the core, repeat this with --ca";
                         output.note(note);
@@ -102,6 +105,16 @@ impl Token {
             }
         }
     }
+}
+
+/// The addresses of all nodes. If the nodes speak plain HTTP behind a proxy, the address of the proxy.
+async fn urls_for_edges(client: &Client) -> Result<Vec<String>, cli::Error> {
+    let members: Vec<_> = client.cluster().await?.members.into_iter().map(|member| member.http).collect();
+    Ok(if uses_tls(client.nodes()) && !uses_tls(&members) { client.nodes().to_vec() } else { members })
+}
+
+fn uses_tls(urls: &[String]) -> bool {
+    urls.iter().any(|url| url.starts_with("https:"))
 }
 
 /// A name for an enrolment token that was given none: `enrol-shop-1-` and the time.

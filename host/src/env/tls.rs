@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use rustls::client::verify_server_name;
 use rustls::pki_types::{InvalidDnsNameError, ServerName};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig};
-use skerry_tls::{CertificateFiles, Error, PemFile, Reloaded};
+use skerry_tls::{CertificateFiles, Error, Expiries, PemFile, Reloaded};
 use tokio::net::TcpListener;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -41,7 +42,24 @@ impl TlsFiles {
     pub fn check(&self) -> Result<(), Error> {
         let paths = [&self.authority, &self.own.certificate, &self.own.key];
         let files: Vec<_> = paths.into_iter().map(|path| PemFile::read(path)).collect::<Result<_, _>>()?;
-        Ends::new(&files).map(drop)
+        Ends::new(&files)?;
+        files[1].check_expiry()
+    }
+
+    /// Checks that the node's certificate names the host in `address`, which has the form `host:port`.
+    ///
+    /// # Errors
+    /// [`Error`] names the file.
+    pub fn check_host(&self, address: &str) -> Result<(), Error> {
+        let file = PemFile::read(&self.own.certificate)?;
+        let chain = file.certificates()?;
+        let parsed = ParsedCertificate::try_from(&chain[0]).map_err(|error| file.unfit(&error))?;
+        if server_name(address).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok()) {
+            return Ok(());
+        }
+        Err(file.unfit(&format!(
+            "other nodes connect to {address}, but it names another host: correct --node-cert or --member"
+        )))
     }
 }
 
@@ -53,6 +71,11 @@ impl Tls {
     pub fn load(files: &TlsFiles) -> Result<Self, Error> {
         let TlsFiles { authority, own } = files.clone();
         Reloaded::new(vec![authority, own.certificate, own.key], Ends::new).map(Self)
+    }
+
+    #[must_use]
+    pub fn expiries(&self) -> Expiries {
+        self.0.expiries()
     }
 }
 

@@ -68,6 +68,12 @@ impl Credentials {
         }
     }
 
+    /// Effects that revoke all enrolment tokens. They may have been used after the folder's last record.
+    pub(super) fn revoke_enrolment_tokens(&self) -> Vec<Effect> {
+        let enrolling = self.tokens.iter().filter(|(_, token)| token.enrols.is_some());
+        enrolling.map(|(id, _)| Effect::Token { id: *id, token: None }).collect()
+    }
+
     /// Effects that revoke all tokens without the right `admin`, block all edges and replace the secret for receipts.
     pub(super) fn revoke_non_admins(&self, secret: Secret) -> Vec<Effect> {
         let others = self.tokens.iter().filter(|(_, token)| !token.rights.are_all() || token.enrols.is_some());

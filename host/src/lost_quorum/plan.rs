@@ -69,7 +69,8 @@ pub(super) fn plan(
         steps.push(CatalogStep::SetArchive(None));
     }
     let credentials = &catalog.reached.credentials;
-    let revocations = secret.map(|secret| credentials.revoke_non_admins(secret)).unwrap_or_default();
+    let revocations =
+        secret.map_or_else(|| credentials.revoke_enrolment_tokens(), |secret| credentials.revoke_non_admins(secret));
     let mut remaining = credentials.clone();
     revocations.iter().for_each(|effect| remaining.apply(effect));
     let versions = std::iter::successors(Some(catalog.reached.catalog.version.next()), |last| Some(last.next()));

@@ -102,7 +102,7 @@ impl Grants {
         *last = Some(last.map_or(at, |last| last.max(at)));
     }
 
-    pub(super) fn was_current_within(&self, staleness: Duration) -> bool {
+    pub(crate) fn was_current_within(&self, staleness: Duration) -> bool {
         let now = self.now();
         self.current_at.lock().is_some_and(|last| now.saturating_sub(last) < staleness)
     }

@@ -47,14 +47,20 @@ impl Leadership {
             tracing::info!(shard = %shard.id, %term, %leader, "the shard has a leader");
             self.0 = Some((term, leader));
         }
-        if shard.raft.is_leader() {
-            let acked = metrics.last_quorum_acked;
-            match acked.is_none_or(|at| at.into_inner().elapsed() < QUORUM_SILENCE_MAX) {
-                true => shard.service.up(shard.id),
-                // In a group of one there is no follower that could answer.
-                false if shard.majority() > 1 => shard.service.down(shard.id, "no quorum answers this leader"),
-                false => {}
-            }
+        if shard.leads_a_quorum() {
+            shard.service.up(shard.id);
+        } else if shard.raft.is_leader() {
+            shard.service.down(shard.id, "no quorum answers this leader");
         }
+    }
+}
+
+impl Shard {
+    /// Whether this node leads the shard and a quorum answers it. A leader that has lost its followers stays leader.
+    pub(crate) fn leads_a_quorum(&self) -> bool {
+        let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
+        let is_answered = acked.is_none_or(|at| at.into_inner().elapsed() < QUORUM_SILENCE_MAX);
+        // In a group of one there is no follower that could answer.
+        self.raft.is_leader() && (is_answered || self.majority() == 1)
     }
 }

@@ -17,13 +17,14 @@ use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
 use skerry_api::listen::{Exposure, HttpOptions, ListenError, Listener};
 use skerry_api::memory::ANSWERS;
+use skerry_api::metrics::ServerMetrics;
 use skerry_api::open_files;
 use skerry_api::serve::serve;
 use skerry_model::NodeId;
 use skerry_model::env::{SystemClock, SystemRandom};
 use skerry_store::disk::FolderDisk;
 use skerry_store::{LogDb, LogWriter, Mode, StateWriter};
-
+use skerry_tls::PemFile;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -78,6 +79,12 @@ pub struct ServeOptions {
 }
 
 impl ServeOptions {
+    /// The addresses at which others reach this node.
+    #[must_use]
+    pub fn own_address(&self) -> Option<&NodeAddress> {
+        self.members.iter().find(|(id, _)| *id == self.node).map(|(_, address)| address)
+    }
+
     /// The only node of its cluster, on loopback, with the default of every other option.
     #[must_use]
     pub fn of_one(data: PathBuf, http: SocketAddr, node_address: SocketAddr) -> Self {
@@ -129,19 +136,20 @@ pub enum Error {
 /// # Errors
 /// See [`Error`].
 pub fn check(options: &ServeOptions) -> Result<(), Error> {
-    check_places(options)?;
-    if let Some(files) = &options.tls {
-        files.check()?;
-    }
-    Ok(options.http.check()?)
-}
-
-/// Checks the node port and the data folder.
-fn check_places(options: &ServeOptions) -> Result<(), Error> {
     if !options.node_is_local && options.tls.is_none() {
         return Err(Error::NodePortWithoutTls(options.node_address.clone()));
     }
-    Ok(check_folder(&options.data)?)
+    check_folder(&options.data)?;
+    if let Some(files) = &options.tls {
+        files.check()?;
+        if let Some(own) = options.own_address().filter(|_| !options.node_is_local) {
+            files.check_host(&own.node)?;
+        }
+    }
+    if let Exposure::Secured(files) = &options.http.exposure {
+        PemFile::read(&files.certificate)?.check_expiry()?;
+    }
+    Ok(options.http.check()?)
 }
 
 /// Runs a node until `stop` is cancelled or the node fails. Calls `ready` once the node serves requests.
@@ -149,21 +157,18 @@ fn check_places(options: &ServeOptions) -> Result<(), Error> {
 /// # Errors
 /// See [`Error`].
 pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnOnce()) -> Result<(), Error> {
-    check_places(&options)?;
+    check(&options)?;
     open_files::raise();
     let listener = Listener::open(&options.http).await?;
-    let network: Arc<dyn Network> = match &options.tls {
-        Some(files) => Arc::new(Tls::load(files)?),
+    let tls = options.tls.as_ref().map(Tls::load).transpose()?;
+    let certificates = tls.iter().map(Tls::expiries).chain(listener.expiries()).collect();
+    let network: Arc<dyn Network> = match tls {
+        Some(tls) => Arc::new(tls),
         None => Arc::new(Tcp),
     };
     let mut running = start(node_options(&options, network)?, &listener, &stop).await?;
     let services = running.services.clone();
-    let http = match &options.http.exposure {
-        Exposure::Secured(files) => Some(files.certificate.clone()),
-        Exposure::Local | Exposure::Proxied => None,
-    };
-    let certificates = options.tls.iter().map(|files| files.own.certificate.clone()).chain(http);
-    certificates.for_each(|file| running.metrics.watch_certificate(file));
+    running.metrics.include(ServerMetrics { certificates });
     let router =
         |access| crate::api::router(&services, &running.metrics, Allowed::new([], options.origins.clone()), access);
     let (open, guarded) = (router(Access::Open), router(options.http.access(Arc::new(services.access.clone()))));

@@ -63,7 +63,7 @@ impl SyncService {
         }
         match request {
             message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, &sender.rights).await?, None)),
-            message::Request::Push(push) => Ok((self.push(push, &sender.rights).await?, None)),
+            message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
             message::Request::Pull(pull) => {
                 if let Some(missing) = sender.rights.missing_for(&pull.subscription) {
                     return Err(sender.lacks(&missing));
@@ -140,7 +140,7 @@ impl SyncService {
         known.collect()
     }
 
-    async fn push(&self, push: Push, rights: &Rights) -> Result<Answer, Problem> {
+    async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
         let count = push.changes.len();
         if count == 0 || count > PUSH_CHANGES_MAX {
             let detail = format!("the push has {count} changes, but must have from 1 to {PUSH_CHANGES_MAX}");
@@ -162,6 +162,13 @@ impl SyncService {
             let detail = format!("no shard {}, the cluster has {} shards", push.shard, self.node.shards().len());
             return Err(Problem::new(ProblemKind::Malformed, detail));
         };
+        let rights = &*sender.rights;
+        // Even refused changes leave a watermark. A token that may only read must not create one for any name it likes.
+        if matches!(sender.proof, Proof::Token(_)) && !rights.allow_some_writes() {
+            let known =
+                read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
+            known.ok_or_else(|| sender.lacks(&"write"))?;
+        }
         let here = || self.push_here(shard, &push, rights);
         let asked = || Request::Push(push.clone(), rights.clone());
         let answer = |response| match response {

@@ -1,7 +1,6 @@
 //! Metrics in the Prometheus text format. Values that other modules count are read each time the page is requested.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,13 +14,13 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
+use skerry_api::metrics::ServerMetrics;
 use skerry_channel::message::{Pushed, Verdict};
 use skerry_model::{Origin, Scn};
 use skerry_store::{LATENCY_BUCKETS, LogWriterCounters};
-use skerry_tls::PemFile;
 
+use super::census::Census;
 use crate::archive::ArchiveService;
 use crate::consensus::network::message::Contact;
 use crate::documents::DocumentService;
@@ -37,6 +36,7 @@ use crate::sync::SyncService;
 
 /// Thresholds of `replicas_behind`, which counts all edges. Only [`EDGES_SHOWN_MAX`] edges have metrics of their own.
 const BEHIND_SECONDS: [u64; 4] = [60, 600, 3_600, 86_400];
+const METHODS: [&str; 6] = ["GET", "PUT", "PATCH", "POST", "DELETE", "HEAD"];
 
 /// The metrics of a node. Cheap to clone.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ struct Inner {
     plugins: PluginCounters,
     sync: SyncCounters,
     edges: EdgeGauges,
-    certificates: Certificates,
+    census: Census,
 }
 
 #[derive(Default)]
@@ -79,17 +79,6 @@ struct BehindLabels {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct EdgeLabels {
     replica: String,
-}
-
-#[derive(Default)]
-struct Certificates {
-    files: Mutex<Vec<PathBuf>>,
-    expiry: Family<FileLabels, Gauge>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct FileLabels {
-    file: String,
 }
 
 #[derive(Default)]
@@ -185,14 +174,14 @@ struct ShardGauges {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RouteLabels {
-    method: String,
+    method: &'static str,
     route: String,
     status: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct PathLabels {
-    method: String,
+    method: &'static str,
     route: String,
 }
 
@@ -212,8 +201,12 @@ impl Metrics {
         let mut registry = Registry::with_prefix("skerry");
         registry.register("http_requests", "HTTP requests answered", requests.clone());
         registry.register("http_request_seconds", "Time to answer an HTTP request", latency.clone());
-        registry.register("raft_term", "Raft term of the shard at this node", shard.term.clone());
-        registry.register("raft_leads", "1 if this node leads the shard", shard.leads.clone());
+        registry.register(
+            "raft_term",
+            "Raft term of the shard at this node: each election raises it",
+            shard.term.clone(),
+        );
+        registry.register("raft_leads", "1 if this node leads the shard and a quorum answers it", shard.leads.clone());
         registry.register("raft_last_index", "Last record in this node's log", shard.last.clone());
         registry.register("raft_applied_index", "Last record applied by this node", shard.applied.clone());
         registry.register("raft_purged_index", "Last record purged from this node's log", shard.purged.clone());
@@ -288,11 +281,7 @@ impl Metrics {
         registry.register("replica_unsent", unsent, edges.unsent.clone());
         let stranded = "Refused changes that waited for a decision at an edge at its last contact, for the edges with most of them";
         registry.register("replica_stranded", stranded, edges.stranded.clone());
-        let certificates = Certificates::default();
-        let expiry = "When a certificate of this node expires, in seconds since 1970";
-        registry.register("certificate_expiry_seconds", expiry, certificates.expiry.clone());
-        let build = [("version", env!("CARGO_PKG_VERSION"))];
-        registry.register("build", "The release that this node runs", Info::new(build));
+        let census = Census::new(&mut registry);
         let registry = Mutex::new(registry);
         let inner = Inner {
             registry,
@@ -310,16 +299,18 @@ impl Metrics {
             plugins,
             sync,
             edges,
-            certificates,
+            census,
         };
         Self(Arc::new(inner))
     }
 
-    /// Counts one request. All routes that do not exist count as `none`, so that callers cannot add new labels.
+    /// Counts one request. Unknown routes count as `none` and unknown methods as `other`, so that callers cannot add new
+    /// labels.
     pub fn observe(&self, method: &Method, route: Option<&str>, status: StatusCode, took: Duration) {
-        let (method, route) = (method.to_string(), route.unwrap_or("none").to_owned());
+        let method = METHODS.into_iter().find(|known| method == known).unwrap_or("other");
+        let route = route.unwrap_or("none").to_owned();
         let status = u32::from(status.as_u16());
-        let labels = PathLabels { method: method.clone(), route: route.clone() };
+        let labels = PathLabels { method, route: route.clone() };
         self.0.latency.get_or_create(&labels).observe(took.as_secs_f64());
         self.0.requests.get_or_create(&RouteLabels { method, route, status }).inc();
     }
@@ -353,9 +344,13 @@ impl Metrics {
         self.0.sync.refused.get_or_create(&KindLabels { kind: kind.to_owned() }).inc();
     }
 
-    /// Shows when the certificate in a file expires.
-    pub fn watch_certificate(&self, file: PathBuf) {
-        self.0.certificates.files.lock().push(file);
+    /// Adds the metrics that edges have too.
+    pub fn include(&self, shared: ServerMetrics) {
+        self.0.registry.lock().register_collector(Box::new(shared));
+    }
+
+    pub(crate) fn census(&self) -> &Census {
+        &self.0.census
     }
 
     /// Returns the text of the metrics page. `edges` are the last contacts of all edges.
@@ -377,7 +372,7 @@ impl Metrics {
             let labels = ShardLabels { shard: u32::from(shard.id.get()) };
             let gauges = &self.0.shard;
             gauges.term.get_or_create(&labels).set(number(shard.term().get()));
-            gauges.leads.get_or_create(&labels).set(i64::from(shard.raft.is_leader()));
+            gauges.leads.get_or_create(&labels).set(i64::from(shard.leads_a_quorum()));
             let raft = shard.raft.metrics().borrow_watched().clone();
             gauges.last.get_or_create(&labels).set(number(raft.last_log_index.unwrap_or_default()));
             gauges.purged.get_or_create(&labels).set(number(raft.purged.map_or(0, |purged| purged.index)));
@@ -409,11 +404,11 @@ impl Metrics {
         // Locked before `count`, so that two concurrent requests do not add the same difference twice.
         let registry = self.0.registry.lock();
         self.0.edges.show(sync, edges, node.clock().now_ms());
-        self.0.certificates.show();
         self.0.plugins.count(plugins);
         self.0.reads.count(node);
         self.count_proposals(node);
         self.count_conflicts(node);
+        self.0.census.show(node);
         let mut page = String::new();
         encode(&mut page, &registry).expect("memory takes every write");
         page
@@ -475,17 +470,6 @@ fn show_largest<'a>(gauges: &Family<EdgeLabels, Gauge>, mut values: Vec<(u64, &'
         gauges.get_or_create(&labels).set(i64::try_from(*value).unwrap_or(i64::MAX));
     }
     values.into_iter().map(|(_, name)| name).collect()
-}
-
-impl Certificates {
-    fn show(&self) {
-        for file in self.files.lock().iter() {
-            // A file that cannot be read keeps its last value: the certificate in memory is still in use.
-            if let Some(expires) = PemFile::read(file).ok().and_then(|file| file.expires()) {
-                self.expiry.get_or_create(&FileLabels { file: file.display().to_string() }).set(expires);
-            }
-        }
-    }
 }
 
 /// The sum of a count over all shards.

@@ -1,2 +1,3 @@
+mod census;
 pub mod logs;
 pub mod metrics;

@@ -3,16 +3,20 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{Query, Request};
-use axum::http::header::{AUTHORIZATION, FORWARDED, VIA, WWW_AUTHENTICATE};
-use axum::http::{HeaderName, HeaderValue, Method, Uri, Version};
+use axum::http::header::{AUTHORIZATION, FORWARDED, VIA};
+use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
+use hyper::body::{Frame, SizeHint};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use skerry_channel::rights::{Right, Rights};
@@ -21,10 +25,11 @@ use skerry_channel::token::{TokenHash, TokenId};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, Origin, PublicKey};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::limits::TENURE_CHECKED_EVERY;
 use crate::problem::ProblemResponse;
+use crate::serve::Client;
 
 /// The route on which a ticket takes the place of a token.
 pub const AUTOMERGE: &str = "/v1/sync/automerge";
@@ -111,13 +116,22 @@ pub enum Needed {
     Right(Right),
 }
 
+/// How recent a server's knowledge of revocations must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// For reads: a node that is cut off from its cluster still answers local reads and shows its metrics.
+    Any,
+    /// For writes: a node that was cut off must not forward the writes of a sender who has lost access meanwhile.
+    Recent,
+}
+
 /// The principals that a guarded server knows.
 pub trait Principals: Send + Sync + 'static {
     /// Finds out who sends a request with this token. `None` if it is unknown, revoked or expired.
     ///
     /// # Errors
     /// A problem if that cannot be said at the moment.
-    fn find<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<Principal>, Problem>>;
+    fn find<'a>(&'a self, token: &'a str, freshness: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>>;
 
     /// Finds out for whom a ticket is. `None` if it is not valid.
     ///
@@ -142,12 +156,12 @@ pub(crate) struct WithAdmin {
 }
 
 impl Principals for WithAdmin {
-    fn find<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
+    fn find<'a>(&'a self, token: &'a str, freshness: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
         if TokenHash::of(token) == self.admin {
             let (name, rights) = ("the token in --admin-token-file".into(), Arc::new(Rights::all()));
             return future::ready(Ok(Some(Principal { name, proof: Proof::Operator, rights }))).boxed();
         }
-        self.others.find(token)
+        self.others.find(token, freshness)
     }
 
     fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
@@ -187,28 +201,32 @@ pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, nex
         }
         Access::Guarded(principals) => principals,
     };
-    let (method, uri) = (request.method().clone(), request.uri().clone());
-    if let Ok(Needed::Nothing) = rule(&method, &uri) {
+    let needed = rule(request.method(), request.uri());
+    if let Ok(Needed::Nothing) = needed {
         request.extensions_mut().insert(Principal::unknown());
         return next.run(request).await;
     }
-    let credential = credential(&request);
     // Watched from before the check, so that no change is missed.
     let changes = principals.changes();
-    let principal = match credential {
-        Ok(credential) => check(&**principals, rule, credential, (&method, &uri)).await,
-        Err(problem) => Err(problem),
-    };
-    let principal = match principal {
+    let sender = identify(&**principals, request.method(), request.uri(), request.headers());
+    let principal = match sender.await.and_then(|principal| authorize(principal, needed?)) {
         Ok(principal) => principal,
-        Err(problem) => return refusal(problem),
+        Err(problem) => return ProblemResponse(problem).into_response(),
     };
-    let tenure = Tenure { principals: Arc::clone(principals), principal: principal.clone(), changes };
+    if let Some(client) = request.extensions().get::<Client>() {
+        client.set_anonymous(false);
+    }
+    let tenure =
+        Tenure(Arc::new(Admitted { principals: Arc::clone(principals), principal: principal.clone(), changes }));
     request.extensions_mut().insert(principal);
     request.extensions_mut().insert(tenure.clone());
+    if !request.body().is_end_stream() {
+        request = request.map(|body| Body::new(UntilRevoked { body, tenure: tenure.clone(), began: Instant::now() }));
+    }
+    let is_read = request.method().is_safe();
     let response = next.run(request).await;
     // An answer of known length is complete already.
-    if !method.is_safe() || response.body().size_hint().exact().is_some() {
+    if !is_read || response.body().size_hint().exact().is_some() {
         return response;
     }
     let revoked = Box::pin(tenure.revoked());
@@ -227,7 +245,9 @@ pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, nex
 
 /// Tells when the sender's token is revoked. Handlers of long connections find it in the extensions of the request.
 #[derive(Clone)]
-pub struct Tenure {
+pub struct Tenure(Arc<Admitted>);
+
+struct Admitted {
     principals: Arc<dyn Principals>,
     principal: Principal,
     changes: watch::Receiver<u64>,
@@ -235,18 +255,50 @@ pub struct Tenure {
 
 impl Tenure {
     /// Waits until the token is revoked.
-    pub async fn revoked(mut self) -> Problem {
+    pub async fn revoked(self) -> Problem {
+        let mut changes = self.0.changes.clone();
         loop {
             // Also looks from time to time, because a token can expire.
-            if let Ok(Err(_)) = timeout(TENURE_CHECKED_EVERY, self.changes.changed()).await {
+            if let Ok(Err(_)) = timeout(TENURE_CHECKED_EVERY, changes.changed()).await {
                 return std::future::pending().await;
             }
-            match self.principals.is_revoked(&self.principal) {
-                Ok(false) => {}
-                Ok(true) => return unknown_token(),
-                Err(problem) => return problem,
+            if let Err(problem) = self.check() {
+                return problem;
             }
         }
+    }
+
+    fn check(&self) -> Result<(), Problem> {
+        if self.0.principals.is_revoked(&self.0.principal)? { Err(unknown_token()) } else { Ok(()) }
+    }
+}
+
+/// The body of a request, which fails once the sender's token is revoked. Otherwise a thief could begin a request, and
+/// finish it days after the revocation.
+struct UntilRevoked {
+    body: Body,
+    tenure: Tenure,
+    began: Instant,
+}
+
+impl HttpBody for UntilRevoked {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if self.tenure.0.changes.has_changed().unwrap_or(true) || self.began.elapsed() > TENURE_CHECKED_EVERY {
+            self.tenure.check().map_err(axum::Error::new)?;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 
@@ -255,19 +307,9 @@ fn unknown_token() -> Problem {
     Problem::new(ProblemKind::Unauthenticated, detail)
 }
 
-/// Returns who sends a request, if they may make it.
-async fn check(
-    principals: &dyn Principals,
-    rule: Rule,
-    credential: Credential,
-    (method, uri): (&Method, &Uri),
-) -> Result<Principal, Problem> {
-    let found = match &credential {
-        Credential::Token(token) => principals.find(token).await?,
-        Credential::Ticket(ticket) => principals.redeem(ticket)?,
-    };
-    let principal = found.ok_or_else(unknown_token)?;
-    match rule(method, uri)? {
+/// Returns the sender of a request, if they have the rights for it.
+fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Problem> {
+    match needed {
         Needed::Right(right) if !principal.rights.include(&right) => Err(principal.lacks(&right)),
         Needed::Some(collection) if !principal.rights.concern(collection.as_ref()) => {
             let part = collection.map(|collection| Entry { collection, prefix: String::new() });
@@ -277,37 +319,29 @@ async fn check(
     }
 }
 
-/// How the sender of a request proves who they are.
-enum Credential {
-    Token(String),
-    Ticket(String),
-}
-
-/// The token in the `Authorization` header (RFC 6750), or the ticket with which a web page opens a WebSocket.
-fn credential(request: &Request) -> Result<Credential, Problem> {
+/// Finds the sender of a request: by the token in the `Authorization` header (RFC 6750), or by the ticket with which a web
+/// page opens a WebSocket.
+async fn identify(
+    principals: &dyn Principals,
+    method: &Method,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<Principal, Problem> {
     let unauthenticated = |detail: &str| Problem::new(ProblemKind::Unauthenticated, detail);
-    let mut headers = request.headers().get_all(AUTHORIZATION).iter();
+    let mut headers = headers.get_all(AUTHORIZATION).iter();
     let Some(header) = headers.next() else {
-        let parameters = request.uri().query().unwrap_or_default().split('&');
+        let parameters = uri.query().unwrap_or_default().split('&');
         let mut tickets = parameters.filter_map(|parameter| parameter.strip_prefix("ticket="));
         let detail = "this server needs a token: send it as `Authorization: Bearer …`, or set SKERRY_TOKEN";
-        let ticket = tickets.next().filter(|_| request.uri().path() == AUTOMERGE && request.method() == Method::GET);
-        return ticket.map(|ticket| Credential::Ticket(ticket.to_owned())).ok_or_else(|| unauthenticated(detail));
+        let ticket = tickets.next().filter(|_| uri.path() == AUTOMERGE && method == Method::GET);
+        return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(unknown_token);
     };
     let (scheme, token) = header.to_str().ok().and_then(|header| header.split_once(' ')).unwrap_or_default();
     if headers.next().is_some() || !scheme.eq_ignore_ascii_case("bearer") {
         return Err(unauthenticated("the Authorization header must appear once and have the form `Bearer TOKEN`"));
     }
-    Ok(Credential::Token(token.trim_start().to_owned()))
-}
-
-fn refusal(problem: Problem) -> Response {
-    let is_unknown = problem.kind == ProblemKind::Unauthenticated;
-    let mut response = ProblemResponse(problem).into_response();
-    if is_unknown {
-        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    }
-    response
+    let freshness = if method.is_safe() { Freshness::Any } else { Freshness::Recent };
+    principals.find(token.trim_start(), freshness).await?.ok_or_else(unknown_token)
 }
 
 /// Through a proxy on the same machine, every visitor would be a local one.

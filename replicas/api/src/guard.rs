@@ -23,6 +23,8 @@ use tower_http::set_header::SetResponseHeaderLayer;
 
 use crate::access::{Access, Rule, admit};
 use crate::problem::ProblemResponse;
+use crate::refusals;
+use crate::serve::Client;
 
 /// Tells whether a page of another site caused the request (Fetch Metadata, W3C).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -97,7 +99,11 @@ pub fn guard(router: Router, guard: Guard) -> Router {
 async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
     let Guard { allowed, access, rule } = &*guard;
     let answer = |request, next| admit(access, *rule, request, next);
-    match judge(allowed, access, &request) {
+    let client = request.extensions().get::<Client>().cloned();
+    if let (Some(client), Access::Guarded(_)) = (&client, access) {
+        client.set_anonymous(true);
+    }
+    let response = match judge(allowed, access, &request) {
         Ok(None) => answer(request, next).await,
         Ok(Some(origin)) => {
             let preflight =
@@ -116,7 +122,11 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
             response
         }
         Err(problem) => ProblemResponse(problem).into_response(),
+    };
+    if let Some(problem) = response.extensions().get::<Problem>() {
+        refusals::note(problem, client.as_ref().map(|client| &*client.address));
     }
+    response
 }
 
 /// The origin that the response must allow, when it is a configured one (Fetch standard, CORS protocol). `None` when

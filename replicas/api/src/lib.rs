@@ -25,6 +25,8 @@ pub mod listen;
 #[cfg(feature = "http")]
 pub mod memory;
 #[cfg(feature = "http")]
+pub mod metrics;
+#[cfg(feature = "http")]
 pub mod open_files;
 #[cfg(feature = "http")]
 pub mod openapi;
@@ -32,6 +34,8 @@ pub mod openapi;
 pub mod payload;
 #[cfg(feature = "http")]
 pub mod problem;
+#[cfg(feature = "http")]
+mod refusals;
 #[cfg(feature = "http")]
 pub mod respond;
 #[cfg(feature = "http")]

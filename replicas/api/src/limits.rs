@@ -27,6 +27,10 @@ pub const CONNECTIONS_MAX: usize = 4_096;
 pub const OPEN_FILES_RESERVED: u64 = 640;
 /// How long a client may pause while it sends a request or reads an answer.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The longest head of a request, in bytes. Each connection may hold a buffer of this size.
+pub const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The shortest time between two log lines about requests that were refused for the same reason.
+pub const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(1);
 /// How long a client may take for the TLS handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the server looks whether the token of a long request has expired.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skerry_channel::token::TokenHash;
-use skerry_tls::{CertificateFiles, PemFile, Reloaded};
+use skerry_tls::{CertificateFiles, Expiries, PemFile, Reloaded};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
 use tokio::time::timeout;
@@ -205,6 +205,12 @@ impl Listener {
             Socket::Tcp(listener) => listener.local_addr(),
             Socket::Unix(_) => Err(io::ErrorKind::Unsupported.into()),
         }
+    }
+
+    /// When the certificate expires. `None` without TLS.
+    #[must_use]
+    pub fn expiries(&self) -> Option<Expiries> {
+        self.tls.as_ref().map(Reloaded::expiries)
     }
 
     /// Another listener for the same connections. Each connection is accepted by one of the two.

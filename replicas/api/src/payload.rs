@@ -54,12 +54,23 @@ impl From<Problem> for Unread {
 
 impl From<axum::Error> for Unread {
     fn from(error: axum::Error) -> Self {
-        let causes = std::iter::successors(Some(&error as &(dyn Error + 'static)), |cause| (**cause).source());
-        match { causes }.any(|cause| cause.is::<LengthLimitError>()) {
-            true => Self::TooLong,
-            false => Problem::new(ProblemKind::Malformed, format!("the body cannot be read: {error}")).into(),
+        match cause::<LengthLimitError>(&error) {
+            Some(_) => Self::TooLong,
+            None => unreadable(&error).into(),
         }
     }
+}
+
+/// The problem for a body that was cut off, by the client or because its token was revoked.
+#[must_use]
+pub fn unreadable(error: &axum::Error) -> Problem {
+    let malformed = || Problem::new(ProblemKind::Malformed, format!("the body cannot be read: {error}"));
+    cause::<Problem>(error).cloned().unwrap_or_else(malformed)
+}
+
+fn cause<E: Error + 'static>(error: &axum::Error) -> Option<&E> {
+    let mut causes = std::iter::successors(Some(error as &(dyn Error + 'static)), |cause| (**cause).source());
+    causes.find_map(|cause| cause.downcast_ref())
 }
 
 /// Reads the whole body, within the length limit of the route. A large body first waits until memory is free. It may

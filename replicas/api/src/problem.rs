@@ -1,14 +1,14 @@
 //! Problems as HTTP responses: problem documents (RFC 9457). Each kind of problem has one status and one title.
 
-use axum::http::StatusCode;
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::limits::RETRY_AFTER_SECONDS;
 use crate::wire::{ProblemBody, media};
 
-/// A [`Problem`] as the response to a request.
+/// A [`Problem`] as the response to a request. Middleware finds the problem in the extensions of the response.
 #[derive(Debug)]
 pub struct ProblemResponse(
     /// The problem.
@@ -33,6 +33,10 @@ impl IntoResponse for ProblemResponse {
         if matches!(problem.kind, ProblemKind::Overloaded | ProblemKind::Unavailable) {
             response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS.into());
         }
+        if problem.kind == ProblemKind::Unauthenticated {
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        response.extensions_mut().insert(problem);
         response
     }
 }

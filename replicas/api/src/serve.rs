@@ -1,6 +1,7 @@
 //! The HTTP/1.1 server of core nodes and edges. Clients cannot occupy connections without using them: a client that
 //! sends nothing, stops in the middle of a request or does not read its answer is disconnected after [`SILENCE_MAX`].
-//! When the limit of connections is reached, the oldest idle connection is closed for each new one.
+//! When the limit of connections is reached, the oldest idle connection is closed for each new one. The connection of
+//! a client without credentials always counts as idle.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -30,7 +31,9 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tower::ServiceExt;
 use tower_http::timeout::TimeoutBody;
 
-use crate::limits::{ACCEPT_PAUSE, CONNECTIONS_MAX, OPEN_FILES_RESERVED, SILENCE_MAX, UNREAD_BYTES_MAX};
+use crate::limits::{
+    ACCEPT_PAUSE, CONNECTIONS_MAX, HEAD_BYTES_MAX, OPEN_FILES_RESERVED, SILENCE_MAX, UNREAD_BYTES_MAX,
+};
 use crate::listen::{Accepted, Listener};
 use crate::open_files;
 
@@ -93,7 +96,7 @@ impl Server {
         let (router, opened) = (self.router.clone(), self.connections.open());
         async move {
             let close = opened.connection.close.clone();
-            let client = Client(accepted.client().into());
+            let client = accepted.client().into();
             let stream = tokio::select! {
                 biased;
                 () = close.cancelled() => return,
@@ -108,7 +111,7 @@ impl Server {
 
     /// Serves a connection until it ends.
     pub fn converse<S: AsyncRead + AsyncWrite + Send + 'static>(&self, stream: S) -> impl Future<Output = ()> + use<S> {
-        converse(stream, (self.router.clone(), Client("a cache node".into())), self.connections.open())
+        converse(stream, (self.router.clone(), "a cache node".into()), self.connections.open())
     }
 }
 
@@ -134,8 +137,22 @@ struct Connection {
     /// Whether the client has sent something since the last answer. If no request is being answered, this is a part of the
     /// next one.
     has_sent: Arc<AtomicBool>,
-    /// Closes the connection as soon as no request is being answered.
+    /// Whether the last request to a guarded server had no valid credentials.
+    is_anonymous: Arc<AtomicBool>,
+    /// Closes the connection as soon as it is idle.
     close: CancellationToken,
+}
+
+impl Connection {
+    fn is_idle(&self) -> bool {
+        !self.is_busy.load(Ordering::Relaxed) || self.is_anonymous.load(Ordering::Relaxed)
+    }
+
+    /// Whether the server closes the connection without waiting for the client. hyper would wait until the client has sent
+    /// the rest of its request, and has read the answer.
+    fn is_cut_at_once(&self) -> bool {
+        self.is_anonymous.load(Ordering::Relaxed) || (self.is_idle() && self.has_sent.load(Ordering::Relaxed))
+    }
 }
 
 /// Removes the connection from the list when it is dropped.
@@ -171,12 +188,10 @@ impl Connections {
         }
     }
 
-    /// Closes the oldest connection that answers no request.
+    /// Closes the oldest idle connection.
     fn close_idle(&self) {
         let open = self.open.lock();
-        let is_idle =
-            |connection: &&Connection| !connection.is_busy.load(Ordering::Relaxed) && !connection.close.is_cancelled();
-        if let Some(idle) = open.values().find(is_idle) {
+        if let Some(idle) = open.values().find(|connection| connection.is_idle() && !connection.close.is_cancelled()) {
             idle.close.cancel();
         }
     }
@@ -198,12 +213,13 @@ impl Drop for Opened {
 /// Answers the requests of one connection.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + 'static,
-    (router, client): (Router, Client),
+    (router, address): (Router, Arc<str>),
     opened: Opened,
 ) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(SILENCE_MAX));
     let connection = opened.connection.clone();
+    let client = Client { address, is_anonymous: Arc::clone(&connection.is_anonymous) };
     let has_sent = Arc::clone(&connection.has_sent);
     let stream = InspectReader::new(stream, move |_bytes| has_sent.store(true, Ordering::Relaxed));
     let answer = service_fn(move |mut request: hyper::Request<Incoming>| {
@@ -213,6 +229,7 @@ async fn converse(
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(SILENCE_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(stream)), answer)
         .with_upgrades();
     let mut served = pin!(served);
@@ -221,9 +238,7 @@ async fn converse(
         ended = &mut served => ended,
         () = opened.connection.close.cancelled() => {
             served.as_mut().graceful_shutdown();
-            let Connection { is_busy, has_sent, .. } = &opened.connection;
-            // hyper would wait until the client has sent the rest of its request.
-            if !is_busy.load(Ordering::Relaxed) && has_sent.load(Ordering::Relaxed) {
+            if opened.connection.is_cut_at_once() {
                 return;
             }
             served.await
@@ -293,9 +308,21 @@ async fn discard(mut body: Incoming) {
     }
 }
 
-/// The address from which a request comes. Handlers find it in the extensions of the request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Client(pub Arc<str>);
+/// The client at the other end of a connection. Handlers find it in the extensions of the request.
+#[derive(Debug, Clone)]
+pub struct Client {
+    /// IP address and port, or a description such as "the admin socket".
+    pub address: Arc<str>,
+    is_anonymous: Arc<AtomicBool>,
+}
+
+impl Client {
+    /// Notes whether the sender of a request lacks valid credentials. If so, the server may close the connection in the
+    /// middle of the request.
+    pub(crate) fn set_anonymous(&self, is_anonymous: bool) {
+        self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
+    }
+}
 
 /// Marks an answer that only ends with the connection. A server that stops does not wait for it. Handlers put this into the
 /// extensions of the response.
@@ -345,7 +372,7 @@ async fn answer(
             let body = Body::new(TimeoutBody::new(SILENCE_MAX, shared.clone()));
             let response = router.oneshot(Request::from_parts(parts, body)).await?;
             if let Some(unread) = shared.into_unread() {
-                drop(tokio::spawn(discard(unread)));
+                drop(tokio::spawn(close.clone().run_until_cancelled_owned(discard(unread))));
             }
             response
         }

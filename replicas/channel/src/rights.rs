@@ -178,6 +178,12 @@ impl Rights {
         self.include(&Right::Admin)
     }
 
+    /// Whether at least one document may be written.
+    #[must_use]
+    pub fn allow_some_writes(&self) -> bool {
+        self.0.iter().any(|right| matches!(right, Right::Write(_) | Right::Admin))
+    }
+
     /// All documents that can be read.
     #[must_use]
     pub fn readable(&self) -> Subscription {

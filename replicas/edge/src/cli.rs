@@ -329,6 +329,7 @@ impl Serve {
     async fn run(&self, remote: &Remote, output: Output) -> Result<(), Error> {
         cli::logs::begin("RUST_LOG", LOGS_DEFAULT, false);
         open_files::raise();
+        skerry_tls::survive_hangup()?;
         let options = self.http.options(None, "")?;
         let listener = Listener::open(&options).await?;
         let address = listener.address()?;

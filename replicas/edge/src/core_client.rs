@@ -65,6 +65,14 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
+    /// The core keeps asking for parts of a frame that it has already received.
+    #[error(
+        "the core at {url} loses parts of a long message: a load balancer must send all requests of an edge to one node"
+    )]
+    PartsLost {
+        /// The URL of the core.
+        url: String,
+    },
     /// The answer is not a frame of the sync protocol.
     #[error("the answer of the core cannot be decoded")]
     Frame(#[from] frame::Error),

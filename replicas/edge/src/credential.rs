@@ -10,8 +10,12 @@ use skerry_channel::edge_key::EdgeKey;
 use skerry_model::env::{Clock, SystemClock};
 use skerry_model::{ClusterId, Origin};
 
-/// How long a JWT is used. The core accepts it for ten minutes.
+use crate::limits::JWT_LATE_MS;
+
+/// How long a JWT is used. The core accepts it for about nine minutes.
 const JWT_USED_FOR: Duration = Duration::from_secs(5 * 60);
+/// A JWT expires this much earlier than the core allows, because the clock of the edge may be a little ahead.
+const JWT_MARGIN_MS: u64 = JWT_LATE_MS + DATE_TOLERANCE_MS;
 /// The `Date` header has only seconds, and may be some seconds old.
 const DATE_TOLERANCE_MS: u64 = 5_000;
 
@@ -90,7 +94,8 @@ impl Signer {
         if let Some(signed) = fresh {
             return signed.clone();
         }
-        let header = bearer(&self.key.sign(&self.name, self.cluster, now_ms)).expect("a JWT is plain text");
+        let jwt = self.key.sign(&self.name, self.cluster, now_ms.saturating_sub(JWT_MARGIN_MS));
+        let header = bearer(&jwt).expect("a JWT is plain text");
         let signed = Signed { header, at_ms: now_ms };
         *last = Some(signed.clone());
         signed
@@ -115,6 +120,15 @@ mod tests {
         time.hear(&HeaderMap::from_iter([(DATE, HeaderValue::from_static(date))]));
         assert!(time.now_ms().abs_diff(784_111_777_000) < 5_000, "{}", time.now_ms());
         assert_eq!(time.heard_ms().load(Ordering::Relaxed), 784_111_777_000);
+    }
+
+    #[test]
+    fn the_clock_of_an_edge_may_be_some_seconds_ahead() {
+        let (key, cluster) = (EdgeKey::generate().unwrap(), ClusterId::from_bytes([1; 16]));
+        let signer = Signer::new("shop-1".parse().unwrap(), key, cluster, String::new());
+        let header = signer.sign(1_004_000).header;
+        let jwt = header.to_str().unwrap().trim_start_matches("Bearer ");
+        skerry_channel::edge_key::verify(jwt, &signer.key.public(), cluster, 1_000_000).unwrap();
     }
 
     #[test]

@@ -12,6 +12,7 @@ use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, 
 use skerry_api::extract::Named;
 use skerry_api::guard::{Allowed, Guard, guard};
 use skerry_api::listen::Listener;
+use skerry_api::metrics::ServerMetrics;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
@@ -39,7 +40,8 @@ pub async fn serve(
     (listener, access): (Listener, Access),
     shutdown: impl Future<Output = ()>,
 ) {
-    serve::serve(listener, router(edge, tokens, access), shutdown).await;
+    let shared = ServerMetrics { certificates: listener.expiries().into_iter().collect() };
+    serve::serve(listener, router(edge, tokens, access, shared), shutdown).await;
 }
 
 /// What each route needs. A route that is not named here needs the right `admin`.
@@ -56,7 +58,7 @@ fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
 }
 
 /// All routes of an edge, behind the guard. `access` says whom the edge trusts.
-pub fn router(edge: Edge, tokens: TokenStore, access: Access) -> Router {
+pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetrics) -> Router {
     let own = Router::new()
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))
@@ -72,7 +74,7 @@ pub fn router(edge: Edge, tokens: TokenStore, access: Access) -> Router {
     let all = own
         .merge(tokens::routes(tokens))
         .merge(stranded::routes(edge.clone()))
-        .merge(metrics::routes(edge.clone()))
+        .merge(metrics::routes(edge.clone(), shared))
         .merge(routes::documents(edge));
     let all = with_description(all, &access);
     guard(routes::with_problem_fallbacks(all), Guard { allowed: Allowed::default(), access, rule: needed })

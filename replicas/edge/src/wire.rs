@@ -82,7 +82,7 @@ impl Http {
         let mut failed = Error::Urls { found: cores.len(), max: limits::CORE_URLS_MAX };
         for url in cores {
             match self.enrol(url.trim_end_matches('/'), request).await {
-                Err(error @ Error::Unreachable { .. }) => failed = error,
+                Err(error @ (Error::Unreachable { .. } | Error::Status { status: 429 | 500.., .. })) => failed = error,
                 answered => return answered,
             }
         }
@@ -160,7 +160,7 @@ impl Http {
         let address = format!("{url}/v1/sync/frames/{}?length={}", blake3::hash(frame), frame.len());
         let mut pauses = pauses();
         // An empty part asks how much of the frame has arrived already.
-        let (mut at, mut part) = (0, 0);
+        let (mut at, mut part, mut furthest) = (0, 0, 0);
         loop {
             let end = frame.len().min(at + part);
             let request = self.client.put(format!("{address}&at={at}")).header(CONTENT_TYPE, frame::MEDIA_TYPE);
@@ -168,11 +168,13 @@ impl Http {
             match self.answer(url, request.body(frame.slice(at..end)), silence).await {
                 Ok(response) if response.status() == StatusCode::ACCEPTED => {
                     let FrameReceived { received } = response.json().await.map_err(|error| unreachable(url, error))?;
-                    if received > at {
-                        pauses = self::pauses();
-                    }
                     if part > 0 {
                         self.parts.went(part, part, began.elapsed());
+                    }
+                    if received > furthest {
+                        (furthest, pauses) = (received, self::pauses());
+                    } else if received < at {
+                        sleep(pauses.next().ok_or_else(|| Error::PartsLost { url: url.to_owned() })?).await;
                     }
                     (at, part) = (received.min(frame.len()), self.parts.bytes());
                 }

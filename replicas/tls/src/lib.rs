@@ -10,11 +10,11 @@ use std::sync::atomic::AtomicU64;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::{RootCertStore, ServerConfig};
 
 use self::core_time::AtCoreTime;
-pub use self::reloaded::Reloaded;
+pub use self::reloaded::{Expiries, Reloaded, survive_hangup};
 pub use rustls::ClientConfig;
 
 /// The protocol that servers and clients agree on (ALPN).
@@ -50,6 +50,12 @@ pub enum Error {
         key: PathBuf,
         /// The file of the certificate.
         certificate: PathBuf,
+    },
+    /// The certificate has expired, by the clock of this machine.
+    #[error("the certificate in {} has expired: renew it, or correct the clock of this machine", path.display())]
+    Expired {
+        /// The file.
+        path: PathBuf,
     },
     /// The certificates cannot be used for another reason.
     #[error("the certificate in {} cannot be used: {reason}", path.display())]
@@ -137,9 +143,21 @@ impl PemFile {
         }
     }
 
+    /// Checks that the first certificate in the file has not expired. A file without certificates passes.
+    ///
+    /// # Errors
+    /// [`Error::Expired`].
+    pub fn check_expiry(&self) -> Result<(), Error> {
+        match self.expires() {
+            Some(expires) if expires < UnixTime::now().as_secs().cast_signed() => {
+                Err(Error::Expired { path: self.path.clone() })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// When the first certificate in the file expires, in seconds since 1970. `None` if it cannot be decoded.
-    #[must_use]
-    pub fn expires(&self) -> Option<i64> {
+    fn expires(&self) -> Option<i64> {
         let first = self.certificates().ok()?.into_iter().next()?;
         let (_, decoded) = x509_parser::parse_x509_certificate(&first).ok()?;
         Some(decoded.validity().not_after.timestamp())

@@ -1,5 +1,6 @@
 //! A value that is made from files, and made again when they change.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +16,42 @@ const RELOAD_EVERY: Duration = Duration::from_secs(30);
 /// A value that is made from files, and made again when they change. If that fails, the last value stays in use. Clones
 /// share the value.
 #[derive(Debug)]
-pub struct Reloaded<T>(watch::Receiver<Arc<T>>);
+pub struct Reloaded<T> {
+    value: watch::Receiver<Arc<T>>,
+    expiries: Expiries,
+}
+
+/// Tells when the certificates in use expire. Their files may already have newer certificates that cannot be used.
+#[derive(Clone)]
+pub struct Expiries(watch::Receiver<Vec<PemFile>>);
+
+impl Expiries {
+    /// Each file with a certificate, and when the certificate expires, in seconds since 1970.
+    #[must_use]
+    pub fn current(&self) -> Vec<(PathBuf, i64)> {
+        self.0.borrow().iter().filter_map(|file| Some((file.path.clone(), file.expires()?))).collect()
+    }
+}
+
+/// Does not print the files, because one of them has a private key.
+impl fmt::Debug for Expiries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.current().fmt(f)
+    }
+}
+
+/// Keeps SIGHUP from ending the process. Service managers send it for a reload, also to a server without certificates.
+///
+/// # Errors
+/// The error of the operating system.
+pub fn survive_hangup() -> std::io::Result<()> {
+    // tokio never restores the default action of a signal.
+    signal(SignalKind::hangup()).map(drop)
+}
 
 impl<T> Clone for Reloaded<T> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { value: self.value.clone(), expiries: self.expiries.clone() }
     }
 }
 
@@ -35,14 +67,24 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     ) -> Result<Self, Error> {
         let files = read(&paths)?;
         let (value, current) = watch::channel(Arc::new(make(&files)?));
-        tokio::spawn(watch_files(paths, files, make, value));
-        Ok(Self(current))
+        if let Err(error) = check_expiry(&files) {
+            tracing::warn!(%error, "clients will refuse this server");
+        }
+        let (known, in_use) = watch::channel(files);
+        tokio::spawn(watch_files(paths, known, make, value));
+        Ok(Self { value: current, expiries: Expiries(in_use) })
+    }
+
+    /// When the certificates of the newest value expire.
+    #[must_use]
+    pub fn expiries(&self) -> Expiries {
+        self.expiries.clone()
     }
 
     /// The newest value.
     #[must_use]
     pub fn current(&self) -> Arc<T> {
-        Arc::clone(&self.0.borrow())
+        Arc::clone(&self.value.borrow())
     }
 }
 
@@ -50,9 +92,13 @@ fn read(paths: &[PathBuf]) -> Result<Vec<PemFile>, Error> {
     paths.iter().map(|path| PemFile::read(path)).collect()
 }
 
+fn check_expiry(files: &[PemFile]) -> Result<(), Error> {
+    files.iter().try_for_each(PemFile::check_expiry)
+}
+
 async fn watch_files<T>(
     paths: Vec<PathBuf>,
-    mut known: Vec<PemFile>,
+    known: watch::Sender<Vec<PemFile>>,
     make: impl Fn(&[PemFile]) -> Result<T, Error>,
     value: watch::Sender<Arc<T>>,
 ) {
@@ -75,8 +121,13 @@ async fn watch_files<T>(
         };
         let Ok(files) = files else { return };
         let made = match files {
-            Ok(files) if files == known => continue,
-            Ok(files) => make(&files).inspect(|_| known = files),
+            Ok(files) if files == *known.borrow() => continue,
+            Ok(files) => {
+                // With a clock that is years ahead, the old certificate seems to have expired too.
+                let is_old_valid = check_expiry(&known.borrow()).is_ok();
+                let checked = if is_old_valid { check_expiry(&files) } else { Ok(()) };
+                checked.and_then(|()| make(&files)).inspect(|_| drop(known.send_replace(files)))
+            }
             Err(error) => Err(error),
         };
         match made {
@@ -109,12 +160,32 @@ mod tests {
             bytes => Ok(bytes.to_vec()),
         };
         let value = Reloaded::new(vec![path.clone()], good).unwrap();
-        let mut seen = value.0.clone();
+        let mut seen = value.value.clone();
         std::fs::write(&path, "bad").unwrap();
         tokio::time::sleep(3 * RELOAD_EVERY).await;
         assert_eq!(*value.current(), b"one");
         std::fs::write(&path, "two").unwrap();
         seen.changed().await.unwrap();
         assert_eq!(*value.current(), b"two");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_expired_certificate_does_not_replace_a_valid_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("cert.pem");
+        let write = |last_year| {
+            let mut params = rcgen::CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+            std::fs::write(&path, params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()).unwrap();
+            vec![(path.clone(), params.not_after.unix_timestamp())]
+        };
+        let first = write(3000);
+        let mut reloaded = Reloaded::new(vec![path.clone()], |_| Ok(())).unwrap();
+        write(2000);
+        tokio::time::sleep(3 * RELOAD_EVERY).await;
+        assert_eq!(reloaded.expiries().current(), first);
+        let renewed = write(3001);
+        reloaded.value.changed().await.unwrap();
+        assert_eq!(reloaded.expiries().current(), renewed);
     }
 }

@@ -159,6 +159,9 @@ impl Connection {
             tokio::select! {
                 heard = receive(&mut self.socket) => {
                     self.heard = Instant::now();
+                    if let Some(problem) = revoked.as_mut().now_or_never() {
+                        return Err(problem.into());
+                    }
                     if let Some(bytes) = heard? {
                         self.take(decode(&bytes)?).await?;
                         // The time spent on the message does not count as silence of the client.

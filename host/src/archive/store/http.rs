@@ -10,6 +10,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
     HttpService,
 };
+use skerry_tls::Trust;
 
 /// Connects with HTTP/1.1, with or without TLS. Trusts the authorities that the operating system trusts.
 #[derive(Debug)]
@@ -20,10 +21,16 @@ struct Service(legacy::Client<HttpsConnector<legacy::connect::HttpConnector>, Ht
 
 impl HttpConnector for Connector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let failed = |error: std::io::Error| object_store::Error::Generic { store: "S3", source: error.into() };
-        let provider = rustls::crypto::ring::default_provider();
-        let tls = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider).map_err(failed)?;
-        let connector = tls.https_or_http().enable_http1().build();
+        let tls = skerry_tls::client(Trust::System).or_else(|_| {
+            tracing::warn!(
+                "without certificates of authorities, only http:// stores work: name a file in SSL_CERT_FILE"
+            );
+            skerry_tls::client(Trust::Nobody)
+        });
+        let mut tls = tls.map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
+        // The connector sets the protocols itself.
+        tls.alpn_protocols.clear();
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
         Ok(HttpClient::new(Service(legacy::Client::builder(TokioExecutor::new()).build(connector))))
     }
 }

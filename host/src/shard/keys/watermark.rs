@@ -4,12 +4,19 @@
 use bytes::Bytes;
 use skerry_channel::push::receiver::Watermark;
 use skerry_model::Origin;
+use skerry_store::KeyRange;
 
 use super::{RowKind, Unreadable};
 
 #[must_use]
 pub fn key(replica: &Origin) -> Bytes {
     [&[RowKind::Watermark as u8], replica.as_str().as_bytes()].concat().into()
+}
+
+/// The rows of all replicas.
+#[must_use]
+pub fn all() -> KeyRange {
+    KeyRange::prefix(Bytes::from_static(&[RowKind::Watermark as u8]))
 }
 
 #[must_use]

@@ -26,6 +26,9 @@ enum Error {
     /// `from` is a line of the file, or an environment variable.
     #[error("{from}: {reason}")]
     Value { from: String, reason: String },
+    /// An option needs or excludes another one.
+    #[error("{0}")]
+    Combination(String),
 }
 
 /// A parsed command line.
@@ -68,15 +71,21 @@ pub fn parse(command: Command, prefix: &str) -> Parsed {
                 let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
                 fail(&Error::Value { from: from.clone(), reason })
             }
+            // Options in a file or in variables may be the cause, so the usage of the command line would not help.
+            None if error.use_stderr() && !layers.from.is_empty() => {
+                let text = error.render().to_string();
+                let reason = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+                fail(&Error::Combination(reason.to_owned()))
+            }
             None => error.exit(),
         },
     }
 }
 
-/// Ends the process like clap does, but without a usage message: the command line is not what is wrong.
+/// Ends the process without a usage message: the command line is not what is wrong.
 fn fail(error: &Error) -> ! {
     super::remark(&format!("error: {error}"));
-    std::process::exit(2)
+    std::process::exit(1)
 }
 
 /// Collects the options in environment variables and in the file, without those on the command line.

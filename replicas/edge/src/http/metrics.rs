@@ -8,17 +8,18 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use skerry_api::metrics::ServerMetrics;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::OPEN_METRICS;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::edge::Edge;
 
-pub(super) fn routes(edge: Edge) -> Router {
-    Router::new().route("/metrics", get(show)).with_state(edge)
+pub(super) fn routes(edge: Edge, shared: ServerMetrics) -> Router {
+    Router::new().route("/metrics", get(show)).with_state((edge, shared))
 }
 
-async fn show(State(edge): State<Edge>) -> Result<Response, ProblemResponse> {
+async fn show(State((edge, shared)): State<(Edge, ServerMetrics)>) -> Result<Response, ProblemResponse> {
     let status = edge.status();
     let mut registry = Registry::with_prefix("skerry");
     let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(value));
@@ -31,6 +32,7 @@ async fn show(State(edge): State<Edge>) -> Result<Response, ProblemResponse> {
     gauge("edge_withheld", "Documents that can only be written at the core", status.withheld);
     let divergence = "Views of the core that this edge has computed differently: more than 0 is an alarm";
     registry.register("plugin_divergence", divergence, ConstCounter::<u64>::new(status.divergences));
+    registry.register_collector(Box::new(shared));
     let mut text = String::new();
     let failed = |_| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded");
     encode(&mut text, &registry).map_err(failed)?;

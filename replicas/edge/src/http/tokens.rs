@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use skerry_api::access::{Principal, Principals, Proof};
+use skerry_api::access::{Freshness, Principal, Principals, Proof};
 use skerry_api::bodies::{self, NewToken, TokenCreated};
 use skerry_api::extract::Named;
 use skerry_api::openapi::OpenApi;
@@ -54,7 +54,7 @@ pub struct TokenStore(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     /// Held while the file changes.
-    turn: Semaphore,
+    turn: Arc<Semaphore>,
     stored: Mutex<Vec<StoredToken>>,
     changes: watch::Sender<u64>,
 }
@@ -67,7 +67,7 @@ impl TokenStore {
     pub fn of(data: &Path) -> Result<Self, enrolment::Error> {
         let path = data.join(FILE);
         let stored = Mutex::new(read_json(&path)?.unwrap_or_default());
-        Ok(Self(Arc::new(Inner { path, turn: Semaphore::new(1), stored, changes: watch::Sender::default() })))
+        Ok(Self(Arc::new(Inner { path, turn: Arc::new(Semaphore::new(1)), stored, changes: watch::Sender::default() })))
     }
 
     /// Changes the tokens, first in their file.
@@ -75,16 +75,20 @@ impl TokenStore {
         &self,
         change: impl FnOnce(&mut Vec<StoredToken>) -> Result<(), Problem> + Send,
     ) -> Result<(), Problem> {
-        let _turn = self.0.turn.acquire().await.expect("the semaphore is never closed");
+        let turn = Arc::clone(&self.0.turn).acquire_owned().await.expect("the semaphore is never closed");
         let mut next = self.0.stored.lock().clone();
         change(&mut next)?;
-        let (path, text) = (self.0.path.clone(), serde_json::to_vec_pretty(&next).expect("plain data serializes"));
-        let written = tokio::task::spawn_blocking(move || write(&path, &text)).await;
+        let inner = Arc::clone(&self.0);
+        // File and memory change in one task, which also finishes if the client leaves.
+        let written = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            write(&inner.path, &serde_json::to_vec_pretty(&next).expect("plain data serializes")).map(|()| {
+                *inner.stored.lock() = next;
+                inner.changes.send_modify(|changes| *changes += 1);
+            })
+        });
         let failed = |error: String| Problem::new(ProblemKind::Internal, error);
-        written.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))?;
-        *self.0.stored.lock() = next;
-        self.0.changes.send_modify(|changes| *changes += 1);
-        Ok(())
+        written.await.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
     }
 
     fn find_here(&self, is_it: impl Fn(&StoredToken) -> bool) -> Option<Principal> {
@@ -93,7 +97,7 @@ impl TokenStore {
 }
 
 impl Principals for TokenStore {
-    fn find<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
+    fn find<'a>(&'a self, token: &'a str, _: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
         let hash = TokenHash::of(token);
         future::ready(Ok(self.find_here(|stored| stored.hash == hash))).boxed()
     }

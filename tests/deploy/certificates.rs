@@ -5,23 +5,29 @@ use std::process::Command;
 
 use skerry_tests::processes::{Cluster, Edge, Process, free_port, until};
 
-use super::guarded::BINARIES;
+use super::guarded::{BINARIES, Guarded};
 
 /// Certificates for 127.0.0.1, made by `skerry cluster cert`.
 pub(crate) struct Certificates(tempfile::TempDir);
 
 impl Certificates {
     pub(crate) fn new() -> Self {
+        Self::for_days("3650")
+    }
+
+    pub(crate) fn for_days(days: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("certificates");
         let mut command = Command::new(BINARIES.skerry);
-        command.args(["cluster", "cert", "1=127.0.0.1", "2=127.0.0.1", "3=127.0.0.1", "--out"]).arg(out);
+        command
+            .args(["cluster", "cert", "1=127.0.0.1", "2=127.0.0.1", "3=127.0.0.1", "--days", days, "--out"])
+            .arg(out);
         assert!(command.output().unwrap().status.success());
         Self(folder)
     }
 
     /// Certificates of a new authority, which the old one has signed.
-    fn renewed(&self) -> Self {
+    pub(crate) fn renewed(&self) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new(BINARIES.skerry);
         command.args(["cluster", "cert", "1=127.0.0.1", "--out"]).arg(folder.path().join("certificates"));
@@ -39,23 +45,9 @@ impl Certificates {
 #[test]
 fn a_cluster_with_certificates_serves_edges_and_commands() {
     let certificates = Certificates::new();
-    let options = [
-        ("--node-ca", "ca.pem"),
-        ("--node-cert", "node-{id}.pem"),
-        ("--node-key", "node-{id}-key.pem"),
-        ("--http-cert", "node-{id}.pem"),
-        ("--http-key", "node-{id}-key.pem"),
-    ];
-    let options: Vec<_> =
-        options.iter().flat_map(|(name, file)| [(*name).to_owned(), certificates.file(file)]).collect();
-    let options: Vec<_> = options.iter().map(String::as_str).collect();
-    let authority = PathBuf::from(certificates.file("ca.pem"));
-    let cluster = Cluster::start_secured(BINARIES, 3, 2, &options, &authority);
-    let socket = format!("unix:{}", cluster.data(0).join("admin.sock").display());
-    let token = cluster.cli_through(&socket, &["token", "create", "me", "--may", "admin"]).unwrap();
-    let token = token.trim_end();
-    let cluster = cluster.with_token(token);
-    cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
+    let guarded = Guarded::secured(&certificates, 3, 2);
+    let token = &guarded.token("me", "admin");
+    let cluster = guarded.cluster.with_token(token);
     // The token works at every node, and every node reaches the others.
     cluster.cli_at(2, &["put", "items", "lantern", "{\"n\":1}"]).unwrap();
     let edge = Edge::start_guarded(&cluster, "shop", &["items"], Some(token));
@@ -99,6 +91,10 @@ fn a_node_says_what_is_wrong_with_its_certificate() {
     let open = format!("0.0.0.0:{port}");
     check_refused(&["--http", &open], "so it needs a certificate. Use one of these:");
     check_refused(&["--http", &open, "--http-plain"], &format!("--member 1=HOST:{port}"));
+    let (authority, key) = (certificates.file("ca.pem"), certificates.file("node-1-key.pem"));
+    let elsewhere = ["--http", &open, "--member", "1=core-1.example:7400"];
+    let files = ["--node-ca", &authority, "--node-cert", &one, "--node-key", &key];
+    check_refused(&[&elsewhere[..], &files].concat(), "connect to core-1.example:8400, but it names another host");
     check_refused(&["--member", "1=0.0.0.0:7400"], "others cannot connect to 0.0.0.0:7400");
 }
 

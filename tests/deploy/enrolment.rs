@@ -5,14 +5,7 @@ use skerry_tests::processes::{Edge, Process, free_port, http, until};
 
 use super::guarded::{BINARIES, Guarded};
 
-impl Guarded {
-    fn enrolment_token(&self, names: &str, may: &str) -> String {
-        let made = self.operator(&["token", "create", "--enrol", names, "--may", may]);
-        made.unwrap().trim_end().to_owned()
-    }
-}
-
-fn write(edge: &Edge, collection: &str, key: &str) -> u16 {
+pub(crate) fn write(edge: &Edge, collection: &str, key: &str) -> u16 {
     let at = format!("{}/v1/collections/{collection}/documents/{key}", edge.url());
     http(&at, "PUT", Some(&json!({ "n": 1 }))).unwrap().0
 }
@@ -138,32 +131,28 @@ fn an_edge_follows_its_rights() {
 #[test]
 fn an_edge_returns_to_a_core_that_has_forgotten_it() {
     let mut guarded = Guarded::start();
-    let data = guarded.cluster.data(0);
-    let copy = data.with_file_name("copy");
-    guarded.operator(&["token", "create", "me", "--may", "admin"]).unwrap();
-    assert!(guarded.cluster.node(0).stop());
-    copy_folder(&data, &copy);
-    guarded.cluster.start_node(0);
-    until("the node", || guarded.operator(&["token", "list"]).ok());
-    let token = guarded.enrolment_token("shop-1", "write:items");
+    let token = guarded.enrolment_token("shop-*", "write:items");
+    guarded.back_up();
     let shop = Edge::enrol(&guarded.cluster, "shop-1", &token).unwrap();
     shop.synced();
-    assert!(guarded.cluster.node(0).stop());
-    std::fs::remove_dir_all(&data).unwrap();
-    std::fs::rename(&copy, &data).unwrap();
-    let arguments = ["recover", "--data", &data.display().to_string(), "--yes"].map(str::to_owned);
-    let mut recovering = Process::start(BINARIES.skerry, &arguments);
-    until("the end of the command", || recovering.has_ended().then_some(()));
-    guarded.cluster.start_node(0);
-    until("the node", || guarded.operator(&["token", "list"]).ok());
-    assert_eq!(write(&shop, "items", "a"), 201, "{}", recovering.said());
+    guarded.restore();
+    // The restored core does not know that the token was used.
+    assert_eq!(guarded.enrol("shop-2", &token).unwrap_err()["status"], 401);
+    assert_eq!(write(&shop, "items", "a"), 201);
     let admin = guarded.token("admin", "admin");
     until("the write of the edge", || {
         (guarded.ask("GET", "/v1/collections/items/documents/a", Some(&admin)).0 == 200).then_some(())
     });
 }
 
-fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
-    let copied = std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap();
-    assert!(copied.success());
+#[test]
+fn one_of_several_devices_gets_the_last_use_of_a_token() {
+    let guarded = &Guarded::start();
+    let token = &guarded.enrolment_token("shop-*", "write:items");
+    let enrolled = std::thread::scope(|scope| {
+        let devices =
+            ["shop-1", "shop-2", "shop-3", "shop-4"].map(|name| scope.spawn(move || guarded.enrol(name, token)));
+        devices.map(|device| device.join().unwrap())
+    });
+    assert_eq!(enrolled.iter().flatten().count(), 1, "{enrolled:?}");
 }

@@ -1,13 +1,24 @@
-//! A cluster of one node that asks for tokens, and its clients.
+//! A cluster and an edge that ask for tokens, and their clients.
 
-use serde_json::Value;
-use skerry_tests::processes::{Binaries, Cluster, http_client};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use skerry_channel::edge_key::EdgeKey;
+use skerry_channel::enrolment::EnrolmentToken;
+use skerry_model::env::{Clock, SystemClock};
+use skerry_tests::processes::{Binaries, Cluster, PATIENCE, Process, free_port, http_client, run, until};
+use skerry_tls::Trust;
 use tokio::runtime::{Builder, Runtime};
+
+use super::certificates::Certificates;
 
 pub(crate) const BINARIES: Binaries =
     Binaries { skerry: env!("CARGO_BIN_EXE_skerry-under-test"), edge: env!("CARGO_BIN_EXE_skerry-edge-under-test") };
 
-/// A cluster that asks for tokens, as behind a proxy that terminates TLS.
+/// A cluster that asks for tokens, with the collections `items` and `orders`.
 pub(crate) struct Guarded {
     pub(crate) cluster: Cluster,
     pub(crate) runtime: Runtime,
@@ -15,10 +26,27 @@ pub(crate) struct Guarded {
 }
 
 impl Guarded {
+    /// One node, as behind a proxy that terminates TLS.
     pub(crate) fn start() -> Self {
-        let cluster = Cluster::start_with(BINARIES, 1, 1, &["--http-plain"]);
+        Self::of(Cluster::start_with(BINARIES, 1, 1, &["--http-plain"]), Trust::Nobody)
+    }
+
+    /// Nodes with TLS on all ports.
+    pub(crate) fn secured(certificates: &Certificates, nodes: usize, shards: u16) -> Self {
+        let [authority, certificate, key] =
+            ["ca.pem", "node-{id}.pem", "node-{id}-key.pem"].map(|name| certificates.file(name));
+        let node = ["--node-ca", &authority, "--node-cert", &certificate, "--node-key", &key];
+        let options = [&node[..], &["--http-cert", &certificate, "--http-key", &key]].concat();
+        let authority = Path::new(&authority);
+        Self::of(Cluster::start_secured(BINARIES, nodes, shards, &options, authority), Trust::Only(authority))
+    }
+
+    pub(crate) fn of(cluster: Cluster, trust: Trust<'_>) -> Self {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        let guarded = Self { cluster, runtime, client: http_client().build().unwrap() };
+        // Without a pool, because tests restart the servers.
+        let client =
+            http_client().tls_backend_preconfigured(skerry_tls::client(trust).unwrap()).pool_max_idle_per_host(0);
+        let guarded = Self { cluster, runtime, client: client.build().unwrap() };
         guarded.operator(&["collection", "create", "items", "--policy", "lww"]).unwrap();
         guarded.operator(&["collection", "create", "orders", "--policy", "lww"]).unwrap();
         guarded
@@ -31,9 +59,77 @@ impl Guarded {
 
     /// Creates a token with these rights, separated by spaces.
     pub(crate) fn token(&self, name: &str, rights: &str) -> String {
-        let may = rights.split(' ').flat_map(|right| ["--may", right]);
-        let arguments: Vec<_> = ["token", "create", name].into_iter().chain(may).collect();
-        self.operator(&arguments).unwrap().trim_end().to_owned()
+        self.operator(&create_token(name, rights)).unwrap().trim_end().to_owned()
+    }
+
+    pub(crate) fn enrolment_token(&self, names: &str, may: &str) -> String {
+        let made = self.operator(&["token", "create", "--enrol", names, "--may", may]);
+        made.unwrap().trim_end().to_owned()
+    }
+
+    /// Enrols a new key with an enrolment token. Returns a JWT of the edge, or the problem.
+    pub(crate) fn enrol(&self, name: &str, token: &str) -> Result<String, Value> {
+        let (key, proof) = (EdgeKey::generate().unwrap(), token.parse::<EnrolmentToken>().unwrap().secret.reveal());
+        let body = json!({ "replica": name, "key": key.public(), "proof": proof });
+        let answer = self.send(self.request("POST", "/v1/enrol", None).json(&body));
+        let cluster = serde_json::from_value(answer["cluster"].clone()).map_err(|_| answer)?;
+        Ok(key.sign(&name.parse().unwrap(), cluster, SystemClock.now_ms()))
+    }
+
+    /// A query with which a web page opens a WebSocket.
+    pub(crate) fn ticket(&self, token: &str) -> String {
+        let answer = self.send(self.request("POST", "/v1/sync/ticket", Some(token)));
+        format!("?ticket={}", answer["ticket"].as_str().unwrap())
+    }
+
+    /// Copies the folder of the only node.
+    pub(crate) fn back_up(&mut self) {
+        let data = self.cluster.data(0);
+        self.restart(|| {
+            assert!(
+                Command::new("cp").arg("-r").args([&data, &data.with_file_name("copy")]).status().unwrap().success()
+            )
+        });
+    }
+
+    /// Recovers the cluster from the copy of [`Self::back_up`].
+    pub(crate) fn restore(&mut self) {
+        let data = self.cluster.data(0);
+        let recover = |options: &[&str]| {
+            let ran = Command::new(BINARIES.skerry)
+                .args(["recover", "--json", "--data"])
+                .arg(&data)
+                .args(options)
+                .output()
+                .unwrap();
+            assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+            serde_json::from_slice::<Value>(&ran.stdout).unwrap()
+        };
+        self.restart(|| {
+            std::fs::remove_dir_all(&data).unwrap();
+            std::fs::rename(data.with_file_name("copy"), &data).unwrap();
+            let report = recover(&[]);
+            recover(&["--make-sole-member", "--older-copy", "--confirm", report["cluster"].as_str().unwrap()]);
+        });
+    }
+
+    /// Runs `meanwhile` while the first node is stopped.
+    pub(crate) fn restart(&mut self, meanwhile: impl FnOnce()) {
+        assert!(self.cluster.node(0).stop());
+        meanwhile();
+        self.cluster.start_node(0);
+        until("the node", || self.operator(&["token", "list"]).ok());
+    }
+
+    /// Returns the JSON body of the answer.
+    pub(crate) fn send(&self, request: reqwest::RequestBuilder) -> Value {
+        self.runtime.block_on(async { request.send().await.unwrap().json().await.unwrap() })
+    }
+
+    /// Returns the body of the answer to a GET.
+    pub(crate) fn text(&self, path: &str, token: &str) -> String {
+        let request = self.request("GET", path, Some(token));
+        self.runtime.block_on(async { request.send().await.unwrap().text().await.unwrap() })
     }
 
     /// Sends a request without a body. Returns the status and the kind of the problem.
@@ -50,11 +146,76 @@ impl Guarded {
         })
     }
 
+    /// `path` is a path at the first node, or a whole URL.
     pub(crate) fn request(&self, method: &str, path: &str, token: Option<&str>) -> reqwest::RequestBuilder {
-        let request = self.client.request(method.parse().unwrap(), format!("{}{path}", self.cluster.url(0)));
+        let url = if path.starts_with('/') { self.cluster.url(0) + path } else { path.to_owned() };
+        let request = self.client.request(method.parse().unwrap(), url);
         match token {
             Some(token) => request.bearer_auth(token),
             None => request,
+        }
+    }
+}
+
+fn create_token<'a>(name: &'a str, rights: &'a str) -> Vec<&'a str> {
+    let may = rights.split(' ').flat_map(|right| ["--may", right]);
+    ["token", "create", name].into_iter().chain(may).collect()
+}
+
+/// An enrolled edge that asks its own clients for tokens.
+pub(crate) struct GuardedEdge {
+    pub(crate) address: String,
+    socket: String,
+    _process: Process,
+}
+
+impl GuardedEdge {
+    /// `options` say how the edge listens.
+    pub(crate) fn start(core: &Guarded, options: &[&str]) -> Self {
+        let data = core.cluster.folder().join("guarded-edge").display().to_string();
+        let (address, socket) = (format!("127.0.0.1:{}", free_port()), format!("unix:{data}/admin.sock"));
+        let token = core.enrolment_token("guarded-edge", "write");
+        assert!(
+            Command::new(BINARIES.edge).args(["enrol", "--data", &data, &token]).output().unwrap().status.success()
+        );
+        let arguments = [&["serve", "--data", &data, "--http", &address], options].concat();
+        let process = Process::start(BINARIES.edge, &arguments.into_iter().map(str::to_owned).collect::<Vec<_>>());
+        let edge = Self { address, socket, _process: process };
+        until("the first sync", || edge.operator(&["sync"]).ok());
+        edge
+    }
+
+    pub(crate) fn operator(&self, arguments: &[&str]) -> Result<String, String> {
+        run(BINARIES.edge, &self.socket, arguments)
+    }
+
+    pub(crate) fn token(&self, name: &str, rights: &str) -> String {
+        self.operator(&create_token(name, rights)).unwrap().trim_end().to_owned()
+    }
+}
+
+/// A request whose bytes the test sends and reads itself.
+pub(crate) struct RawRequest(pub(crate) TcpStream);
+
+impl RawRequest {
+    /// Sends the head. `line` has the method and the path, and each of the `headers` ends with a line break.
+    pub(crate) fn begin(url: &str, line: &str, token: &str, headers: &str) -> Self {
+        let host = url.trim_start_matches("http://");
+        let mut stream = TcpStream::connect(host).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        write!(stream, "{line} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {token}\r\n{headers}\r\n").unwrap();
+        Self(stream)
+    }
+
+    /// Reads until the server has sent this text.
+    #[track_caller]
+    pub(crate) fn hear(&mut self, expected: &str) {
+        let mut heard = String::new();
+        while !heard.contains(expected) {
+            let mut part = [0; 4096];
+            let length = self.0.read(&mut part).unwrap_or_default();
+            assert!(length > 0, "{heard}");
+            heard.push_str(&String::from_utf8_lossy(&part[..length]));
         }
     }
 }

@@ -1,7 +1,13 @@
 //! Clusters that other machines can reach: who may do what, and how certificates are used. Real processes on loopback.
 
 #[cfg(test)]
+#[path = "../peers/automerge_repo/client.rs"]
+#[expect(dead_code, reason = "shared with the tests of peers")]
+mod automerge_client;
+#[cfg(test)]
 mod certificates;
+#[cfg(test)]
+mod clocks;
 #[cfg(test)]
 mod enrolment;
 #[cfg(test)]
@@ -9,9 +15,15 @@ mod folders;
 #[cfg(test)]
 mod guarded;
 #[cfg(test)]
+mod machines;
+#[cfg(test)]
+mod monitoring;
+#[cfg(test)]
 mod nginx;
 #[cfg(test)]
 mod openapi;
+#[cfg(test)]
+mod revocation;
 #[cfg(test)]
 mod rights;
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Debian's nginx in front of a node, with the configuration of docs/operating.md and without it.
 
-use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::json;
-use skerry_tests::processes::{Cluster, Edge, PATIENCE, Process, free_port, http, until};
+use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
+use skerry_tls::Trust;
 
-use super::guarded::{BINARIES, Guarded};
+use super::automerge_client::{Client, installed};
+use super::guarded::{BINARIES, Guarded, RawRequest};
 
 /// An nginx that runs until it is dropped.
 struct Nginx {
@@ -23,7 +24,7 @@ impl Nginx {
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let paths: String = paths.iter().map(|kind| format!("{kind}_temp_path {here}/{kind};\n")).collect();
         let configuration = format!(
-            "daemon off; worker_processes 1; pid {here}/pid; error_log stderr;\nevents {{}}\n\
+            "daemon off; master_process off; pid {here}/pid; error_log stderr;\nevents {{}}\n\
              http {{ access_log off;\n{paths}{global}\nserver {{ listen {address};\n{server}\n}} }}\n"
         );
         let file = folder.path().join("nginx.conf");
@@ -70,7 +71,7 @@ fn an_open_node_refuses_a_proxy_with_nginx() {
 
 #[test]
 #[ignore = "needs nginx"]
-fn the_documented_proxy_passes_all_clients_with_nginx() {
+fn the_documented_proxy_passes_edges_and_event_streams_with_nginx() {
     let guarded = Guarded::start();
     let token = guarded.token("me", "admin");
     let [global, server] = documented(&guarded.cluster.url(0));
@@ -78,34 +79,36 @@ fn the_documented_proxy_passes_all_clients_with_nginx() {
     assert_eq!(http(&format!("{}/v1/collections", nginx.url()), "GET", None).unwrap().0, 401);
 
     // An event stream delivers a change while it is open.
-    let asked = |path: &str, headers: &str| {
-        let mut stream = TcpStream::connect(&nginx.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let host = &nginx.address;
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {token}\r\n{headers}\r\n")
-            .unwrap();
-        stream
-    };
-    let hear = |stream: &mut TcpStream, expected: &str| {
-        let mut heard = Vec::new();
-        while !String::from_utf8_lossy(&heard).contains(expected) {
-            let mut part = [0; 4096];
-            let length = stream.read(&mut part).unwrap();
-            assert!(length > 0, "{}", String::from_utf8_lossy(&heard));
-            heard.extend_from_slice(&part[..length]);
-        }
-    };
-    let mut events = asked("/v1/changes?since=start", "Accept: text/event-stream\r\n");
-    hear(&mut events, "200 OK");
+    let mut events =
+        RawRequest::begin(&nginx.url(), "GET /v1/changes?since=start", &token, "Accept: text/event-stream\r\n");
+    events.hear("200 OK");
     let cluster = guarded.cluster.with_token(&token);
     let edge = Edge::start_to(&cluster, "shop", &nginx.url());
     edge.synced();
     let lantern = format!("{}/v1/collections/items/documents/lantern", edge.url());
     assert_eq!(http(&lantern, "PUT", Some(&json!({ "n": 1 }))).unwrap().0, 201);
     edge.synced();
-    hear(&mut events, "lantern");
+    events.hear("lantern");
+}
 
-    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-                   Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
-    hear(&mut asked("/v1/sync/automerge", upgrade), "101 Switching Protocols");
+/// The ticket comes from another node, as behind a load balancer.
+#[test]
+#[ignore = "needs nginx and npm"]
+fn an_automerge_client_in_javascript_writes_within_its_rights_with_nginx() {
+    let packages = installed();
+    let guarded = Guarded::of(Cluster::start_with(BINARIES, 3, 1, &["--http-plain"]), Trust::Nobody);
+    let [global, server] = documented(&guarded.cluster.url(1));
+    let nginx = Nginx::start(&global, &server);
+    let token = guarded.token("page", "write:notes/public");
+    guarded.operator(&["collection", "create", "notes", "--policy", "json"]).unwrap();
+    let [public, private] = ["public", "private"].map(|key| {
+        guarded.operator(&["put", "notes", key, "{}"]).unwrap();
+        guarded.operator(&["get", "notes", key, "--automerge-url"]).unwrap().trim_end().to_owned()
+    });
+    let mut client = Client::start_with(packages.path(), &nginx.url(), &guarded.ticket(&token), None);
+    client.ask(&json!(["find", public]));
+    client.ask(&json!(["set", public, ["n"], 1]));
+    until("the write", || guarded.operator(&["get", "notes", "public"]).ok().filter(|text| text.contains("\"n\": 1")));
+    let refused = client.try_ask(&json!(["find", private])).unwrap_err();
+    assert!(refused.contains("unavailable"), "{refused}");
 }

@@ -1,31 +1,24 @@
-//! Who may do what on a guarded node.
-
-use std::path::Path;
+//! Who may do what on a guarded node or edge.
 
 use serde_json::json;
+use skerry_channel::change::ChainMark;
+use skerry_channel::frame;
+use skerry_channel::message::{Push, Request};
 use skerry_channel::rights::{Right, Rights};
-use skerry_tests::processes::{Edge, PATIENCE, Process, free_port, http_client, run, until};
-use tokio::time::timeout;
+use skerry_model::{Incarnation, Nonce, ShardId, Timeline};
+use skerry_tests::processes::{Edge, Process, free_port, http_client, run, until};
 
-use super::guarded::{BINARIES, Guarded};
+use super::guarded::{BINARIES, Guarded, GuardedEdge};
 
-/// Every route of a core node, with the right that it needs. `-` needs none, and `some` the right to read any document.
-const ROUTES: &str = "
+/// The routes of both core nodes and edges, each with the right that it needs. `-` needs none, and `some` the right to read
+/// any document.
+const SHARED_ROUTES: &str = "
 GET    /healthz                                         -
 GET    /readyz                                          -
 GET    /openapi.json                                    -
 GET    /metrics                                         monitor
-GET    /v1/cluster                                      monitor
-GET    /v1/cluster/hot                                  admin
-POST   /v1/cluster/members/9                            admin
-DELETE /v1/cluster/members/9                            admin
-POST   /v1/cluster/members/9/drain                      admin
-POST   /v1/cluster/members/9/replace                    admin
-POST   /v1/cluster/transfer-leader                      admin
 GET    /v1/collections                                  read
 GET    /v1/collections/items                            read:items
-PUT    /v1/collections/items                            admin
-DELETE /v1/collections/none                             admin
 GET    /v1/collections/items/documents                  read:items
 GET    /v1/collections/items/documents?prefix=a         read:items/a
 GET    /v1/collections/items/documents/ab               read:items/ab
@@ -35,8 +28,23 @@ DELETE /v1/collections/items/documents/none             write:items/none
 POST   /v1/collections/items/documents/ab/operations    write:items/ab
 GET    /v1/collections/items/documents/ab/conflicts     read:items/ab
 POST   /v1/collections/items/documents/ab/conflicts     write:items/ab
-GET    /v1/collections/items/documents/ab/history       read:items/ab
 GET    /v1/collections/items/documents/a%62             read:items/ab
+GET    /v1/tokens                                       admin
+POST   /v1/tokens                                       admin
+DELETE /v1/tokens/none                                  admin
+GET    /v1/nothing                                      admin
+";
+const CORE_ROUTES: &str = "
+GET    /v1/cluster                                      monitor
+GET    /v1/cluster/hot                                  admin
+POST   /v1/cluster/members/9                            admin
+DELETE /v1/cluster/members/9                            admin
+POST   /v1/cluster/members/9/drain                      admin
+POST   /v1/cluster/members/9/replace                    admin
+POST   /v1/cluster/transfer-leader                      admin
+PUT    /v1/collections/items                            admin
+DELETE /v1/collections/none                             admin
+GET    /v1/collections/items/documents/ab/history       read:items/ab
 GET    /v1/changes                                      read
 GET    /v1/changes?collection=items&prefix=a            read:items/a
 GET    /v1/plugins                                      read
@@ -50,9 +58,6 @@ DELETE /v1/backups/archive                              admin
 GET    /v1/restore-points                               admin
 POST   /v1/restore-points                               admin
 DELETE /v1/restore-points/none                          admin
-GET    /v1/tokens                                       admin
-POST   /v1/tokens                                       admin
-DELETE /v1/tokens/none                                  admin
 GET    /v1/audit                                        admin
 POST   /v1/enrol                                        -
 GET    /v1/replicas                                     monitor
@@ -65,7 +70,17 @@ PUT    /v1/sync/frames/none                             some
 GET    /v1/sync/events                                  read
 GET    /v1/sync/automerge                               some
 POST   /v1/sync/ticket                                  some
-GET    /v1/nothing                                      admin
+";
+const EDGE_ROUTES: &str = "
+POST   /v1/sync                                         admin
+GET    /v1/sync/status                                  monitor
+POST   /v1/sync/offline                                 admin
+POST   /v1/sync/online                                  admin
+GET    /v1/sync/subscription                            monitor
+PUT    /v1/sync/subscription                            admin
+GET    /v1/stranded                                     admin
+POST   /v1/stranded                                     admin
+GET    /v1/stranded/none                                admin
 ";
 
 const PRINCIPALS: [&str; 9] = [
@@ -80,8 +95,8 @@ const PRINCIPALS: [&str; 9] = [
     "admin",
 ];
 
-fn routes() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    ROUTES.lines().filter(|line| !line.is_empty()).map(|line| {
+fn routes(own: &'static str) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    SHARED_ROUTES.lines().chain(own.lines()).filter(|line| !line.is_empty()).map(|line| {
         let mut words = line.split_whitespace();
         (words.next().unwrap(), words.next().unwrap(), words.next().unwrap())
     })
@@ -98,53 +113,102 @@ fn may(rights: &str, needed: &str) -> bool {
     }
 }
 
-#[test]
-fn every_route_asks_for_the_right_it_needs() {
-    let guarded = Guarded::start();
-    let tokens: Vec<_> =
-        (0..).zip(PRINCIPALS).map(|(at, rights)| (rights, guarded.token(&format!("p{at}"), rights))).collect();
-    for (method, path, needed) in routes() {
-        let (status, kind) = guarded.ask(method, path, None);
+/// Asks every route of the server at `url` with a token that has these rights.
+fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &str, token: &str) {
+    for (method, path, needed) in routes(own) {
+        let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
+        let is_part = path == "/v1/collections/items" && method == "GET" && rights.contains("items");
+        let expected = may(rights, needed) || is_part;
+        assert_ne!(status, 401, "{method} {path} with {rights}");
+        assert_eq!(kind != "not-allowed", expected, "{method} {path} with {rights}: {status} {kind}");
+    }
+}
+
+/// Asks every route without a valid token.
+fn check_refused(guarded: &Guarded, (url, own): (&str, &'static str), token: Option<&str>) {
+    for (method, path, needed) in routes(own) {
+        let (status, kind) = guarded.ask(method, &format!("{url}{path}"), token);
         assert_eq!(
             (status, &*kind) == (401, "unauthenticated"),
             needed != "-",
-            "{method} {path} without a token: {status}"
+            "{method} {path} with {token:?}: {status}"
         );
-        for (rights, token) in &tokens {
-            let (status, kind) = guarded.ask(method, path, Some(token));
-            let is_part = path == "/v1/collections/items" && method == "GET" && rights.contains("items");
-            let expected = may(rights, needed) || is_part;
-            assert_ne!(status, 401, "{method} {path} with {rights}");
-            assert_eq!(kind != "not-allowed", expected, "{method} {path} with {rights}: {status} {kind}");
+    }
+}
+
+pub(crate) fn check_refused_by_core(guarded: &Guarded, token: &str) {
+    check_refused(guarded, (&guarded.cluster.url(0), CORE_ROUTES), Some(token));
+}
+
+/// Fails if the tables lack an operation of the server's OpenAPI document. A route that the document lacks panics at its
+/// first request.
+fn check_complete(guarded: &Guarded, (url, own): (&str, &'static str)) {
+    let document = guarded.send(guarded.request("GET", &format!("{url}/openapi.json"), None));
+    for (described, operations) in document["paths"].as_object().unwrap() {
+        let is_example = |path: &str| {
+            let (listed, described) = (path.split('?').next().unwrap().split('/'), described.split('/'));
+            listed.clone().count() == described.clone().count()
+                && listed.zip(described).all(|(one, other)| one == other || other.starts_with('{'))
+        };
+        for name in operations.as_object().unwrap().keys() {
+            let is_listed = routes(own).any(|(method, path, _)| method.eq_ignore_ascii_case(name) && is_example(path));
+            assert!(is_listed, "{name} {described} is missing in the table");
         }
     }
 }
 
-/// A new route fails this test until it is in [`ROUTES`].
 #[test]
-fn every_route_is_in_the_table() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut files = vec![root.join("replicas/api/src/routes.rs")];
-    let folders = ["host/src/api", "host/src/api/automerge"].map(|folder| root.join(folder).read_dir().unwrap());
-    files.extend(folders.into_iter().flatten().map(|entry| entry.unwrap().path()).filter(|path| path.is_file()));
-    let listed: Vec<Vec<_>> =
-        routes().map(|(_, path, _)| path.split('?').next().unwrap().split('/').collect()).collect();
-    let mut found = 0;
-    for file in files {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let paths =
-            text.split('"').filter(|text| text.starts_with("/v1/") || text.ends_with("z") && text.starts_with('/'));
-        for path in paths {
-            let segments: Vec<_> = path.split('/').collect();
-            let is_like = |listed: &Vec<&str>| {
-                listed.len() == segments.len()
-                    && listed.iter().zip(&segments).all(|(one, other)| one == other || other.starts_with('{'))
-            };
-            assert!(listed.iter().any(is_like), "{path} in {} is missing in the table", file.display());
-            found += 1;
-        }
+fn every_route_of_a_core_node_asks_for_the_right_it_needs() {
+    let guarded = Guarded::start();
+    let server = (&*guarded.cluster.url(0), CORE_ROUTES);
+    check_complete(&guarded, server);
+    check_refused(&guarded, server, None);
+    for rights in PRINCIPALS {
+        let token = guarded.token("tester", rights);
+        check_rights(&guarded, server, rights, &token);
+        guarded.operator(&["token", "revoke", "tester"]).unwrap();
+        check_refused(&guarded, server, Some(&token));
     }
-    assert!(found > 20, "{found}");
+    let jwt = guarded.enrol("shop", &guarded.enrolment_token("shop", "write:items")).unwrap();
+    check_rights(&guarded, server, "write:items", &jwt);
+    let signature = jwt.rsplit('.').next().unwrap();
+    check_refused(&guarded, server, Some(&format!("{jwt}.{signature}")));
+    // The same name with another key, and a token of another cluster.
+    let other = Guarded::start();
+    check_refused(&guarded, server, Some(&other.enrol("shop", &other.enrolment_token("shop", "write")).unwrap()));
+    check_refused(&guarded, server, Some(&other.token("tester", "admin")));
+    guarded.operator(&["replica", "block", "shop"]).unwrap();
+    check_refused(&guarded, server, Some(&jwt));
+}
+
+#[test]
+fn every_route_of_an_edge_asks_for_the_right_it_needs() {
+    let guarded = Guarded::start();
+    let edge = GuardedEdge::start(&guarded, &["--http-plain"]);
+    let server = (&*format!("http://{}", edge.address), EDGE_ROUTES);
+    check_complete(&guarded, server);
+    check_refused(&guarded, server, None);
+    check_refused(&guarded, server, Some(&guarded.token("of-the-core", "admin")));
+    for rights in PRINCIPALS {
+        let token = edge.token("tester", rights);
+        check_rights(&guarded, server, rights, &token);
+        edge.operator(&["token", "revoke", "tester"]).unwrap();
+        check_refused(&guarded, server, Some(&token));
+    }
+}
+
+/// Each push leaves a watermark for its name, even if all its changes are refused.
+#[test]
+fn a_token_that_may_only_read_cannot_claim_the_name_of_an_edge() {
+    let guarded = Guarded::start();
+    let (replica, shard) = ("shop".parse().unwrap(), ShardId::new(0));
+    let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes([7; 16]) };
+    let before = ChainMark::start(&replica, &incarnation, shard).chain;
+    let (timeline, changes) = (Timeline::from_bytes([1; 16]), vec![vec![0].into()]);
+    let push = Push { replica, incarnation, timeline, shard, first: 1, before, after: None, secret: None, changes };
+    let request = guarded.request("POST", "/v1/sync", Some(&guarded.token("reader", "read")));
+    let answer = guarded.send(request.body(frame::encode(&Request::Push(push)).unwrap()));
+    assert_eq!(answer["type"], "urn:skerry:problem:not-allowed");
 }
 
 #[test]
@@ -166,24 +230,6 @@ fn damaged_and_revoked_tokens_are_refused() {
     let audit = guarded.operator(&["audit", "--limit", "1"]).unwrap();
     let newest = audit.lines().nth(1).unwrap();
     assert!(newest.ends_with("DELETE /v1/tokens/reader") && newest.contains("the local operator"), "{audit}");
-}
-
-/// A stream that began with a valid token ends when the token is revoked.
-#[test]
-fn a_revoked_token_ends_streams() {
-    let guarded = Guarded::start();
-    let token = guarded.token("follower", "read");
-    let mut changes = guarded.runtime.block_on(async {
-        let request = guarded.request("GET", "/v1/changes?resolved=1", Some(&token));
-        let mut answer = request.send().await.unwrap();
-        assert!(answer.chunk().await.unwrap().is_some());
-        answer
-    });
-    guarded.operator(&["token", "revoke", "follower"]).unwrap();
-    guarded.runtime.block_on(async {
-        let ends = async { while let Ok(Some(_)) = changes.chunk().await {} };
-        timeout(PATIENCE, ends).await.unwrap();
-    });
 }
 
 /// An edge knows the rights of its token, and refuses writes beyond them.

@@ -3,10 +3,8 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use serde_json::json;
-use skerry_tests::processes::{Cluster, Edge, PATIENCE, free_port, http, http_client, until};
+use skerry_tests::processes::{Cluster, Edge, PATIENCE, free_port, http, until};
 
-use super::certificates::Certificates;
 use super::guarded::BINARIES;
 
 /// Runs `serve --check` with this configuration file.
@@ -16,6 +14,7 @@ fn checked(program: &str, text: &str, variable: (&str, &str), arguments: &[&str]
     let mut command = Command::new(program);
     command.current_dir(folder.path()).env_remove("SKERRY_DATA").env(variable.0, variable.1);
     let ran = command.args(["serve", "--config", "skerry.toml", "--check"]).args(arguments).output().unwrap();
+    assert!(matches!(ran.status.code(), Some(0 | 1)), "{ran:?}");
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if ran.status.success() { Ok(text(ran.stdout)) } else { Err(text(ran.stderr)) }
 }
@@ -54,48 +53,15 @@ fn a_wrong_configuration_is_named_with_its_line() {
     check_refused("http-cert = \"cert.pem\"\nhttp-key = \"key.pem\"", "cannot read cert.pem");
 }
 
-/// Alert rules and panels are worthless if a metric has another name.
+/// `systemctl reload` sends SIGHUP.
 #[test]
-fn alerts_and_dashboard_name_metrics_that_exist() {
-    let certificates = Certificates::new();
-    let files = [("--node-ca", "ca.pem"), ("--node-cert", "node-1.pem"), ("--node-key", "node-1-key.pem")];
-    let options: Vec<_> = files.iter().flat_map(|(name, file)| [(*name).to_owned(), certificates.file(file)]).collect();
-    let options: Vec<_> = options.iter().map(String::as_str).collect();
-    let cluster = Cluster::start_with(BINARIES, 1, 1, &options);
-    // Some metrics exist once they count something: a conflict, an edge, its change, and a refused request.
-    cluster.cli(&["collection", "create", "items", "--policy", "json"]).unwrap();
-    let documents = format!("{}/v1/collections/items/documents", cluster.url(0));
-    let put = |query: &str, n: u32| {
-        let (status, answer) = http(&format!("{documents}/b{query}"), "PUT", Some(&json!({ "n": n }))).unwrap();
-        assert!(status < 300, "{answer}");
-    };
-    put("", 1);
-    let first = http(&documents, "GET", None).unwrap().1["documents"][0]["etag"].as_str().unwrap().to_owned();
-    put("", 2);
-    put(&format!("?base={}", first.trim_matches('"')), 3);
-    let edge = Edge::start(&cluster, "shop");
-    edge.synced();
-    let (item, sync) = ("/v1/collections/items/documents/a", "/v1/sync");
-    assert_eq!(http(&format!("{}{item}", edge.url()), "PUT", Some(&json!({}))).unwrap().0, 201);
-    edge.synced();
-    assert_eq!(http(&format!("{}{sync}", cluster.url(0)), "POST", Some(&json!({}))).unwrap().0, 400);
-    let page = text(&format!("{}/metrics", cluster.url(0)));
-    let read = |name| std::fs::read_to_string(format!("{}/../deploy/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let both = read("alerts.yml") + &read("dashboard.json");
-    let names: Vec<_> = both.split(|char: char| !char.is_ascii_alphanumeric() && char != '_').collect();
-    let names = names.iter().filter(|name| name.starts_with("skerry_"));
-    let mut found = 0;
-    for name in names {
-        let family = name.trim_end_matches("_total").trim_end_matches("_info").trim_end_matches("_bucket");
-        assert!(page.contains(&format!("# TYPE {family} ")), "{name}");
-        found += 1;
+fn a_reload_does_not_end_a_server_without_certificates() {
+    let mut cluster = Cluster::start(BINARIES, 1, 1);
+    let mut edge = Edge::start(&cluster, "shop");
+    for process in [edge.process(), cluster.node(0)] {
+        process.signal("HUP");
+        assert!(process.stop(), "{}", process.said());
     }
-    assert!(found > 25, "{found}");
-}
-
-fn text(url: &str) -> String {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { http_client().build().unwrap().get(url).send().await.unwrap().text().await.unwrap() })
 }
 
 /// systemd gives the service a socket, and waits for the message that it is ready.

@@ -4,22 +4,29 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::Instant;
 
-use skerry_api::limits::SILENCE_MAX;
+use parking_lot::Mutex;
+use skerry_api::limits::{HEAD_BYTES_MAX, SILENCE_MAX};
 use skerry_api::open_files;
 use skerry_tests::processes::{Cluster, memory};
+use skerry_tls::Trust;
 
 use super::certificates::Certificates;
-use super::guarded::BINARIES;
+use super::guarded::{BINARIES, Guarded, RawRequest};
 
 /// Silent connections, more than a server keeps open.
 const SILENT: usize = 5_000;
 /// Memory that a node may use for them.
 const GROWTH_BYTES_MAX: u64 = 200 << 20;
 
+/// Held by one test at a time, because together they could need more open files than a process may have.
+static TURN: Mutex<()> = Mutex::new(());
+
 /// Opens silent connections which begin with `start`, while others ask for a document.
-fn check(cluster: &Cluster, start: &[u8]) {
+fn check(guarded: Guarded, start: &[u8]) {
+    let token = guarded.token("me", "admin");
+    let cluster = guarded.cluster.with_token(&token);
+    let _turn = TURN.lock();
     open_files::raise();
-    cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
     cluster.cli(&["put", "items", "lantern", "{\"n\":1}"]).unwrap();
     let before = memory(cluster.process_id(0), "VmRSS");
     let url = cluster.url(0);
@@ -42,19 +49,31 @@ fn check(cluster: &Cluster, start: &[u8]) {
 
 #[test]
 fn half_a_request_keeps_nobody_out() {
-    check(&Cluster::start(BINARIES, 1, 1), b"GET /v1/collections HTTP/1.1\r\nHost: 127");
+    check(Guarded::of(Cluster::start(BINARIES, 1, 1), Trust::Nobody), b"GET /v1/collections HTTP/1.1\r\nHost: 127");
 }
 
 #[test]
 fn an_unfinished_handshake_keeps_nobody_out() {
     let certificates = Certificates::new();
-    let files = [("--http-cert", "node-1.pem"), ("--http-key", "node-1-key.pem")];
-    let options: Vec<_> = files.iter().flat_map(|(name, file)| [(*name).to_owned(), certificates.file(file)]).collect();
-    let options: Vec<_> = options.iter().map(String::as_str).collect();
-    let authority = certificates.file("ca.pem");
-    let cluster = Cluster::start_secured(BINARIES, 1, 1, &options, authority.as_ref());
-    let socket = format!("unix:{}", cluster.data(0).join("admin.sock").display());
-    let token = cluster.cli_through(&socket, &["token", "create", "me", "--may", "admin"]).unwrap();
     // The head of a ClientHello whose rest never comes.
-    check(&cluster.with_token(token.trim_end()), &[0x16, 3, 1, 2, 0, 1]);
+    check(Guarded::secured(&certificates, 1, 1), &[0x16, 3, 1, 2, 0, 1]);
+}
+
+#[test]
+fn half_an_enrolment_keeps_nobody_out() {
+    check(Guarded::start(), b"POST /v1/enrol HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\n{");
+}
+
+#[test]
+fn the_missing_body_of_a_refused_request_keeps_nobody_out() {
+    check(Guarded::start(), b"POST /v1/tokens HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\n");
+}
+
+#[test]
+fn a_long_head_is_refused() {
+    let guarded = Guarded::start();
+    let mut stream = TcpStream::connect(guarded.cluster.url(0).trim_start_matches("http://")).unwrap();
+    // The server does not wait for the end.
+    let _ = write!(stream, "GET /metrics HTTP/1.1\r\nAuthorization: Bearer {}", "A".repeat(HEAD_BYTES_MAX));
+    RawRequest(stream).hear("431 Request Header Fields Too Large");
 }

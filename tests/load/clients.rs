@@ -41,10 +41,15 @@ impl Report {
 
 /// Runs the load with one thread of wrk.
 pub(super) fn run(load: Load<'_>) -> Report {
+    run_with(load, &[])
+}
+
+/// Like [`run`], with more options for wrk.
+pub(super) fn run_with(load: Load<'_>, options: &[&str]) -> Report {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/load/load.lua");
     let (connections, time) = (load.connections.to_string(), format!("{}s", load.time.as_secs()));
     let mut wrk = Command::new("wrk");
-    wrk.args(["-t1", "-c", &connections, "-d", &time, "--timeout", "10s", "-s", script, load.url, "--"]);
+    wrk.args(options).args(["-t1", "-c", &connections, "-d", &time, "--timeout", "10s", "-s", script, load.url, "--"]);
     wrk.args([load.system, load.operation, &load.keys.to_string(), &format!("of-{}-", load.keys)]);
     let out = wrk.output().expect("wrk is installed (Debian: apt-get install wrk)");
     let out = String::from_utf8_lossy(&out.stdout);

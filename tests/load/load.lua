@@ -27,7 +27,7 @@ local requests = {
   skerry = {
     put = function(value)
       local body = '{"v":"' .. value:sub(1, 200 - #'{"v":""}') .. '"}'
-      local headers = { ["Content-Type"] = "application/json" }
+      local headers = { ["Content-Type"] = "application/json", Authorization = wrk.headers.Authorization }
       return function(key) return wrk.format("PUT", "/v1/collections/load/documents/" .. key, headers, body) end
     end,
     get = function()

@@ -32,3 +32,5 @@ mod restore;
 mod table;
 #[cfg(test)]
 mod time;
+#[cfg(test)]
+mod tokens;

@@ -1,13 +1,13 @@
 //! Clients of automerge-repo 2.5.6, in JavaScript, together with edges and HTTP clients.
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+mod client;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use skerry_tests::processes::{Binaries, Cluster, Edge, http, metrics, until};
+
+pub(super) use self::client::{Client, installed};
 
 const BINARIES: Binaries =
     Binaries { skerry: env!("CARGO_BIN_EXE_skerry-under-test"), edge: env!("CARGO_BIN_EXE_skerry-edge-under-test") };
@@ -15,71 +15,6 @@ const BINARIES: Binaries =
 /// The release build that SKERRY_BINARY names. Without that variable, the binaries under test.
 pub(super) fn binaries() -> Binaries {
     std::env::var("SKERRY_BINARY").map_or(BINARIES, |_| super::skerry::binaries())
-}
-
-/// Installs the packages that the clients need, in a temporary folder.
-pub(super) fn installed() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    for file in ["package.json", "package-lock.json", "client.mjs"] {
-        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/automerge_repo").join(file);
-        std::fs::copy(from, folder.path().join(file)).unwrap();
-    }
-    // `npm ci` would need the packages of all platforms in the lock file.
-    let command = ["install", "--no-audit", "--no-fund", "--ignore-scripts", "--omit=optional"];
-    let installed = Command::new("npm").args(command).current_dir(folder.path()).output().unwrap();
-    assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
-    folder
-}
-
-/// A process with one client.
-pub(super) struct Client {
-    process: Child,
-    asks: ChildStdin,
-    says: BufReader<ChildStdout>,
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Client {
-    pub(super) fn start(packages: &Path, core: &str, storage: Option<&Path>) -> Self {
-        let url = format!("{}/v1/sync/automerge", core.replace("http://", "ws://"));
-        let mut process = Command::new("node")
-            .arg("client.mjs")
-            .arg(url)
-            .args(storage)
-            .current_dir(packages)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (asks, says) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
-        Self { process, asks, says }
-    }
-
-    pub(super) fn try_ask(&mut self, command: &Value) -> Result<Value, String> {
-        writeln!(self.asks, "{command}").unwrap();
-        let mut line = String::new();
-        self.says.read_line(&mut line).unwrap();
-        let answer: Value = serde_json::from_str(&line).unwrap();
-        match &answer["error"] {
-            Value::Null => Ok(answer["ok"].clone()),
-            error => Err(error.to_string()),
-        }
-    }
-
-    pub(super) fn ask(&mut self, command: &Value) -> Value {
-        self.try_ask(command).unwrap()
-    }
-
-    /// Waits until the client's copy of a document equals `expected`.
-    pub(super) fn reads(&mut self, url: &str, expected: &Value) {
-        until(format!("a client to read {expected}"), || (self.ask(&json!(["read", url])) == *expected).then_some(()));
-    }
 }
 
 fn documents(core: &str, collection: &str) -> String {

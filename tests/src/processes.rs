@@ -242,6 +242,11 @@ impl Cluster {
         self.access.is_next_release = is_next;
     }
 
+    /// Lets all later commands, nodes and edges use other programs.
+    pub fn set_binaries(&mut self, binaries: Binaries) {
+        self.binaries = binaries;
+    }
+
     /// Starts one more node. It waits until it is added to the cluster.
     pub fn add_node(&mut self) -> usize {
         self.ports.push((free_port(), free_port()));

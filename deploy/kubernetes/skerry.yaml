@@ -64,8 +64,9 @@ metadata:
 spec:
   serviceName: skerry
   replicas: 1
-  # With the default policy, a pod that is not ready would not be restarted when its options change.
-  podManagementPolicy: Parallel
+  # Otherwise a new image would restart all three nodes at once.
+  updateStrategy:
+    type: OnDelete
   selector:
     matchLabels:
       app: skerry
@@ -111,7 +112,15 @@ spec:
               path: /healthz
               port: http
               scheme: HTTPS
-            initialDelaySeconds: 30
+            timeoutSeconds: 5
+          # After a crash, a node replays its journals before it answers.
+          startupProbe:
+            httpGet:
+              path: /healthz
+              port: http
+              scheme: HTTPS
+            periodSeconds: 5
+            failureThreshold: 360
           readinessProbe:
             httpGet:
               path: /readyz
@@ -158,8 +167,9 @@ metadata:
 spec:
   serviceName: skerry
   replicas: 1
-  # With the default policy, a pod that is not ready would not be restarted when its options change.
-  podManagementPolicy: Parallel
+  # Otherwise a new image would restart all three nodes at once.
+  updateStrategy:
+    type: OnDelete
   selector:
     matchLabels:
       app: skerry
@@ -205,7 +215,15 @@ spec:
               path: /healthz
               port: http
               scheme: HTTPS
-            initialDelaySeconds: 30
+            timeoutSeconds: 5
+          # After a crash, a node replays its journals before it answers.
+          startupProbe:
+            httpGet:
+              path: /healthz
+              port: http
+              scheme: HTTPS
+            periodSeconds: 5
+            failureThreshold: 360
           readinessProbe:
             httpGet:
               path: /readyz
@@ -252,8 +270,9 @@ metadata:
 spec:
   serviceName: skerry
   replicas: 1
-  # With the default policy, a pod that is not ready would not be restarted when its options change.
-  podManagementPolicy: Parallel
+  # Otherwise a new image would restart all three nodes at once.
+  updateStrategy:
+    type: OnDelete
   selector:
     matchLabels:
       app: skerry
@@ -299,7 +318,15 @@ spec:
               path: /healthz
               port: http
               scheme: HTTPS
-            initialDelaySeconds: 30
+            timeoutSeconds: 5
+          # After a crash, a node replays its journals before it answers.
+          startupProbe:
+            httpGet:
+              path: /healthz
+              port: http
+              scheme: HTTPS
+            periodSeconds: 5
+            failureThreshold: 360
           readinessProbe:
             httpGet:
               path: /readyz

@@ -1,5 +1,7 @@
 //! `cargo xtask dist`: an archive for Linux with both programs, their manual pages, completions, systemd units and
 //! licences. The programs are linked statically. Two runs with the same sources and the same compiler give the same bytes.
+//!
+//! The C library is musl. A static glibc would still load modules of the system to resolve host names, and can crash in them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::consts::ARCH;
@@ -21,13 +23,15 @@ const SHELLS: [(&str, &str); 3] = [
     ("zsh", "zsh/site-functions/_PROGRAM"),
     ("fish", "fish/vendor_completions.d/PROGRAM.fish"),
 ];
-/// Files of the repository, and where they go in the archive.
-const FILES: [(&str, &str); 10] = [
+/// Files of the repository and of Debian's package musl, and where they go in the archive.
+const FILES: [(&str, &str); 12] = [
     ("README.md", "share/doc/skerry/README.md"),
     ("CHANGELOG.md", "share/doc/skerry/CHANGELOG.md"),
     ("LICENSE-APACHE", "share/doc/skerry/LICENSE-APACHE"),
     ("LICENSE-MIT", "share/doc/skerry/LICENSE-MIT"),
+    ("/usr/share/doc/musl/copyright", "share/doc/skerry/LICENSE-musl"),
     ("deploy/skerry.toml", "share/doc/skerry/skerry.toml"),
+    ("deploy/edge.toml", "share/doc/skerry/edge.toml"),
     ("deploy/alerts.yml", "share/doc/skerry/alerts.yml"),
     ("deploy/dashboard.json", "share/doc/skerry/dashboard.json"),
     ("docs/operating.md", "share/doc/skerry/operating.md"),
@@ -52,7 +56,7 @@ pub(crate) enum Error {
 /// # Errors
 /// [`Error`] if a program cannot be built, or a file not be written.
 pub(crate) fn run() -> Result<String, Error> {
-    let target = format!("{ARCH}-unknown-linux-gnu");
+    let target = format!("{ARCH}-unknown-linux-musl");
     let built = build(&target)?;
     let dist = PathBuf::from("target/dist");
     // The Containerfile takes the programs from here.
@@ -70,10 +74,15 @@ pub(crate) fn run() -> Result<String, Error> {
             write(&folder.join("share").join(place.replace("PROGRAM", program)), script.as_bytes())?;
         }
     }
+    // The Containerfile copies this folder, because an image without a shell cannot create folders.
+    write(&dist.join("empty/.keep"), &[])?;
     for (from, to) in FILES {
         copy(Path::new(from), &folder.join(to))?;
     }
     write(&folder.join("share/doc/skerry/THIRD-PARTY-LICENSES"), licences(&target)?.as_bytes())?;
+    let toolchain = PathBuf::from(output(Command::new("rustc").args(["--print", "sysroot"]))?.trim_end());
+    let licence = toolchain.join("share/doc/rust/COPYRIGHT-library.html");
+    copy(&licence, &folder.join("share/doc/skerry/LICENSE-rust-std.html"))?;
 
     let name = format!("skerry-{VERSION}-{ARCH}-linux");
     let archive = dist.join(format!("{name}.tar.gz"));
@@ -91,7 +100,7 @@ fn build(target: &str) -> Result<PathBuf, Error> {
     let here = std::env::current_dir().map_err(at(Path::new(".")))?;
     // Error messages of the programs name source files. They must not depend on where the sources are.
     let flags = format!(
-        "--cfg tokio_unstable -C target-feature=+crt-static --remap-path-prefix={}=/cargo --remap-path-prefix={}=/skerry",
+        "--cfg tokio_unstable --remap-path-prefix={}=/cargo --remap-path-prefix={}=/skerry",
         cargo_home.display(),
         here.display()
     );
@@ -101,7 +110,8 @@ fn build(target: &str) -> Result<PathBuf, Error> {
     let status = cargo.env("RUSTFLAGS", flags).status();
     let status = status.map_err(|source| Error::Run { program: "cargo".to_owned(), source })?;
     if !status.success() {
-        return Err(Error::Failed { program: "cargo build".to_owned(), output: "see above".to_owned() });
+        let output = format!("see above; it needs `rustup target add {target}` and musl-gcc (Debian: musl-tools)");
+        return Err(Error::Failed { program: "cargo build".to_owned(), output });
     }
     let built = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
     Ok(built.join(target).join("dist"))

@@ -129,5 +129,10 @@ fn clients_follow_a_new_authority() {
         cluster = cluster.trusting(&PathBuf::from(known.file("ca.pem")));
         let answer = cluster.cli(&["get", "items", "lantern"]).unwrap_err();
         assert!(answer.contains(expected), "{answer}");
+        // curl uses another library for TLS.
+        let url = format!("{}/v1/collections", cluster.url(0));
+        let ran = Command::new("curl").args(["-sS", "--stderr", "-", "--cacert", &known.file("ca.pem"), &url]).output();
+        let answer = String::from_utf8(ran.unwrap().stdout).unwrap();
+        assert!(answer.contains(expected), "{answer}");
     }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use skerry_tests::processes::{Cluster, Edge};
+use skerry_tls::Trust;
 
 use super::guarded::{BINARIES, Guarded};
 
@@ -24,7 +25,10 @@ fn servers_answer_as_they_describe_with_schemathesis() {
     let edge = Edge::start(&cluster, "shop");
     check(&edge.url(), &[]);
     check(&cluster.url(0), &[]);
-    let guarded = Guarded::start();
-    let token = format!("Authorization: Bearer {}", guarded.token("tester", "admin"));
-    check(&guarded.cluster.url(0), &["--header", &token]);
+    // Schemathesis would find a token of the cluster in the list, and revoke it.
+    let (secret, file) = ("s".repeat(32), cluster.folder().join("secret").display().to_string());
+    std::fs::write(&file, &secret).unwrap();
+    let guarded =
+        Guarded::of(Cluster::start_with(BINARIES, 1, 1, &["--http-plain", "--admin-token-file", &file]), Trust::Nobody);
+    check(&guarded.cluster.url(0), &["--header", &format!("Authorization: Bearer {secret}")]);
 }

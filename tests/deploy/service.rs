@@ -49,6 +49,8 @@ fn a_wrong_configuration_is_named_with_its_line() {
     check_refused("node-id = \"one\"", "skerry.toml, line 1: invalid value 'one' for '--node-id <N>'");
     check_refused("node-id = 1\nnode-id = 2", "skerry.toml, line 2: duplicate key");
     check_refused("http = \"0.0.0.0:7400\"", "so it needs a certificate");
+    check_refused("node-id = 1", "belongs to no cluster yet");
+    check_refused("bootstrap = true\ndata = \"skerry.toml/data\"", "not a directory");
     check_refused("http-cert = \"cert.pem\"", "--http-key");
     check_refused("http-cert = \"cert.pem\"\nhttp-key = \"key.pem\"", "cannot read cert.pem");
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
-use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use skerry_api::access::{Freshness, Principal, Principals, Proof};
 use skerry_channel::rights::Rights;
@@ -302,7 +302,12 @@ impl Principals for AccessService {
     fn find<'a>(&'a self, text: &'a str, freshness: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
         let shard = self.0.node.catalog_shard();
         if freshness == Freshness::Recent && !shard.grants.was_current_within(IN_TOUCH) {
-            return self.0.node.read_index(shard).and_then(|()| self.find(text, Freshness::Any)).boxed();
+            return Box::pin(async move {
+                // Only known senders cause a question to the leader.
+                let Some(_) = self.find(text, Freshness::Any).await? else { return Ok(None) };
+                self.0.node.read_index(shard).await?;
+                self.find(text, Freshness::Any).await
+            });
         }
         let (hash, now) = (TokenHash::of(text), self.0.node.clock().now_ms());
         // Noted before the row is read, so that no later change is missed.

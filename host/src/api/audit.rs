@@ -70,12 +70,14 @@ pub(super) async fn record(
     }
     let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
     let from = request.extensions().get::<Client>().map_or_else(String::new, |client| client.address.to_string());
-    let (refused, was_refused) = oneshot::channel();
+    let (succeeded, has_succeeded) = oneshot::channel();
     // On its own task, because this function is cancelled when the client leaves.
     let recording = tokio::spawn(async move {
-        if was_refused.await == Ok(true) {
-            return;
-        }
+        let path = match has_succeeded.await {
+            Ok(true) => path,
+            Ok(false) => return,
+            Err(_never_sent) => path + " (outcome unknown)",
+        };
         tracing::info!(%principal, from, %method, path, "administrative request");
         let (principal, time_ms) = (principal.to_string(), SystemClock.now_ms());
         if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
@@ -84,10 +86,9 @@ pub(super) async fn record(
     });
     let response = next.run(request).await;
     let outcome = response.extensions().get::<Problem>().and_then(|problem| problem.outcome);
-    let is_done = response.status().is_success();
-    // The task ends early only if the node is stopping.
-    let _ = refused.send(!is_done && outcome != Some(Outcome::Unknown));
-    if is_done {
+    if outcome != Some(Outcome::Unknown) {
+        // Both fail only if the node is stopping.
+        let _ = succeeded.send(response.status().is_success());
         let _ = recording.await;
     }
     response

@@ -10,11 +10,15 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::OPEN_METRICS;
 use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::Services;
-use crate::env::executor::compute;
+use crate::env::executor::compute_apart;
 use crate::telemetry::metrics::Metrics;
+
+/// Held while a page is rendered.
+static RENDERING: Semaphore = Semaphore::const_new(1);
 
 pub(super) fn routes(services: Services, metrics: Metrics) -> Router {
     Router::new().route("/metrics", get(show)).with_state((services, metrics))
@@ -28,9 +32,13 @@ async fn show(State((services, metrics)): State<(Services, Metrics)>) -> Result<
     let Services { node, documents, plugins, archive, sync, .. } = services.clone();
     metrics.census().refresh(&node);
     let edges = sync.contacts_of_all().await;
-    // On another thread, because it reads a row for each edge.
-    let render = move || metrics.render(&node, &documents, &plugins, &archive, &sync, &edges);
-    let page = compute(services.node.readers(), render).await;
+    let turn = RENDERING.acquire().await;
+    // On a thread of its own, because it reads a row for each edge and must also work when the node is overloaded.
+    let render = move || {
+        let _turn = turn;
+        metrics.render(&node, &documents, &plugins, &archive, &sync, &edges)
+    };
+    let page = compute_apart(services.node.readers(), render).await;
     let page = page.ok_or_else(|| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded"))?;
     Ok(([(CONTENT_TYPE, OPEN_METRICS)], page).into_response())
 }

@@ -180,13 +180,14 @@ impl Certificates {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Every node is a TLS client and a TLS server.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
         Ok(params)
     }
 
     fn params(hosts: Vec<String>, name: &str, days: u64) -> Result<CertificateParams, Error> {
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name.push(DnType::CommonName, name);
+        // All authorities have the same name. Without this, OpenSSL takes a new one that the old one signed for self-signed.
+        params.use_authority_key_identifier_extension = true;
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
         // Valid from an hour ago, because the clocks of the nodes differ.
         params.not_before = (now - Duration::from_secs(3_600)).into();

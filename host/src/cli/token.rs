@@ -88,8 +88,9 @@ impl Token {
                     if core.is_empty() {
                         output.note(&format!("the edge will connect to {}; --core names other URLs", cores.join(", ")));
                     }
-                    let authority = remote.authority()?.filter(|_| uses_tls(&cores));
-                    if authority.is_none() && uses_tls(&cores) {
+                    let uses_tls = !with_tls(&cores).is_empty();
+                    let authority = remote.authority()?.filter(|_| uses_tls);
+                    if authority.is_none() && uses_tls {
                         let note = "the edge will only trust certificates of public authorities: if an authority of your own \
                                     signs those of the core, repeat this with --ca";
                         output.note(note);
@@ -107,14 +108,16 @@ impl Token {
     }
 }
 
-/// The addresses of all nodes. If the nodes speak plain HTTP behind a proxy, the address of the proxy.
+/// The URLs of the nodes that speak TLS. If there are none, the URLs of a proxy with TLS that the client uses, or else
+/// those of all nodes.
 async fn urls_for_edges(client: &Client) -> Result<Vec<String>, cli::Error> {
     let members: Vec<_> = client.cluster().await?.members.into_iter().map(|member| member.http).collect();
-    Ok(if uses_tls(client.nodes()) && !uses_tls(&members) { client.nodes().to_vec() } else { members })
+    let secured = [&members, client.nodes()].map(with_tls).into_iter().find(|urls| !urls.is_empty());
+    Ok(secured.unwrap_or(members))
 }
 
-fn uses_tls(urls: &[String]) -> bool {
-    urls.iter().any(|url| url.starts_with("https:"))
+fn with_tls(urls: &[String]) -> Vec<String> {
+    urls.iter().filter(|url| url.starts_with("https:")).cloned().collect()
 }
 
 /// A name for an enrolment token that was given none: `enrol-shop-1-` and the time.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
-use skerry_api::listen::{Exposure, HttpOptions, ListenError, Listener};
+use skerry_api::listen::{HttpOptions, ListenError, Listener};
 use skerry_api::memory::ANSWERS;
 use skerry_api::metrics::ServerMetrics;
 use skerry_api::open_files;
@@ -24,7 +24,6 @@ use skerry_model::NodeId;
 use skerry_model::env::{SystemClock, SystemRandom};
 use skerry_store::disk::FolderDisk;
 use skerry_store::{LogDb, LogWriter, Mode, StateWriter};
-use skerry_tls::PemFile;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -131,7 +130,8 @@ pub enum Error {
     Http(#[source] std::io::Error),
 }
 
-/// Checks whether a node could start with these options, without starting anything.
+/// Checks whether a node could start with these options, without starting anything. It opens no database and takes no
+/// port, because the node may be running with its old options.
 ///
 /// # Errors
 /// See [`Error`].
@@ -146,10 +146,11 @@ pub fn check(options: &ServeOptions) -> Result<(), Error> {
             files.check_host(&own.node)?;
         }
     }
-    if let Exposure::Secured(files) = &options.http.exposure {
-        PemFile::read(&files.certificate)?.check_expiry()?;
+    options.http.check()?;
+    if !options.bootstrap && options.members.len() == 1 && !options.data.join("log").exists() {
+        return Err(StartError::Alone.into());
     }
-    Ok(options.http.check()?)
+    Ok(())
 }
 
 /// Runs a node until `stop` is cancelled or the node fails. Calls `ready` once the node serves requests.
@@ -253,7 +254,7 @@ fn check_folder(data: &Path) -> Result<(), StartError> {
     if data.join(core_folder(NodeId::new(1))).exists() {
         return Err(StartError::DevFolder { path: data.to_owned() });
     }
-    Ok(())
+    skerry_store::folder::check(data).map_err(|source| StartError::Folder { path: data.to_owned(), source })
 }
 
 fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<start::Options, StartError> {

@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::limits::TENURE_CHECKED_EVERY;
 use crate::problem::ProblemResponse;
-use crate::serve::Client;
+use crate::serve::set_anonymous;
 
 /// The route on which a ticket takes the place of a token.
 pub const AUTOMERGE: &str = "/v1/sync/automerge";
@@ -203,19 +203,18 @@ pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, nex
     };
     let needed = rule(request.method(), request.uri());
     if let Ok(Needed::Nothing) = needed {
+        set_anonymous(&request, true);
         request.extensions_mut().insert(Principal::unknown());
         return next.run(request).await;
     }
     // Watched from before the check, so that no change is missed.
     let changes = principals.changes();
-    let sender = identify(&**principals, request.method(), request.uri(), request.headers());
-    let principal = match sender.await.and_then(|principal| authorize(principal, needed?)) {
+    let sender = identify(&**principals, request.method(), request.uri(), request.headers()).await;
+    set_anonymous(&request, sender.is_err());
+    let principal = match sender.and_then(|principal| authorize(principal, needed?)) {
         Ok(principal) => principal,
         Err(problem) => return ProblemResponse(problem).into_response(),
     };
-    if let Some(client) = request.extensions().get::<Client>() {
-        client.set_anonymous(false);
-    }
     let tenure =
         Tenure(Arc::new(Admitted { principals: Arc::clone(principals), principal: principal.clone(), changes }));
     request.extensions_mut().insert(principal);

@@ -173,7 +173,7 @@ pub struct AuditEntry {
     pub from: String,
     /// The HTTP method.
     pub method: String,
-    /// The path of the request.
+    /// The path of the request. ` (outcome unknown)` follows if the request may or may not have had an effect.
     pub path: String,
 }
 

@@ -24,7 +24,7 @@ use tower_http::set_header::SetResponseHeaderLayer;
 use crate::access::{Access, Rule, admit};
 use crate::problem::ProblemResponse;
 use crate::refusals;
-use crate::serve::Client;
+use crate::serve::{Client, set_anonymous};
 
 /// Tells whether a page of another site caused the request (Fetch Metadata, W3C).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -100,14 +100,15 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
     let Guard { allowed, access, rule } = &*guard;
     let answer = |request, next| admit(access, *rule, request, next);
     let client = request.extensions().get::<Client>().cloned();
-    if let (Some(client), Access::Guarded(_)) = (&client, access) {
-        client.set_anonymous(true);
+    let preflight =
+        request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+    let judged = judge(allowed, access, &request);
+    if matches!(access, Access::Guarded(_)) && (preflight || judged.is_err()) {
+        set_anonymous(&request, true);
     }
-    let response = match judge(allowed, access, &request) {
+    let response = match judged {
         Ok(None) => answer(request, next).await,
         Ok(Some(origin)) => {
-            let preflight =
-                request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
             let mut response =
                 if preflight { StatusCode::NO_CONTENT.into_response() } else { answer(request, next).await };
             let headers = response.headers_mut();

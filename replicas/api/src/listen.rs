@@ -75,17 +75,19 @@ impl HttpOptions {
         }
     }
 
-    /// Checks that the certificate can be used, if there is one.
+    /// Checks that this machine has the IP address, and that the certificate can be used. The port may be in use.
     ///
     /// # Errors
-    /// [`skerry_tls::Error`] names the file.
-    pub fn check(&self) -> Result<(), skerry_tls::Error> {
-        match &self.exposure {
-            Exposure::Local | Exposure::Proxied => Ok(()),
-            Exposure::Secured(files) => {
-                skerry_tls::server(&PemFile::read(&files.certificate)?, &PemFile::read(&files.key)?).map(drop)
-            }
+    /// [`ListenError`].
+    pub fn check(&self) -> Result<(), ListenError> {
+        let address = self.address;
+        let mut any_port = address;
+        any_port.set_port(0);
+        std::net::TcpListener::bind(any_port).map_err(|source| ListenError::Bind { address, source })?;
+        if let Exposure::Secured(files) = &self.exposure {
+            skerry_tls::server(&PemFile::read(&files.certificate)?, &PemFile::read(&files.key)?)?;
         }
+        Ok(())
     }
 
     /// Whom the server trusts. `others` are the principals besides the one with the secret [`Self::admin`].

@@ -316,11 +316,11 @@ pub struct Client {
     is_anonymous: Arc<AtomicBool>,
 }
 
-impl Client {
-    /// Notes whether the sender of a request lacks valid credentials. If so, the server may close the connection in the
-    /// middle of the request.
-    pub(crate) fn set_anonymous(&self, is_anonymous: bool) {
-        self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
+/// Notes whether the sender of a request lacks valid credentials. If so, the server may close the connection in the middle
+/// of the request.
+pub(crate) fn set_anonymous(request: &Request, is_anonymous: bool) {
+    if let Some(client) = request.extensions().get::<Client>() {
+        client.is_anonymous.store(is_anonymous, Ordering::Relaxed);
     }
 }
 

@@ -16,9 +16,10 @@ use skerry_api::cli::config::{self, Parsed};
 use skerry_api::cli::{self, HttpArguments, Output, Remote, complete, patiently};
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
+use skerry_channel::enrolment::EnrolmentToken;
 use skerry_channel::subscription::{Entry, Subscription, TooMany};
 use skerry_model::{Origin, ids};
-
+use skerry_tls::PemFile;
 use tokio_util::sync::CancellationToken;
 
 use self::stranded::Stranded;
@@ -267,7 +268,7 @@ pub fn main() -> ExitCode {
 fn run(cli: &Cli, settings: &Parsed) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let outcome = match &cli.command {
-        Command::Serve(serve) if serve.check => serve.check(settings, cli.remote.output()),
+        Command::Serve(serve) if serve.check => serve.check(settings, &cli.remote),
         _ => runtime.map_err(Error::Runtime).and_then(|runtime| runtime.block_on(run_command(cli))),
     };
     match outcome {
@@ -314,22 +315,27 @@ async fn run_command(cli: &Cli) -> Result<(), Error> {
 
 impl Serve {
     /// Checks the options, and prints them.
-    fn check(&self, settings: &Parsed, output: Output) -> Result<(), Error> {
+    fn check(&self, settings: &Parsed, remote: &Remote) -> Result<(), Error> {
         self.http.options(None, "")?.check()?;
-        let enrolment = Enrolment::of(&self.data)?;
-        let enrols = enrolment.is_some() || std::env::var_os(ENROLMENT_VARIABLE).is_some();
-        if !enrols && (self.replica.is_none() || self.core.is_empty()) {
-            return Err(Error::Nameless);
+        edge::check_folder(&self.data)?;
+        match (Enrolment::of(&self.data)?, std::env::var(ENROLMENT_VARIABLE)) {
+            (None, Ok(token)) => drop(token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?),
+            (None, Err(_)) if self.replica.is_none() || self.core.is_empty() => return Err(Error::Nameless),
+            _ => {}
+        }
+        remote.token()?;
+        if let Some(authority) = &remote.ca {
+            PemFile::read(authority)?.authorities()?;
         }
         subscription(&self.subscribe)?;
         TokenStore::of(&self.data)?;
-        Ok(output.line(&settings.settings())?)
+        Ok(remote.output().line(&settings.settings())?)
     }
 
     async fn run(&self, remote: &Remote, output: Output) -> Result<(), Error> {
         cli::logs::begin("RUST_LOG", LOGS_DEFAULT, false);
         open_files::raise();
-        skerry_tls::survive_hangup()?;
+        skerry_tls::survive_hangup().map_err(Error::Runtime)?;
         let options = self.http.options(None, "")?;
         let listener = Listener::open(&options).await?;
         let address = listener.address()?;

@@ -514,13 +514,19 @@ pub fn enrol(options: EdgeOptions) -> Result<(), OpenError> {
     Ok(Replica::enrol(parts(options, disk)?.replica)?.close()?)
 }
 
+/// Checks that an edge can use a data folder, or create it.
+pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
+    if data.join("state").exists() {
+        return Err(OpenError::CoreFolder { path: data.to_owned() });
+    }
+    skerry_store::folder::check(data).map_err(|source| OpenError::Folder { path: data.to_owned(), source })
+}
+
 /// The parts of an edge on a real machine.
 fn parts(options: EdgeOptions, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
-    if data.join("state").exists() {
-        return Err(OpenError::CoreFolder { path: data });
-    }
+    check_folder(&data)?;
     let database = Arc::new(FjallLog::open(&data.join("edge"))?);
     let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
     let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();

@@ -51,7 +51,7 @@ pub enum Error {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// The core cannot be reached, or refuses the edge.
-    #[error(transparent)]
+    #[error("{}", crate::sync_loop::sentence(.0))]
     Core(#[from] core_client::Error),
 }
 

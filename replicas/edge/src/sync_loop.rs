@@ -156,7 +156,12 @@ impl SyncLoop {
     /// through. Any other error ends the connection.
     async fn push_shard(&self, shard: ShardId) -> (ShardId, Result<(), Error>) {
         let pushed = match self.exchange.push(shard).await {
-            Err(error @ Error::Core(core_client::Error::Unreachable { .. })) => {
+            // An edge that may not push continues to pull.
+            Err(
+                error @ Error::Core(
+                    core_client::Error::Unreachable { .. } | core_client::Error::Status { status: 403, .. },
+                ),
+            ) => {
                 self.link.send_replace(LinkState::down(&error));
                 tokio::time::sleep(limits::PUSH_RETRY_DELAY).await;
                 Ok(())

@@ -160,7 +160,8 @@ impl Http {
         let address = format!("{url}/v1/sync/frames/{}?length={}", blake3::hash(frame), frame.len());
         let mut pauses = pauses();
         // An empty part asks how much of the frame has arrived already.
-        let (mut at, mut part, mut furthest) = (0, 0, 0);
+        let (mut at, mut part) = (0, 0);
+        let mut losses = self::pauses();
         loop {
             let end = frame.len().min(at + part);
             let request = self.client.put(format!("{address}&at={at}")).header(CONTENT_TYPE, frame::MEDIA_TYPE);
@@ -171,10 +172,10 @@ impl Http {
                     if part > 0 {
                         self.parts.went(part, part, began.elapsed());
                     }
-                    if received > furthest {
-                        (furthest, pauses) = (received, self::pauses());
+                    if received > at {
+                        pauses = self::pauses();
                     } else if received < at {
-                        sleep(pauses.next().ok_or_else(|| Error::PartsLost { url: url.to_owned() })?).await;
+                        sleep(losses.next().ok_or_else(|| Error::PartsLost { url: url.to_owned() })?).await;
                     }
                     (at, part) = (received.min(frame.len()), self.parts.bytes());
                 }

@@ -15,6 +15,20 @@ pub fn create(path: &Path) -> io::Result<()> {
     builder.recursive(true).create(path)
 }
 
+/// Checks that this process can write to a data folder, or create it. Changes nothing.
+///
+/// # Errors
+/// The error that creating a file there would give.
+pub fn check(path: &Path) -> io::Result<()> {
+    let existing = path.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    #[cfg(unix)]
+    rustix::fs::access(existing, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK)?;
+    Ok(())
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;

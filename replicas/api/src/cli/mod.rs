@@ -70,7 +70,9 @@ impl Remote {
     /// # Errors
     /// [`Error::Read`].
     pub fn token(&self) -> Result<Option<String>, Error> {
-        let Some(TokenFile(path)) = &self.token else { return Ok(std::env::var("SKERRY_TOKEN").ok()) };
+        let Some(TokenFile(path)) = &self.token else {
+            return Ok(std::env::var("SKERRY_TOKEN").ok().map(|token| token.trim_end().to_owned()));
+        };
         text_in(path).map(Some)
     }
 

@@ -107,6 +107,8 @@ fn build(target: &str) -> Result<PathBuf, Error> {
     let mut cargo = crate::cargo();
     cargo.args(["build", "--profile", "dist", "--locked", "--target", target]);
     cargo.args(["--package", "skerry-host", "--package", "skerry-edge", "--bins"]);
+    // The C compiler writes this time into mimalloc, instead of the time of the build.
+    cargo.env("SOURCE_DATE_EPOCH", std::env::var_os("SOURCE_DATE_EPOCH").unwrap_or_else(|| "0".into()));
     let status = cargo.env("RUSTFLAGS", flags).status();
     let status = status.map_err(|source| Error::Run { program: "cargo".to_owned(), source })?;
     if !status.success() {

@@ -58,9 +58,13 @@ pub fn script(shell: &str, program: &str) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// When a file cannot be written.
 pub fn write_manual(command: Command, folder: &Path) -> Result<(), Error> {
-    // Otherwise each command would also get a page for `help`.
-    clap_mangen::generate_to(command.disable_help_subcommand(true), folder)
+    clap_mangen::generate_to(without_help(command), folder)
         .map_err(|source| Error::Write { path: folder.to_owned(), source })
+}
+
+/// Hides the subcommands `help`, which would get a page for each command that they explain.
+fn without_help(command: Command) -> Command {
+    if command.get_name() == "help" { command.hide(true) } else { command.mut_subcommands(without_help) }
 }
 
 /// Completes the name of a collection.

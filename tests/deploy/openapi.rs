@@ -12,7 +12,9 @@ fn check(url: &str, options: &[&str]) {
     let mut schemathesis = Command::new("st");
     // The folder has the file schemathesis.toml.
     schemathesis.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
-    schemathesis.args(["run", &format!("{url}/openapi.json"), "--max-examples", "100", "--no-color"]).args(options);
+    schemathesis
+        .args(["run", &format!("{url}/openapi.json"), "--max-examples", "100", "--seed", "1", "--no-color"])
+        .args(options);
     let ran = schemathesis.output().expect("schemathesis is installed");
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stdout));
 }

@@ -103,7 +103,7 @@ pub fn describe_routes(api: &mut OpenApi) {
 }
 
 /// The value of a condition: `*`, or entity tags.
-const CONDITION: &str = r#"^(\*|"[!#-~]{1,64}")$"#;
+const CONDITION: &str = r#"^(\*|[ ,]*((W/)?"[!#-~]*"( *,[ ,]*(W/)?"[!#-~]*")*[ ,]*)?)$"#;
 
 /// What the headers of an answer say about the version of the document.
 const VERSION: [(&str, &str); 5] = [

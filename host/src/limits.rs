@@ -284,8 +284,12 @@ pub const NODE_PORT_OFFSET: u16 = 1_000;
 /// Shards of one cluster. The sync protocol has the same limit.
 /// How far a node may be behind the leaders to count as ready.
 pub const READY_STALENESS: Duration = Duration::from_secs(1);
-/// How often the leader of shard 0 looks whether all nodes can read a newer format.
-pub const UPGRADE_PAUSE: Duration = Duration::from_secs(5);
+/// How often the leader of shard 0 looks whether all nodes can read a newer format. It is short, because a new cluster
+/// begins with the oldest format.
+pub const UPGRADE_PAUSE: Duration = Duration::from_millis(100);
+/// How many documents one record looks at while the index of conflicts is built after an upgrade. Apply uses this
+/// number, so it is part of the format.
+pub const INDEXED_HEADS_STEP: usize = 1_024;
 /// Days for which an enrolment token is valid, unless an operator sets another number.
 pub const ENROLMENT_DAYS: u32 = 7;
 /// Tokens and JWTs that a node remembers between requests.
@@ -315,6 +319,8 @@ pub const SHARDS_MAX: u16 = 64;
 pub const COPY_COUNTED_MAX: usize = 100_000;
 /// Documents that one step of a scan reads from one shard.
 pub const SCAN_STEP: usize = 256;
+/// The longest body of `POST /v1/plugins/{name}/try`, in bytes: a component in Base64, and conflicts.
+pub const TRIAL_BYTES_MAX: usize = 24 << 20;
 /// Steps that one batch of a pull reads. If they find little, the batch tells the edge where to continue.
 pub const PULL_STEPS_MAX: usize = 16;
 /// The longest time between two positions that a client of the change feed can ask for.
@@ -436,3 +442,7 @@ pub const EPHEMERAL_QUEUE_MAX: usize = 256;
 pub const EPHEMERAL_BYTES_MAX: usize = 64 << 10;
 /// How long a ticket is valid.
 pub const TICKET_LIFETIME: Duration = Duration::from_secs(30);
+/// How long the link that `skerry console` prints can be used.
+pub const SIGN_IN_LIFETIME: Duration = Duration::from_secs(2 * 60);
+/// How long a browser stays signed in to the console.
+pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);

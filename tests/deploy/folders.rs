@@ -80,6 +80,6 @@ fn make_folders() {
     edge.restart_offline();
     send("PUT", document(&edge.url(), "items", "written-offline"), json!({ "n": 1 }));
     assert!(edge.process().stop() && cluster.node(0).stop());
-    let format = skerry_host::shard::format::Format::OLDEST;
+    let format = skerry_host::shard::format::Format::newest();
     tar(&["-c", "-z", "-S"], &archives().join(format!("format-{format}.tar.gz")), &path);
 }

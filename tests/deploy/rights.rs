@@ -10,12 +10,17 @@ use skerry_tests::processes::{Edge, Process, free_port, http_client, run, until}
 
 use super::guarded::{BINARIES, Guarded, GuardedEdge};
 
-/// The routes of both core nodes and edges, each with the right that it needs. `-` needs none, and `some` the right to read
-/// any document.
+/// The routes of both core nodes and edges, each with the right that it needs. `-` needs no token, `any` a token with
+/// any rights, and `some` the right to read any document.
 const SHARED_ROUTES: &str = "
 GET    /healthz                                         -
 GET    /readyz                                          -
 GET    /openapi.json                                    -
+GET    /                                                -
+GET    /console/assets/console.js                       -
+GET    /console/page                                    any
+POST   /console/action                                  any
+GET    /console/events                                  any
 GET    /metrics                                         monitor
 GET    /v1/collections                                  read
 GET    /v1/collections/items                            read:items
@@ -51,6 +56,11 @@ GET    /v1/plugins                                      read
 GET    /v1/plugins/none                                 some
 PUT    /v1/plugins/none                                 admin
 POST   /v1/plugins/none/rollback                        admin
+POST   /v1/plugins/none/try                             admin
+GET    /v1/conflicts                                    read
+GET    /v1/conflicts?collection=items&prefix=a          read:items/a
+POST   /v1/console/ticket                               any
+POST   /v1/console/session                              -
 GET    /v1/backups                                      admin
 POST   /v1/backups                                      admin
 PUT    /v1/backups/archive                              admin
@@ -106,7 +116,7 @@ fn may(rights: &str, needed: &str) -> bool {
     let rights: Vec<Right> = rights.split(' ').map(|right| right.parse().unwrap()).collect();
     let rights = Rights::try_from(rights).unwrap();
     match needed {
-        "-" => true,
+        "-" | "any" => true,
         "some" => rights.concern(None),
         // A collection can be read by whoever may read a part of it.
         needed => rights.include(&needed.parse().unwrap()),
@@ -166,7 +176,15 @@ fn every_route_of_a_core_node_asks_for_the_right_it_needs() {
     for rights in PRINCIPALS {
         let token = guarded.token("tester", rights);
         check_rights(&guarded, server, rights, &token);
+        let ticket = guarded.send(guarded.request("POST", "/v1/console/ticket", Some(&token)))["ticket"].take();
+        assert_eq!(guarded.ask("GET", "/console/page", ticket.as_str()).0, 401);
+        let session =
+            guarded.send(guarded.request("POST", "/v1/console/session", None).json(&json!({ "ticket": ticket })));
+        let session = session["token"].as_str();
+        check_rights(&guarded, server, rights, session.unwrap());
+        assert_eq!(guarded.ask("POST", "/v1/console/ticket", session).1, "refused");
         guarded.operator(&["token", "revoke", "tester"]).unwrap();
+        check_refused(&guarded, server, session);
         check_refused(&guarded, server, Some(&token));
     }
     let jwt = guarded.enrol("shop", &guarded.enrolment_token("shop", "write:items")).unwrap();

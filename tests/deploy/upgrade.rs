@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use serde_json::{Value, json};
+use skerry_host::shard::format::Format;
 use skerry_tests::processes::{Cluster, Edge, http, until};
 
 use super::guarded::BINARIES;
@@ -38,7 +39,8 @@ fn nodes_are_upgraded_one_after_another_under_load() {
     let mut cluster = Cluster::start(BINARIES, NODES, 2);
     cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
     let (stop, written, urls) = (AtomicBool::new(false), AtomicU64::new(0), cluster.urls());
-    let old = format(&cluster, 0).unwrap();
+    let old =
+        until("the format of this release", || format(&cluster, 0).filter(|old| *old == Format::newest().to_string()));
     let old_edge = Edge::start(&cluster, "old");
     std::thread::scope(|scope| {
         scope.spawn(|| write(&urls, &stop, &written));

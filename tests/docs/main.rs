@@ -36,6 +36,7 @@ fn pages(root: &Path) -> Vec<PathBuf> {
     let docs = root.join("docs").read_dir().expect("the folder exists");
     let mut pages: Vec<_> =
         docs.map(|page| Path::new("docs").join(page.expect("it is readable").file_name())).collect();
+    pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
     pages.push("README.md".into());
     pages.sort();
     pages

@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
-use crate::limits::{IN_TOUCH, PROPOSAL_TIMEOUT, RECENT_TOKENS_MAX, TICKET_LIFETIME, TOKENS_MAX};
+use crate::limits::{IN_TOUCH, PROPOSAL_TIMEOUT, RECENT_TOKENS_MAX, TOKENS_MAX};
 use crate::node::Node;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -35,6 +35,7 @@ use crate::shard::keys::Unreadable;
 use crate::shard::keys::token::{self, Enrols, StoredToken};
 use crate::shard::read;
 use crate::shard::record::Effect;
+pub(crate) use tickets::Purpose;
 use tickets::Ticket;
 
 /// How long a request with an unknown token waits for its turn to ask the leader of shard 0.
@@ -203,18 +204,48 @@ impl AccessService {
         }
     }
 
-    /// A ticket with which a web page can open one more connection in the sender's name. `None` if the cluster has no
-    /// secret to sign it, or if the sender is an edge.
-    pub(crate) fn ticket(&self, sender: &Principal) -> Option<String> {
+    /// A ticket with which a web page acts in the sender's name. A session gets none, because it could prolong itself.
+    pub(crate) fn ticket(&self, purpose: Purpose, sender: &Principal) -> Result<String, Problem> {
+        let refused = |detail| Problem::new(ProblemKind::Refused, detail);
         let token = match &sender.proof {
             Proof::Token(id) => Some(*id),
+            // The session would outlive a change of that secret.
+            Proof::Operator if purpose == Purpose::SignIn && *sender != Principal::local_operator() => {
+                return Err(refused(
+                    "the secret in --admin-token-file gets no ticket: paste it into the console instead",
+                ));
+            }
             Proof::Operator => None,
-            Proof::Nothing | Proof::Edge(_) => return None,
+            Proof::Nothing | Proof::Edge(_) | Proof::Session { .. } => {
+                return Err(refused("edges and sessions of the console get no tickets: use a token"));
+            }
         };
-        let lifetime = u64::try_from(TICKET_LIFETIME.as_millis()).unwrap_or(u64::MAX);
-        let expires_ms = self.0.node.clock().now_ms().saturating_add(lifetime);
-        let secret = self.0.node.peers().founding().secret?;
-        Some(Ticket { token, expires_ms }.sign(&secret))
+        let expires_ms = self.0.node.clock().now_ms().saturating_add(purpose.lifetime_ms());
+        let secret = self.0.node.peers().founding().secret;
+        let secret = secret.ok_or_else(|| refused("this cluster is too old to make tickets: create a new one"))?;
+        Ok(Ticket { purpose, token, expires_ms }.sign(&secret))
+    }
+
+    /// Exchanges the ticket in a link to the console for a session.
+    pub(crate) fn begin_session(&self, ticket: &str) -> Result<String, Problem> {
+        let detail = "the link has expired or is incomplete: run `skerry console` again";
+        let found = self.owner(Purpose::SignIn, ticket)?;
+        let (owner, _) = found.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, detail))?;
+        self.ticket(Purpose::Session, &owner)
+    }
+
+    /// Reads a ticket, and finds out who asked for it. `None` if the ticket or its token is not valid now.
+    fn owner(&self, purpose: Purpose, text: &str) -> Result<Option<(Principal, Ticket)>, Problem> {
+        let ticket = self.0.node.peers().founding().secret.and_then(|secret| Ticket::read(purpose, text, &secret));
+        let now = self.0.node.clock().now_ms();
+        let Some(ticket) = ticket.filter(|ticket| now < ticket.expires_ms) else { return Ok(None) };
+        let owner = match ticket.token {
+            Some(id) => {
+                self.find_here(id)?.filter(|stored| stored.is_valid_at(now)).map(|stored| principal(id, stored))
+            }
+            None => Some(Principal::local_operator()),
+        };
+        Ok(owner.map(|owner| (owner, ticket)))
     }
 
     /// Catches up with the tokens that were created before the call. Anybody can send unknown tokens, so all requests that
@@ -303,7 +334,7 @@ impl Principals for AccessService {
         let shard = self.0.node.catalog_shard();
         if freshness == Freshness::Recent && !shard.grants.was_current_within(IN_TOUCH) {
             return Box::pin(async move {
-                // Only known senders cause a question to the leader.
+                // Checks the token first, so that strangers cannot make this node ask the leader.
                 let Some(_) = self.find(text, Freshness::Any).await? else { return Ok(None) };
                 self.0.node.read_index(shard).await?;
                 self.find(text, Freshness::Any).await
@@ -316,6 +347,10 @@ impl Principals for AccessService {
             return future::ready(Ok(Some(known))).boxed();
         }
         async move {
+            if let Some((owner, Ticket { token, expires_ms, .. })) = self.owner(Purpose::Session, text)? {
+                let name = format!("{owner} in the console").into();
+                return Ok(Some(Principal { name, proof: Proof::Session { token, expires_ms }, ..owner }));
+            }
             let (expires_ms, principal) = match text.parse::<Token>() {
                 Ok(token) => match self.valid_token(&token, hash).await? {
                     Some(stored) if stored.enrols.is_some() => return Err(only_enrols()),
@@ -334,27 +369,20 @@ impl Principals for AccessService {
     }
 
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {
+        let now = self.0.node.clock().now_ms();
         match &principal.proof {
-            Proof::Token(id) => {
-                let now = self.0.node.clock().now_ms();
+            Proof::Session { expires_ms, .. } if *expires_ms <= now => Ok(true),
+            Proof::Token(id) | Proof::Session { token: Some(id), .. } => {
                 let stored = self.find_here(*id)?;
                 Ok(!stored.is_some_and(|stored| stored.is_valid_at(now) && stored.rights == *principal.rights))
             }
             Proof::Edge(proof) => self.has_lost_rights(proof, &principal.rights),
-            Proof::Operator | Proof::Nothing => Ok(false),
+            Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => Ok(false),
         }
     }
 
     fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
-        let ticket = self.0.node.peers().founding().secret.and_then(|secret| Ticket::read(ticket, &secret));
-        let now = self.0.node.clock().now_ms();
-        match ticket.filter(|ticket| now < ticket.expires_ms) {
-            Some(Ticket { token: Some(id), .. }) => {
-                Ok(self.find_here(id)?.filter(|stored| stored.is_valid_at(now)).map(|stored| principal(id, stored)))
-            }
-            Some(Ticket { token: None, .. }) => Ok(Some(Principal::local_operator())),
-            None => Ok(None),
-        }
+        Ok(self.owner(Purpose::WebSocket, ticket)?.map(|(owner, _)| owner))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

@@ -1,6 +1,6 @@
 //! `/v1/cluster`, all routes below it, and `/readyz`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -8,13 +8,14 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use openraft::async_runtime::WatchReceiver;
-use skerry_api::bodies::{Cluster, Drain, HotDocument, Member, NewMember, Replacement, Shard, Transfer};
+use skerry_api::bodies::{Cluster, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_model::NodeId;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
+use crate::consensus::network::message::HealthReport;
 use crate::evaluate::storage_problem;
 use crate::fusion::ReaderId;
 use crate::limits::READY_STALENESS;
@@ -58,7 +59,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 
 async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse> {
     let founding = node.peers().founding();
-    let reachable = node.reachable().await;
+    let (reachable, reports) = tokio::join!(node.reachable(), node.health_of_all());
     let drained = node.shards()[0].state.catalog().members.drained.clone();
     let members = node.members_now();
     let silent: BTreeSet<NodeId> = members.keys().copied().filter(|id| !reachable.contains(id)).collect();
@@ -74,6 +75,7 @@ async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse
         node: address.node,
         reachable: reachable.contains(&id),
         drained: drained.contains(&id),
+        health: reports.get(&id).map(|report| health(report, &reports)),
     });
     let readers = futures::future::join_all(node.shards().iter().map(|shard| node.readers_of(shard))).await;
     let shards = node.shards().iter().zip(readers).map(|(shard, readers)| {
@@ -111,6 +113,15 @@ async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse
         members: members.collect(),
         shards: shards.collect::<Result<_, Problem>>()?,
     }))
+}
+
+fn health(report: &HealthReport, all: &BTreeMap<NodeId, HealthReport>) -> NodeHealth {
+    let behind = |(shard, own): (usize, &u64)| {
+        all.values().filter_map(|other| other.applied.get(shard)?.checked_sub(*own)).max().unwrap_or_default()
+    };
+    let lag = report.applied.iter().enumerate().map(behind).fold(0, u64::saturating_add);
+    let HealthReport { disk_free, disk_low, disk_hangs, clock_ahead_ms, .. } = *report;
+    NodeHealth { lag, disk_free, disk_low, disk_hangs, clock_ahead_ms }
 }
 
 /// The documents for which reads and writes have waited within the last minute.

@@ -125,5 +125,5 @@ fn describe(catalog: &Catalog, name: &CollectionName, known: &catalog::Collectio
     let template = known.template.as_ref().and_then(|template| template.object().ok());
     let (policy, text) = (known.policy.clone(), known.text.clone());
     let spec = CollectionSpec { policy, template, text, settle: known.settle, inbox: known.inbox.clone() };
-    Collection { name: name.clone(), spec, plugin: catalog.digest(&known.policy) }
+    Collection { name: name.clone(), spec, plugin: catalog.digest(&known.policy), world: catalog.world(&known.policy) }
 }

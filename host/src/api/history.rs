@@ -14,6 +14,7 @@ use skerry_api::memory::ANSWERS;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Moment;
 
 use crate::documents::DocumentService;
 use crate::documents::history::HistoryRequest;
@@ -27,6 +28,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut show = api.get(PATH, "Lists the versions of a document, the newest first");
     show.query::<HistoryParameters>().answers::<History>(200);
     show.problems(&[ProblemKind::CollectionNotFound, ProblemKind::DocumentNotFound, ProblemKind::CursorGone]);
+    show.problems(&[ProblemKind::PastHorizon]);
 }
 
 const PATH: &str = "/v1/collections/{collection}/documents/{key}/history";
@@ -39,12 +41,13 @@ struct HistoryParameters {
     #[schemars(range(min = 1, max = HISTORY_LIMIT_MAX))]
     limit: Option<usize>,
     cursor: Option<String>,
+    as_of: Option<Moment>,
 }
 
 async fn show(
     State(documents): State<DocumentService>,
     AtDocument(at): AtDocument,
-    Parameters(HistoryParameters { values, limit, cursor }): Parameters<HistoryParameters>,
+    Parameters(HistoryParameters { values, limit, cursor, as_of }): Parameters<HistoryParameters>,
 ) -> Result<Response, ProblemResponse> {
     let limit = limit.unwrap_or(HISTORY_LIMIT_DEFAULT);
     if !(1..=HISTORY_LIMIT_MAX).contains(&limit) {
@@ -52,7 +55,7 @@ async fn show(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
-    let history = documents.history(at, HistoryRequest { with_values: values, limit, cursor }).await?;
+    let history = documents.history(at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
     let body = serde_json::to_vec(&history).expect("plain data serializes");
     Ok(([(CONTENT_TYPE, "application/json")], reserved.hold(body)).into_response())
 }

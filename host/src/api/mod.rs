@@ -7,6 +7,8 @@ pub(crate) mod caches;
 mod changes;
 mod cluster;
 mod collections;
+mod conflicts;
+mod console;
 mod events;
 mod frames;
 mod history;
@@ -28,6 +30,7 @@ use skerry_api::guard::{Allowed, Guard, guard};
 use skerry_api::memory::Memory;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::routes;
+use skerry_console::CoreOptions;
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem};
 
@@ -95,11 +98,17 @@ async fn healthy() -> &'static str {
 }
 
 /// All routes. `access` says whom the node trusts.
-pub fn router(services: &Services, metrics: &Metrics, allowed: Allowed, access: Access) -> Router {
+pub fn router(
+    services: &Services,
+    metrics: &Metrics,
+    console: CoreOptions,
+    allowed: Allowed,
+    access: Access,
+) -> Router {
     let Services { node, documents, plugins, membership, archive, access: tokens, sync } = services.clone();
     let administration = Router::new()
         .merge(collections::routes(node.clone(), documents.clone()))
-        .merge(plugins::routes(node.clone(), plugins))
+        .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
@@ -110,7 +119,10 @@ pub fn router(services: &Services, metrics: &Metrics, allowed: Allowed, access: 
     let router = Router::new()
         .merge(routes::documents(documents.clone()))
         .merge(history::routes(documents.clone()))
+        .merge(conflicts::routes(documents.clone()))
         .merge(changes::routes(documents))
+        .merge(plugins::trials(plugins))
+        .merge(console::routes(services.clone()))
         .merge(administration)
         .merge(sync::routes(node.clone(), sync.clone(), metrics.clone()))
         .merge(events::routes(node.clone()))
@@ -118,5 +130,6 @@ pub fn router(services: &Services, metrics: &Metrics, allowed: Allowed, access: 
         .route("/healthz", get(healthy));
     let router = metrics::observed(router, metrics.clone()).merge(metrics::routes(services.clone(), metrics.clone()));
     let router = openapi::with_description(router, &access);
+    let router = console::with_pages(router, services.node.clone(), console, &access);
     guard(routes::with_problem_fallbacks(router), Guard { allowed, access, rule: rights::needed })
 }

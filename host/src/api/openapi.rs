@@ -7,8 +7,8 @@ use skerry_api::routes;
 use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
-    audit, automerge, backups, changes, cluster, collections, events, history, metrics, plugins, replicas, rights,
-    sync, tokens,
+    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, metrics, plugins,
+    replicas, rights, sync, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -19,6 +19,8 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     routes::describe_routes(&mut api);
     history::describe_routes(&mut api);
     changes::describe_routes(&mut api);
+    conflicts::describe_routes(&mut api);
+    console::describe_routes(&mut api);
     collections::describe_routes(&mut api);
     plugins::describe_routes(&mut api);
     cluster::describe_routes(&mut api);

@@ -9,10 +9,10 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use skerry_api::bodies::{Deployed, DryRun, Plugin, PluginVersion, Plugins, Rollback, RolledBack};
+use skerry_api::bodies::{Deployed, DryRun, Plugin, PluginVersion, Plugins, Rollback, RolledBack, Trial, TrialResult};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
-use skerry_api::payload::{OptionalJsonBody, RawBody};
+use skerry_api::payload::{JsonBody, OptionalJsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::plugin::PluginCalls;
@@ -21,6 +21,7 @@ use skerry_model::{PluginDigest, PluginName};
 
 use crate::consensus::network::message::Deployment;
 use crate::evaluate::storage_problem;
+use crate::limits::TRIAL_BYTES_MAX;
 use crate::node::Node;
 use crate::plugins::PluginService;
 use crate::shard::catalog::{self, Catalog};
@@ -37,6 +38,12 @@ pub(super) fn routes(node: Node, plugins: PluginService) -> Router {
         .with_state((node, plugins))
 }
 
+/// The route that tries a resolver. It changes nothing, so requests are not logged.
+pub(super) fn trials(plugins: PluginService) -> Router {
+    let route = post(try_resolver).layer(DefaultBodyLimit::max(TRIAL_BYTES_MAX));
+    Router::new().route("/v1/plugins/{name}/try", route).with_state(plugins)
+}
+
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::PluginNotFound];
     api.get("/v1/plugins", "Lists all plugins").answers::<Plugins>(200);
@@ -44,6 +51,8 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     show.query::<ShowParameters>().answers::<Plugin>(200).answers_as(200, WASM).problems(NOT_FOUND);
     let mut deploy = api.put("/v1/plugins/{name}", "Deploys a component, or says what that would change");
     deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200);
+    let mut trial = api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts");
+    trial.takes::<Trial>().answers::<TrialResult>(200).problems(NOT_FOUND);
     let mut roll_back = api.post("/v1/plugins/{name}/rollback", "Returns to an earlier version");
     roll_back.takes::<Rollback>().without_body().answers::<RolledBack>(200).problems(NOT_FOUND);
 }
@@ -121,6 +130,14 @@ async fn deploy(
     let collections = catalog.users(&name).cloned().collect();
     let Deployment { digest, replaced, staged_on, laws, .. } = deployment;
     Ok(Json(Outcome::Deployed(Deployed { name, digest, replaced, staged_on, collections, laws })))
+}
+
+async fn try_resolver(
+    State(plugins): State<PluginService>,
+    Named(name): Named<PluginName>,
+    JsonBody(trial): JsonBody<Trial>,
+) -> Result<Json<TrialResult>, ProblemResponse> {
+    Ok(Json(plugins.try_resolver(name, trial).await?))
 }
 
 async fn roll_back(

@@ -27,7 +27,7 @@ pub(super) fn enrolment(services: Services) -> Router {
 }
 
 /// Waits for the whole body. Otherwise slow clients without credentials could occupy all memory for large requests.
-async fn with_whole_body(request: Request) -> Result<Request, ProblemResponse> {
+pub(super) async fn with_whole_body(request: Request) -> Result<Request, ProblemResponse> {
     let (parts, body) = request.into_parts();
     let refused = |_| {
         Problem::new(ProblemKind::TooLarge, format!("the body is incomplete or longer than {ENROL_BYTES_MAX} bytes"))

@@ -12,10 +12,11 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         return Ok(needed);
     }
     Ok(Needed::Right(match (method.is_safe(), &path[..]) {
-        // A new edge proves itself in the body.
-        (false, ["v1", "enrol"]) => return Ok(Needed::Nothing),
+        // A new edge, and a browser with a ticket, prove themselves in the body.
+        (false, ["v1", "enrol"] | ["v1", "console", "session"]) => return Ok(Needed::Nothing),
+        (false, ["v1", "console", "ticket"]) => return Ok(Needed::Credentials),
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
-        (true, ["v1", "changes"]) => Right::Read(part_in_query(uri, None)?),
+        (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),
         (true, ["v1", "plugins"] | ["v1", "sync", "events"]) => Right::Read(None),
         // Edges run the plugins of their collections.
         (true, ["v1", "plugins", _]) => return Ok(Needed::Some(None)),

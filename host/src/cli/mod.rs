@@ -6,6 +6,7 @@ mod bench;
 mod certificates;
 mod cluster;
 mod collection;
+mod console;
 mod dev;
 mod digest;
 mod history;
@@ -54,6 +55,8 @@ enum Command {
     Serve(serve::Serve),
     #[command(after_help = "Example:\n  skerry recover --data ./skerry-data")]
     Recover(recover::Recover),
+    #[command(after_help = "Example:\n  skerry console --url https://core-1.example:7400 --token @admin.token")]
+    Console(console::Console),
     #[command(after_help = "Example:\n  skerry get items lantern")]
     Get(Get),
     #[command(after_help = "Example:\n  skerry put items lantern '{\"name\": \"Lantern\", \"stock\": 3}'")]
@@ -231,6 +234,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Dev(dev) => dev.run(output).await.map_err(Box::new)?,
         Command::Serve(serve) => serve.run(output).await?,
         Command::Recover(recover) => recover.run(output).await?,
+        Command::Console(console) => console.run(remote, &client()?, output).await?,
         Command::Get(get) => get.run(&client()?, output).await?,
         Command::Put(put) => put.run(&client()?, output).await?,
         Command::Delete(delete) => delete.run(&client()?, output).await?,

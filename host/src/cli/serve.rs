@@ -380,6 +380,7 @@ impl Serve {
             data: self.data.clone(),
             bootstrap: self.bootstrap,
             members: members.iter().map(|member| address(member, scheme)).collect(),
+            example: None,
             shards: self.shards,
             reads: self.reads.into(),
             audit_one_in: self.audit_one_in,

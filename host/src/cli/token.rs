@@ -10,7 +10,6 @@ use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
 use skerry_channel::rights::Right;
 use skerry_model::TokenName;
 use skerry_model::env::{Clock as _, SystemClock, SystemRandom};
-use skerry_model::limits::NAME_CHARS_MAX;
 
 /// The longest content of `--secret-file`, in bytes.
 const SECRET_BYTES_MAX: usize = 1 << 10;
@@ -70,8 +69,9 @@ impl Token {
                 // Made here, so that the enrolment token can contain it.
                 let for_edges = enrol.clone().map(|names| (names, skerry_channel::token::Token::new(&SystemRandom)));
                 let secret = secret.or_else(|| for_edges.as_ref().map(|(_, secret)| secret.reveal()));
+                let name = name.clone().or_else(|| enrol.as_ref().map(|names| names.token_name(created_ms)));
                 let wanted = NewToken {
-                    name: name.clone().unwrap_or_else(|| name_for(enrol.as_ref(), created_ms)),
+                    name: name.expect("the arguments have a name or --enrol"),
                     may: may.clone(),
                     days: *days,
                     secret,
@@ -118,13 +118,4 @@ async fn urls_for_edges(client: &Client) -> Result<Vec<String>, cli::Error> {
 
 fn with_tls(urls: &[String]) -> Vec<String> {
     urls.iter().filter(|url| url.starts_with("https:")).cloned().collect()
-}
-
-/// A name for an enrolment token that was given none: `enrol-shop-1-` and the time.
-fn name_for(names: Option<&EdgeNames>, now_ms: u64) -> TokenName {
-    let time = format!("-{now_ms}");
-    let names = names.map(ToString::to_string).unwrap_or_default();
-    let begin = format!("enrol-{}", names.trim_end_matches(['*', '-', '.', '_']));
-    let begin: String = begin.chars().take(NAME_CHARS_MAX - time.len()).collect();
-    TokenName::new(begin + &time).expect("the name of an edge stays a name with this around it")
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skerry_api::bodies::{History, PastVersion};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Address, SCAN_BYTES_TARGET};
+use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
 use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
 use skerry_store::{Direction, Limit, ShardStore};
 
@@ -24,6 +24,8 @@ pub(crate) struct HistoryRequest {
     pub(crate) limit: usize,
     /// The `cursor` of the page before.
     pub(crate) cursor: Option<String>,
+    /// Versions after this moment are left out.
+    pub(crate) as_of: Option<Moment>,
 }
 
 const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
@@ -36,6 +38,10 @@ impl DocumentService {
         let collection = known(&shard.state.catalog(), &at.collection)?.id;
         let malformed = |_| Problem::new(ProblemKind::Malformed, "the cursor is invalid: use the last page's cursor");
         let from = wanted.cursor.as_deref().map_or(Ok(NEWEST), |cursor| cursor.parse().map_err(malformed))?;
+        let from = match &wanted.as_of {
+            Some(moment) => from.min(self.node.version_of(moment, "as_of", "an SCN or an ETag")?),
+            None => from,
+        };
         let reader =
             Reader { timeline: self.node.timeline(), rows: shard.state.store(), collection, key: at.key.clone() };
         let read = compute(self.node.readers(), move || reader.page(from, &wanted)).await;

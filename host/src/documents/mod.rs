@@ -1,6 +1,7 @@
 //! Reads and writes documents for clients: requests, one queue of writes for each document, and pages of a collection.
 
 pub(crate) mod changes;
+pub(crate) mod conflicts;
 pub(crate) mod copies;
 pub(crate) mod history;
 mod pages;

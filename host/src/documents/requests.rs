@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use skerry_api::documents::Documents;
-use skerry_model::engine::{Open, Settled, Settlement, Write};
+use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
@@ -91,8 +91,7 @@ impl Documents for DocumentService {
         let failed =
             || Problem::new(ProblemKind::Internal, "the conflicts could not be listed; the log has the details");
         let open = computed.ok_or_else(failed)??.unwrap_or_default();
-        let listed = |open: Open| OpenConflict { conflict: open.conflict, shown: open.shown };
-        let conflicts = open.conflicts.into_iter().map(listed).collect();
+        let conflicts = open.conflicts.into_iter().map(OpenConflict::from).collect();
         Ok(Conflicts { policy: read.stamp.policy, fallback, etag: read.stamp.etag, conflicts, notes: open.notes })
     }
 }

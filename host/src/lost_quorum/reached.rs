@@ -69,6 +69,7 @@ impl LogEnd {
                     | Effect::Forget(_)
                     | Effect::ForgetCollection(_)
                     | Effect::ForgetEpoch(_)
+                    | Effect::IndexConflicts
                     | Effect::ForgetFeed { .. }
                     | Effect::Nothing
                     | Effect::Token { .. }

@@ -8,12 +8,13 @@ use tokio::time::sleep;
 use super::MembershipService;
 use crate::limits::UPGRADE_PAUSE;
 use crate::shard::catalog::CatalogStep;
+use crate::shard::format::Format;
 
 impl MembershipService {
     /// While this node leads shard 0, raises the cluster's format as soon as all nodes can read the next one. Runs until the
-    /// node stops.
+    /// cluster has the newest format of this release.
     pub(crate) async fn raise_format(self) {
-        loop {
+        while self.0.catalog_shard().state.catalog().format < Format::newest() {
             sleep(UPGRADE_PAUSE).await;
             let shard = self.0.catalog_shard();
             if !shard.raft.is_leader() {

@@ -2,7 +2,7 @@
 //! its peers, or most peers cannot reach it. With a nearly full disk it also takes no writes. It still follows: without
 //! its vote the cluster could lose its quorum.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skerry_model::NodeId;
@@ -14,9 +14,10 @@ use tokio::time::Instant;
 use super::Node;
 use super::refused::Refused;
 use super::shard::Shard;
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{HealthReport, Lane, Request, Response};
 use crate::env::executor::{Executor, compute};
 use crate::limits::{DISK_HANGS_AFTER, LOW_CAMPAIGN_AFTER, PING_TIMEOUT};
+use crate::shard::format::Format;
 
 /// Checks the disk space, outside the tokio workers.
 pub(crate) async fn look(executor: &dyn Executor, disk: &Arc<DiskMonitor>) {
@@ -31,6 +32,29 @@ impl Node {
     #[must_use]
     pub fn disk(&self) -> &DiskMonitor {
         &self.0.disk
+    }
+
+    pub(crate) fn health(&self) -> HealthReport {
+        HealthReport {
+            applied: self.shards().iter().map(|shard| shard.state.progress().index).collect(),
+            disk_free: self.0.disk.space().map(|space| space.free),
+            disk_low: self.0.disk.is_low(),
+            disk_hangs: self.disk_hangs(),
+            clock_ahead_ms: self.0.clock.deviation_ms(),
+        }
+    }
+
+    /// The health of this node and of all others that answer.
+    pub(crate) async fn health_of_all(&self) -> BTreeMap<NodeId, HealthReport> {
+        let mut all = BTreeMap::from([(self.0.id, self.health())]);
+        if self.catalog_shard().state.catalog().format >= Format::CONSOLE {
+            for (node, answer) in self.ask_others(Request::Health).await {
+                if let Response::Health(report) = answer {
+                    all.insert(node, report);
+                }
+            }
+        }
+        all
     }
 
     /// Whether this node should not lead while another one can: its disk is nearly full or hangs, or its clock is wrong.

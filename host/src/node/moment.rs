@@ -32,7 +32,7 @@ impl Node {
 
     /// The last version up to a moment that the `parameter` of a request names. `others` are the forms that the parameter
     /// takes besides a time, for the error.
-    fn version_of(&self, moment: &Moment, parameter: &str, others: &str) -> Result<VersionId, Problem> {
+    pub(crate) fn version_of(&self, moment: &Moment, parameter: &str, others: &str) -> Result<VersionId, Problem> {
         let Some((timeline, version)) = parse(&moment.0) else {
             let detail =
                 format!("{parameter} is {:?}, but must be a time such as 2026-03-29T14:03:00Z, {others}", moment.0);

@@ -3,6 +3,7 @@
 pub mod audit;
 mod deploy;
 mod review;
+mod trial;
 
 use std::sync::Arc;
 

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::api::Services;
 use crate::consensus::identity::{Identities, Identity};
+use crate::documents::conflicts;
 use crate::documents::sweep::{self, Retention};
 use crate::limits::{CLOCK_TOLD_EVERY, JOIN_PAUSE, PROMISE_PAUSE};
 use crate::membership::MembershipService;
@@ -52,6 +53,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(membership.clone().steer(Arc::clone(shard)));
         tasks.spawn(archive.clone().archive_log(Arc::clone(shard)));
         tasks.spawn(sweep::delete_old_versions(node.clone(), Arc::clone(shard), retention));
+        tasks.spawn(conflicts::build_index(node.clone(), Arc::clone(shard)));
         tasks.spawn(retention::delete_old_entries(node.clone(), Arc::clone(shard), retention.rejoin_window));
         tasks.spawn(plugins.clone().review_views(Arc::clone(shard)));
         tasks.spawn(plugins.clone().audit(Arc::clone(shard)));

@@ -15,13 +15,15 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
-use skerry_api::listen::{HttpOptions, ListenError, Listener};
+use skerry_api::listen::{Exposure, HttpOptions, ListenError, Listener};
 use skerry_api::memory::ANSWERS;
 use skerry_api::metrics::ServerMetrics;
 use skerry_api::open_files;
 use skerry_api::serve::serve;
+use skerry_console::CoreOptions;
 use skerry_model::NodeId;
 use skerry_model::env::{SystemClock, SystemRandom};
+use skerry_model::request::Address;
 use skerry_store::disk::FolderDisk;
 use skerry_store::{LogDb, LogWriter, Mode, StateWriter};
 use tokio::time::timeout;
@@ -75,6 +77,8 @@ pub struct ServeOptions {
     pub drain: Duration,
     /// Encrypts the archive. All nodes must have the same key, or none.
     pub archive_key: Option<Arc<Key>>,
+    /// The document whose conflict the console explains to a newcomer. Only `skerry dev` has one.
+    pub example: Option<Address>,
 }
 
 impl ServeOptions {
@@ -82,6 +86,12 @@ impl ServeOptions {
     #[must_use]
     pub fn own_address(&self) -> Option<&NodeAddress> {
         self.members.iter().find(|(id, _)| *id == self.node).map(|(_, address)| address)
+    }
+
+    fn console(&self) -> CoreOptions {
+        let serves_http = |tls: &&TlsFiles| self.http.exposure == Exposure::Secured(tls.own.clone());
+        let authority = self.tls.as_ref().filter(serves_http).map(|tls| tls.authority.clone());
+        CoreOptions { example: self.example.clone(), authority }
     }
 
     /// The only node of its cluster, on loopback, with the default of every other option.
@@ -105,6 +115,7 @@ impl ServeOptions {
             tls: None,
             drain: Duration::ZERO,
             archive_key: None,
+            example: None,
         }
     }
 }
@@ -170,8 +181,15 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     let mut running = start(node_options(&options, network)?, &listener, &stop).await?;
     let services = running.services.clone();
     running.metrics.include(ServerMetrics { certificates });
-    let router =
-        |access| crate::api::router(&services, &running.metrics, Allowed::new([], options.origins.clone()), access);
+    let router = |access| {
+        crate::api::router(
+            &services,
+            &running.metrics,
+            options.console(),
+            Allowed::new([], options.origins.clone()),
+            access,
+        )
+    };
     let (open, guarded) = (router(Access::Open), router(options.http.access(Arc::new(services.access.clone()))));
     tracing::info!(node = %options.node, http = %options.http.address, "serving");
     ready();

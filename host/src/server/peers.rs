@@ -247,6 +247,7 @@ impl PeerServer {
             },
             Request::HotDocuments => Response::HotDocuments(node.hot_documents()),
             Request::Contacts => Response::Contacts(sync.contacts()),
+            Request::Health => Response::Health(node.health()),
             Request::PassScn(scn) => reached(self.node().pass_scn(shard, scn).await),
             Request::Archive(scn) if shard.raft.is_leader() => Response::Archived(archive.hurry(shard, scn)),
             Request::Archive(_) => Response::NotLeader(shard.leader()),

@@ -15,6 +15,7 @@ use skerry_api::guard::Allowed;
 use skerry_api::listen::cannot_listen;
 use skerry_api::memory::Memory;
 use skerry_api::serve::Server;
+use skerry_console::CoreOptions;
 use skerry_model::env::{Clock, Random};
 use skerry_model::ids::Nonce;
 use skerry_model::{ClusterId, NodeId, Secret, ShardId, Timeline};
@@ -237,7 +238,7 @@ pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running
     let services =
         Services::new(documents, options.audit, options.archive, options.answers, Arc::clone(&options.random));
     // Cache nodes listen on loopback only.
-    let clients = api::router(&services, &metrics, Allowed::default(), Access::Open);
+    let clients = api::router(&services, &metrics, CoreOptions::default(), Allowed::default(), Access::Open);
     let http = HttpServers {
         clients: Server::of_share(clients, CACHE_CONNECTIONS_SHARE),
         copies: Server::of_share(api::caches::routes(services.documents.clone()), CACHE_CONNECTIONS_SHARE),

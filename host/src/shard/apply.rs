@@ -13,6 +13,7 @@ use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, PluginDigest, Scn,
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::catalog::Catalog;
+use super::format::Format;
 use super::keys::change::StoredChanges;
 use super::keys::ended::Ended;
 use super::keys::head::Head;
@@ -22,8 +23,8 @@ use super::keys::{
     archived, audit, automerge, catalog, change, edge, ended, feed, fold, head, horizon, plugin, reapplied, token,
     version, watermark,
 };
-use super::read;
 use super::record::{Applied, DocumentEffect, Documents, Effect, MergeEffect, PushEffect, Record, VersionEffect};
+use super::{conflicts, read};
 use crate::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
 
 /// Why the node must stop: its rows are damaged, or the shard has no SCN left.
@@ -101,6 +102,9 @@ pub fn apply(
                 if next.archive != known.archive {
                     batch.delete(archived::key());
                 }
+                if known.format < Format::CONSOLE && next.format >= Format::CONSOLE {
+                    conflicts::build_step(&mut batch, rows, &head::all())?;
+                }
                 catalog::write(&mut batch, &next, step, scn);
                 moved = Some(next);
             }
@@ -137,6 +141,10 @@ pub fn apply(
                 forget_epoch(&mut batch, rows, *end, &ended::decode(row).map_err(read::Error::from)?)?;
             }
             ended.is_some()
+        }
+        Effect::IndexConflicts => {
+            let unindexed = conflicts::unindexed(rows)?;
+            unindexed.map(|heads| conflicts::build_step(&mut batch, rows, &heads)).transpose()?.is_some()
         }
         Effect::PluginChunk { digest, chunk, chunks, bytes } => {
             batch.put(plugin::chunk_key(*digest, *chunk), bytes.clone());
@@ -349,6 +357,9 @@ fn forget_document(
             batch.delete(automerge::key(&AutomergeId::of(cluster, collection, None, key, epoch)));
         }
     }
+    if head.conflicts > 0 {
+        conflicts::update(batch, rows, (collection, key), head.version.scn, 0)?;
+    }
     batch.delete(fold::key(collection, key));
     batch.delete(head::key(collection, key));
     Ok(deleted + 1)
@@ -415,11 +426,30 @@ fn install_changes(
             pushed.extend(replicas());
             conflicts.extend(change.documents.iter().zip(&heads).filter_map(count_conflicts));
             install_documents(batch, rows, change, &heads, (scn, index), &mut position)?;
+            if known.format >= Format::CONSOLE {
+                index_conflicts(batch, rows, change, &heads, scn)?;
+            }
         } else {
             first.push(None);
         }
     }
     Ok((first, conflicts))
+}
+
+fn index_conflicts(
+    batch: &mut Batch,
+    rows: &dyn OrderedStore,
+    change: &Documents,
+    heads: &[Option<Head>],
+    scn: Scn,
+) -> Result<(), Error> {
+    for (effect, head) in change.documents.iter().zip(heads) {
+        let before = head.map_or(0, |head| head.conflicts);
+        if let Some(newest) = effect.versions.last().filter(|newest| newest.conflicts != before) {
+            conflicts::update(batch, rows, (effect.collection, &effect.key), scn, newest.conflicts)?;
+        }
+    }
+    Ok(())
 }
 
 fn count_conflicts((effect, head): (&DocumentEffect, &Option<Head>)) -> Option<(CollectionId, ConflictCounts)> {
@@ -554,7 +584,6 @@ mod tests {
     use skerry_store::simulated::Disk;
 
     use super::*;
-    use crate::shard::format::Format;
     use crate::shard::keys::head::StoredSize;
     use crate::shard::keys::version::StoredView;
     use crate::shard::record::VersionEffect;

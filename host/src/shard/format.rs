@@ -22,11 +22,13 @@ static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 impl Format {
     /// The oldest format that this program can read. New clusters begin with it.
     pub const OLDEST: Self = Self(8);
+    /// Shards have an index of open conflicts, and nodes tell each other their health.
+    pub const CONSOLE: Self = Self(9);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::OLDEST.0 + 1) } else { Self::OLDEST }
+        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::CONSOLE.0 + 1) } else { Self::CONSOLE }
     }
 
     /// Whether this program can read the format.

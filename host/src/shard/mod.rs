@@ -3,6 +3,7 @@
 
 pub mod apply;
 pub mod catalog;
+pub mod conflicts;
 pub mod effects;
 pub mod format;
 pub mod keys;

@@ -69,6 +69,8 @@ pub enum Effect {
     /// Feed entries up to this SCN are deleted. An edge that has read less of the feed compares all its documents with
     /// the shard.
     ForgetFeed { up_to: Scn },
+    /// The next documents are added to the index of conflicts, which is built after an upgrade.
+    IndexConflicts,
     /// A chunk of a plugin's component.
     PluginChunk {
         digest: PluginDigest,
@@ -126,6 +128,7 @@ impl Effect {
             Self::Forget(_)
             | Self::ForgetCollection(_)
             | Self::ForgetEpoch(_)
+            | Self::IndexConflicts
             | Self::ForgetFeed { .. }
             | Self::PluginChunk { .. }
             | Self::Token { .. }
@@ -152,6 +155,7 @@ impl Effect {
             Self::Forget(_)
             | Self::ForgetCollection(_)
             | Self::ForgetEpoch(_)
+            | Self::IndexConflicts
             | Self::ForgetFeed { .. }
             | Self::Archived { .. }
             | Self::Nothing => false,
@@ -322,6 +326,7 @@ impl Record {
             | Effect::Forget(_)
             | Effect::ForgetCollection(_)
             | Effect::ForgetEpoch(_)
+            | Effect::IndexConflicts
             | Effect::ForgetFeed { .. }
             | Effect::Token { .. }
             | Effect::Edge { .. }

@@ -80,8 +80,8 @@ impl SyncService {
         let signer = match &sender.proof {
             Proof::Edge(proof) if proof.name == *replica => return Ok(()),
             Proof::Edge(proof) => Some(&proof.name),
-            Proof::Token(_) => None,
-            Proof::Operator | Proof::Nothing => return Ok(()),
+            Proof::Token(_) | Proof::Session { token: Some(_), .. } => None,
+            Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => return Ok(()),
         };
         let is_enrolled = self.node.catalog_shard().state.store().get(&edge::key(replica)).map_err(read::Error::from);
         let is_enrolled = is_enrolled.map_err(|error| storage_problem(&error))?.is_some();

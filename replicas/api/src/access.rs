@@ -55,6 +55,13 @@ pub enum Proof {
     Token(TokenId),
     /// With the key of an edge.
     Edge(EdgeProof),
+    /// With a session of the console.
+    Session {
+        /// The token whose rights the session has. `None` for the operator.
+        token: Option<TokenId>,
+        /// When the session ends, in milliseconds since 1970.
+        expires_ms: u64,
+    },
 }
 
 /// A JWT that an edge has signed.
@@ -110,6 +117,8 @@ impl fmt::Display for Principal {
 pub enum Needed {
     /// Nothing, not even a token.
     Nothing,
+    /// Valid credentials, with any rights.
+    Credentials,
     /// The right to read at least some documents: of this collection, or of any one. The route checks the rest.
     Some(Option<CollectionName>),
     /// This right.
@@ -307,14 +316,17 @@ fn unknown_token() -> Problem {
 }
 
 /// Returns the sender of a request, if they have the rights for it.
-fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Problem> {
+///
+/// # Errors
+/// A problem that names the missing right.
+pub fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Problem> {
     match needed {
         Needed::Right(right) if !principal.rights.include(&right) => Err(principal.lacks(&right)),
         Needed::Some(collection) if !principal.rights.concern(collection.as_ref()) => {
             let part = collection.map(|collection| Entry { collection, prefix: String::new() });
             Err(principal.lacks(&Right::Read(part)))
         }
-        Needed::Nothing | Needed::Right(_) | Needed::Some(_) => Ok(principal),
+        Needed::Nothing | Needed::Credentials | Needed::Right(_) | Needed::Some(_) => Ok(principal),
     }
 }
 
@@ -395,6 +407,9 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
     let is_read = method.is_safe();
     Ok(Some(match segments {
         ["healthz" | "readyz" | "openapi.json"] if is_read => Needed::Nothing,
+        [""] | ["console", "assets", _] if is_read => Needed::Nothing,
+        // The console checks each request that it makes for its visitor.
+        ["console", "page" | "action" | "events"] => Needed::Credentials,
         ["metrics"] if is_read => Needed::Right(Right::Monitor),
         ["v1", "collections"] if is_read => Needed::Right(Right::Read(None)),
         ["v1", "collections", collection] if is_read => Needed::Some(Some(collection.parse()?)),

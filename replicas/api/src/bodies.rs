@@ -13,7 +13,7 @@ use skerry_channel::token::{self, BadToken};
 use skerry_model::archive::WhenFull;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::plugin::{Laws, PluginCalls};
-use skerry_model::policy::{Choice, Policy, World};
+use skerry_model::policy::{Choice, Conflict, Policy, World};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_model::{
@@ -51,6 +51,29 @@ pub struct Settle {
     pub settle: BTreeMap<String, Choice>,
 }
 
+/// Answer of `GET /v1/conflicts`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConflictPage {
+    /// Documents with open conflicts. The document that has waited longest comes first.
+    pub documents: Vec<ConflictedDocument>,
+    /// The cursor to request the next page with; `None` on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
+}
+
+/// A document with open conflicts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConflictedDocument {
+    /// The collection of the document.
+    pub collection: CollectionName,
+    /// The key of the document.
+    pub key: DocumentKey,
+    /// The number of open conflicts.
+    pub conflicts: u32,
+    /// Since when the document has had open conflicts without a break, in milliseconds since 1970.
+    pub since: i64,
+}
+
 /// A collection, as `GET /v1/collections` and `GET /v1/collections/{c}` describe it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Collection {
@@ -62,6 +85,9 @@ pub struct Collection {
     /// The active version of the plugin that the policy names, if it names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugin: Option<PluginDigest>,
+    /// The kind of that plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub world: Option<World>,
 }
 
 /// Answer of `GET /v1/collections`.
@@ -153,6 +179,17 @@ pub struct Token {
     /// How many more edges the token can enrol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
+}
+
+/// Answer of `POST /v1/console/ticket`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleTicket {
+    /// The ticket, for `POST /v1/console/session`.
+    pub ticket: String,
+    /// How long the ticket is valid, in milliseconds.
+    pub expires_in_ms: u64,
+    /// The base URL of the node that answers. `None` if it is no longer a member of the cluster.
+    pub url: Option<String>,
 }
 
 /// Answer of `GET /v1/audit`.
@@ -336,6 +373,32 @@ pub struct ViewChange {
     pub fallback: Option<String>,
 }
 
+/// Body of `POST /v1/plugins/{name}/try`: conflicts for a resolver to decide.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Trial {
+    /// The conflicts of one document.
+    pub conflicts: Vec<Conflict>,
+    /// A component in Base64, which decides instead of the active version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub component: Option<String>,
+}
+
+/// Answer of `POST /v1/plugins/{name}/try`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TrialResult {
+    /// The version that has decided.
+    pub digest: PluginDigest,
+    /// The decisions, by JSON Pointer. Conflicts that the resolver leaves to the built-in order are missing.
+    pub choices: BTreeMap<String, Choice>,
+    /// The fields that the resolver adds to the view.
+    pub notes: BTreeMap<String, Value>,
+    /// The fuel of the call.
+    pub fuel: u64,
+    /// The duration of the call, in microseconds.
+    pub time_us: u64,
+}
+
 /// Body of `POST /v1/plugins/{name}/rollback`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -398,6 +461,24 @@ pub struct Member {
     pub reachable: bool,
     /// Whether the node is drained: it should lead no shard.
     pub drained: bool,
+    /// What the node says about itself. `None` if it does not answer, and until all nodes run a release that tells it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<NodeHealth>,
+}
+
+/// The state of one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeHealth {
+    /// How many log entries another node has applied and this one has not, summed over all shards.
+    pub lag: u64,
+    /// The free space on its disk, in bytes. `None` if the system does not tell it.
+    pub disk_free: Option<u64>,
+    /// Whether its disk is nearly full, so that it takes no writes as a leader.
+    pub disk_low: bool,
+    /// Whether its disk has stopped finishing writes.
+    pub disk_hangs: bool,
+    /// How far its clock is ahead of the other nodes, in milliseconds. `None` if the difference does no harm.
+    pub clock_ahead_ms: Option<i64>,
 }
 
 /// Body of `POST /v1/cluster/members/{id}`: the addresses of a new node.

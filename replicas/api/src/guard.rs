@@ -155,6 +155,8 @@ fn judge(allowed: &Allowed, access: &Access, request: &Request) -> Result<Option
     let Some(origin) = only(request.headers(), ORIGIN)? else {
         // Browsers omit `Origin` in many GET requests, but they tell whether a page of another site caused the request.
         return match only(request.headers(), SEC_FETCH_SITE)? {
+            // Other sites may link to the console. Its first page is a static file.
+            Some("cross-site") if request.uri().path() == "/" => Ok(None),
             Some("cross-site") => forbidden("web pages of other sites may not use this server".to_owned()),
             _ => Ok(None),
         };

@@ -43,4 +43,4 @@ pub mod routes;
 #[cfg(feature = "http")]
 pub mod serve;
 #[cfg(feature = "http")]
-mod wire;
+pub mod wire;

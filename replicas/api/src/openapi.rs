@@ -110,14 +110,15 @@ impl OpenApi {
     /// The right that a request needs, as the name of a role. An open server asks for no token, but takes one.
     fn security(&self, method: &Method, path: &str) -> Value {
         let example: Uri = path.replace(['{', '}'], "").parse().expect("the paths of routes are valid URIs");
-        let role = match (self.rule)(method, &example) {
+        let roles: &[&str] = match (self.rule)(method, &example) {
             Ok(Needed::Nothing) => return json!([]),
-            Ok(Needed::Some(_) | Needed::Right(Right::Read(_))) => "read",
-            Ok(Needed::Right(Right::Write(_))) => "write",
-            Ok(Needed::Right(Right::Monitor)) => "monitor",
-            Ok(Needed::Right(Right::Admin)) | Err(_) => "admin",
+            Ok(Needed::Credentials) => &[],
+            Ok(Needed::Some(_) | Needed::Right(Right::Read(_))) => &["read"],
+            Ok(Needed::Right(Right::Write(_))) => &["write"],
+            Ok(Needed::Right(Right::Monitor)) => &["monitor"],
+            Ok(Needed::Right(Right::Admin)) | Err(_) => &["admin"],
         };
-        if self.is_open { json!([{}, { "token": [role] }]) } else { json!([{ "token": [role] }]) }
+        if self.is_open { json!([{}, { "token": roles }]) } else { json!([{ "token": roles }]) }
     }
 
     /// Serves the document at `/openapi.json`, beside the routes that it describes.

@@ -357,7 +357,8 @@ async fn settle<D: Documents>(
     let conflicts = conflicts.collect::<Result<BTreeMap<_, _>, Problem>>()?;
     // The notes of a resolver stay if all its decisions stay.
     let is_kept = |open: &OpenConflict| conflicts.get(&open.conflict.path) == Some(&open.shown.clone().into());
-    let notes = if open.conflicts.iter().all(is_kept) { open.notes } else { BTreeMap::new() };
+    let notes =
+        if open.conflicts.iter().filter(|open| open.by_plugin).all(is_kept) { open.notes } else { BTreeMap::new() };
     let settlement = Settlement { conflicts, notes };
     let conditions = Conditions { if_match: Some(Match::Tags(vec![open.etag])), if_none_match: None };
     let written =

@@ -11,7 +11,7 @@ use skerry_model::request::{DocumentChange, ETag, Written};
 use crate::problem::{status, title};
 
 /// Response headers that describe the version of a document, in addition to `ETag`.
-pub(crate) mod headers {
+pub mod headers {
     use axum::http::HeaderName;
 
     /// The version as `TIMELINE.SCN`.
@@ -19,11 +19,11 @@ pub(crate) mod headers {
     /// The policy, with the digest of its plugin.
     pub(crate) const POLICY: HeaderName = HeaderName::from_static("skerry-policy");
     /// `committed` or `provisional`.
-    pub(crate) const STATE: HeaderName = HeaderName::from_static("skerry-state");
+    pub const STATE: HeaderName = HeaderName::from_static("skerry-state");
     /// The URL under which Automerge clients open the document.
     pub(crate) const AUTOMERGE_URL: HeaderName = HeaderName::from_static("skerry-automerge-url");
     /// The number of open conflicts; the header is absent when there are none.
-    pub(crate) const CONFLICTS: HeaderName = HeaderName::from_static("skerry-conflicts");
+    pub const CONFLICTS: HeaderName = HeaderName::from_static("skerry-conflicts");
     /// Why the policy's plugin did not choose the view, percent-encoded where the reason is not plain ASCII.
     pub(crate) const FALLBACK: HeaderName = HeaderName::from_static("skerry-fallback");
 }
@@ -99,16 +99,24 @@ impl From<&Written> for WrittenBody {
     }
 }
 
+/// A page of documents.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct PageBody {
-    pub(crate) documents: Vec<ListedBody>,
-    pub(crate) cursor: Option<String>,
+pub struct PageBody {
+    /// The documents, in the order of their keys.
+    pub documents: Vec<ListedBody>,
+    /// The cursor to request the next page with; `None` on the last page.
+    pub cursor: Option<String>,
 }
 
+/// A document on a page.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct ListedBody {
-    pub(crate) key: DocumentKey,
-    pub(crate) etag: ETag,
-    pub(crate) conflicts: u32,
-    pub(crate) value: Map<String, Value>,
+pub struct ListedBody {
+    /// The key of the document.
+    pub key: DocumentKey,
+    /// Its version.
+    pub etag: ETag,
+    /// The number of its open conflicts.
+    pub conflicts: u32,
+    /// The document as readers see it.
+    pub value: Map<String, Value>,
 }

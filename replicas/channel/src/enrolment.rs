@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use skerry_model::Origin;
-use skerry_model::ids;
+use skerry_model::limits::NAME_CHARS_MAX;
+use skerry_model::{Origin, TokenName, ids};
 
 use crate::limits::ENROLMENT_CHARS_MAX;
 use crate::token::Token;
@@ -24,6 +24,15 @@ pub enum EdgeNames {
 }
 
 impl EdgeNames {
+    /// A name for an enrolment token that was given none: `enrol-shop-1-` and the time.
+    #[must_use]
+    pub fn token_name(&self, now_ms: u64) -> TokenName {
+        let time = format!("-{now_ms}");
+        let begin = format!("enrol-{}", self.to_string().trim_end_matches(['*', '-', '.', '_']));
+        let begin: String = begin.chars().take(NAME_CHARS_MAX - time.len()).collect();
+        TokenName::new(begin + &time).expect("the name of an edge stays a name with this around it")
+    }
+
     #[must_use]
     pub fn include(&self, name: &Origin) -> bool {
         match self {

@@ -555,7 +555,7 @@ fn wire(data: &Path, cores: &[String], mut trust: CoreTrust, heard_ms: u64) -> R
 }
 
 fn describe(collection: &message::Collection) -> Answer<Collection> {
-    let message::Collection { name, policy, plugin, template, text, settle, inbox, .. } = collection.clone();
+    let message::Collection { name, policy, plugin, world, template, text, settle, inbox, .. } = collection.clone();
     let template = template.map(|template| template.object()).transpose()?;
-    Ok(Collection { name, spec: CollectionSpec { policy, template, text, settle, inbox }, plugin })
+    Ok(Collection { name, spec: CollectionSpec { policy, template, text, settle, inbox }, plugin, world })
 }

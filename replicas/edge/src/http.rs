@@ -1,12 +1,14 @@
 //! The HTTP API of an edge: the document routes that core nodes have too, the collections, and the state of the sync.
 
 use std::future::Future;
+use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed, of_shared_routes, segments};
 use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
 use skerry_api::extract::Named;
@@ -20,6 +22,7 @@ use skerry_api::respond::OPEN_METRICS;
 use skerry_api::{routes, serve};
 use skerry_channel::rights::Right;
 use skerry_channel::subscription::{BadEntry, Subscription};
+use skerry_console::{Console, Server};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, TokenName};
 
@@ -75,9 +78,17 @@ pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
         .merge(tokens::routes(tokens))
         .merge(stranded::routes(edge.clone()))
         .merge(metrics::routes(edge.clone(), shared))
-        .merge(routes::documents(edge));
-    let all = with_description(all, &access);
+        .merge(routes::documents(edge.clone()));
+    let all = with_console(with_description(all, &access), edge, &access);
     guard(routes::with_problem_fallbacks(all), Guard { allowed: Allowed::default(), access, rule: needed })
+}
+
+fn with_console(api: Router, edge: Edge, access: &Access) -> Router {
+    let next_change = Arc::new(move || {
+        let mut changes = edge.changes();
+        async move { drop(changes.next().await) }.boxed()
+    });
+    Console { api, rule: needed, server: Server::Edge, next_change }.routes(access)
 }
 
 /// Adds `/openapi.json`, which describes all routes.

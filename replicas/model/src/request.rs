@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::automerge_id::AutomergeId;
 use crate::document::View;
-use crate::engine::Write;
-use crate::policy::Conflict;
+use crate::engine::{Open, Write};
+use crate::policy::{Conflict, present};
 use crate::problem::{Problem, ProblemKind};
 use crate::{CollectionName, DocumentKey, ids};
 
@@ -266,5 +266,15 @@ pub struct OpenConflict {
     #[serde(flatten)]
     pub conflict: Conflict,
     /// The value that the view shows at this path; `None` when the view leaves the field or item out.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub shown: Option<serde_json::Value>,
+    /// Whether the policy's plugin decided this conflict. Otherwise the built-in order did.
+    #[serde(default)]
+    pub by_plugin: bool,
+}
+
+impl From<Open> for OpenConflict {
+    fn from(Open { conflict, shown, by_plugin }: Open) -> Self {
+        Self { conflict, shown, by_plugin }
+    }
 }

@@ -14,6 +14,7 @@ use crate::simulation::network::Grant;
 
 mod committed_immutable;
 mod committed_on_quorum;
+pub(crate) mod conflict_index;
 mod edge_chain;
 mod edge_convergence;
 pub(crate) mod edge_writes_kept;

@@ -62,6 +62,7 @@ use skerry_host::documents::sweep::Retention;
 use skerry_host::evaluate::RenewalRule;
 use skerry_host::node::{Node, Reads};
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::format::Format;
 use skerry_host::shard::keys;
 use skerry_host::shard::raft::NodeAddress;
 use skerry_model::document;
@@ -795,7 +796,13 @@ impl World {
         let mut view = self.view(true)?;
         let (stored, asked) = (self.edges.stored(), self.edges.asked());
         view.rest = Some(RestView { replicas: self.shown(), stored, stranded, asked });
-        self.look(&view)
+        self.look(&view)?;
+        for node in self.voters().into_iter().filter_map(|at| self.machines[at].node()) {
+            for shard in node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::CONSOLE) {
+                checkers::conflict_index::check(&shard.state.store())?;
+            }
+        }
+        Ok(())
     }
 
     fn show_the_same(&self) -> bool {

@@ -24,8 +24,8 @@ use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::{Semaphore, broadcast};
 
 use self::connection::Connection;
-use crate::access::AccessService;
-use crate::limits::{CLIENT_MESSAGE_BYTES_MAX, CLIENTS_MAX, EPHEMERAL_QUEUE_MAX, TICKET_LIFETIME};
+use crate::access::{AccessService, Purpose};
+use crate::limits::{CLIENT_MESSAGE_BYTES_MAX, CLIENTS_MAX, EPHEMERAL_QUEUE_MAX};
 use crate::node::Node;
 use crate::sync::SyncService;
 use crate::telemetry::metrics::Metrics;
@@ -89,10 +89,8 @@ async fn ticket(
     State(hub): State<Hub>,
     Extension(sender): Extension<Principal>,
 ) -> Result<(StatusCode, Json<Ticket>), ProblemResponse> {
-    let none = || Problem::new(ProblemKind::Refused, "this cluster is too old to make tickets: create a new one");
-    let made = hub.access.ticket(&sender).ok_or_else(none)?;
-    let expires_in_ms = u64::try_from(TICKET_LIFETIME.as_millis()).unwrap_or(u64::MAX);
-    Ok((StatusCode::CREATED, Json(Ticket { ticket: made, expires_in_ms })))
+    let ticket = hub.access.ticket(Purpose::WebSocket, &sender)?;
+    Ok((StatusCode::CREATED, Json(Ticket { ticket, expires_in_ms: Purpose::WebSocket.lifetime_ms() })))
 }
 
 async fn connect(

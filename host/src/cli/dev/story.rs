@@ -137,7 +137,8 @@ async fn core(options: DevOptions, at: usize, stop: CancellationToken) -> Result
     let node = id(at);
     let (http, node_address) = (local(CORE_PORTS[at]), local(CORE_PORTS[at] + NODE_PORT_OFFSET));
     let alone = ServeOptions::of_one(options.data.join(core_folder(node)), http, node_address);
-    let serve = ServeOptions { node, bootstrap: at == 0, members: members.collect(), ..alone };
+    let serve =
+        ServeOptions { node, bootstrap: at == 0, members: members.collect(), example: Some(lantern()?), ..alone };
     server::run(serve, stop, || {}).await.map_err(|source| Error::Core { node, source })
 }
 
@@ -198,9 +199,7 @@ struct Story {
 
 impl Story {
     async fn tell(&self) -> Result<(), Error> {
-        let at =
-            |key: &str| -> Result<Address, Problem> { Ok(Address { collection: "items".parse()?, key: key.parse()? }) };
-        let lantern = at("lantern")?;
+        let lantern = lantern()?;
         let known = self.client.collections().await?;
         let is_new = known.collections.iter().all(|collection| collection.name != lantern.collection);
         if is_new {
@@ -220,8 +219,8 @@ impl Story {
         let deployed = self.client.deploy(&name, Bytes::from_static(standard::STOCK.component)).await?;
         self.output.note(&format!("Deployed the resolver {name}, digest {}.", short(&deployed.digest)));
         let policy = Policy::Plugin { name, pinned: None };
-        // `stock` needs one count that all writers saw, which an open conflict does not have.
-        let spec = CollectionSpec { policy, template: None, text: Vec::new(), settle: true, inbox: None };
+        // The conflict stays open, so that a person can settle it in the console.
+        let spec = CollectionSpec { policy, template: None, text: Vec::new(), settle: false, inbox: None };
         self.client.put_collection(&lantern.collection, &spec).await?;
         for (key, document) in examples() {
             let at = Address { collection: lantern.collection.clone(), key: key.parse().map_err(Problem::from)? };
@@ -287,6 +286,10 @@ impl Story {
     }
 }
 
+fn lantern() -> Result<Address, Problem> {
+    Ok(Address::new("items", "lantern")?)
+}
+
 fn examples() -> Vec<(&'static str, Map<String, Value>)> {
     let item = |name: &str, price: f64, remaining: u32| {
         let mut item = Map::new();
@@ -307,8 +310,10 @@ fn line(who: &str, view: &skerry_model::document::View) -> String {
 }
 
 fn what_next() -> String {
-    let mut text = String::from("\nAll nodes and edges are running. Try in another terminal:\n\n");
     let core = url(CORE_PORTS[0]);
+    let mut text =
+        format!("\nAll nodes and edges are running. The console explains conflicts and settles them:\n\n  {core}/\n");
+    text.push_str("\nOr try in another terminal:\n\n");
     let edge = url(EDGE_PORTS[0]);
     let skerry = program();
     let commands = [

@@ -106,6 +106,8 @@ pub enum Request {
     HotDocuments,
     /// Asks which edges the node has heard of.
     Contacts,
+    /// Asks how the node is doing.
+    Health,
     /// Asks for the next part of a snapshot, which `node` needs before it can start.
     Fetch {
         node: NodeId,
@@ -168,6 +170,7 @@ pub enum Response {
     /// The longest waits first.
     HotDocuments(Vec<(Address, Waits)>),
     Contacts(Vec<(Origin, Contact)>),
+    Health(HealthReport),
     /// `None` if this node has no rows of the shard yet.
     Fetched(Option<snapshot::Part>),
     /// This node is not the leader and has done nothing. Contains the leader, if known.
@@ -195,6 +198,19 @@ pub enum EdgeAction {
 
 /// The index of the log entry that contains the change, and what is stored of the edge now.
 pub type EdgeChanged = (u64, StoredEdge);
+
+/// What a node says about itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReport {
+    /// The index of the last applied log entry of each shard.
+    pub applied: Vec<u64>,
+    /// In bytes. `None` if the system does not tell it.
+    pub disk_free: Option<u64>,
+    pub disk_low: bool,
+    pub disk_hangs: bool,
+    /// `None` if the clock is near enough to those of the other nodes.
+    pub clock_ahead_ms: Option<i64>,
+}
 
 /// What a node last heard of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use skerry_model::PluginDigest;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::policy::{MergePolicy, Resolver};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_runtime::{Calls, CheckedPlugin, CompiledPlugin, LawChecker, Plugins, Refused, Samples};
+use skerry_runtime::{Calls, CheckedPlugin, CompiledPlugin, LawChecker, Plugins, Refused, Runtime, Samples};
 
 use crate::consensus::state_machine::ShardState;
 use crate::evaluate::Resolvers;
@@ -72,6 +72,12 @@ impl NodePlugins {
     /// Why it cannot run here.
     pub fn compile(&self, component: &[u8]) -> Result<CompiledPlugin, skerry_runtime::Error> {
         self.plugins.runtime().compile(component)
+    }
+
+    /// Compiles a component on an engine of its own, so that its failures do not count in the node's metrics.
+    pub(crate) fn compile_apart(&self, component: &[u8]) -> Result<CompiledPlugin, Problem> {
+        let runtime = Runtime::new(self.plugins.runtime().profile().clone());
+        runtime.and_then(|runtime| runtime.compile(component)).map_err(|error| unfit(&error.into()))
     }
 
     /// The results of all calls to plugins on this node, counted.

@@ -12,7 +12,7 @@ use skerry_model::policy::World;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{NodeId, PluginDigest, PluginName};
 use skerry_runtime::CheckedPlugin;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::PluginService;
@@ -109,9 +109,9 @@ impl PluginService {
     }
 
     /// Reserves this node for the check of one plugin. A check takes a processor core for several seconds.
-    fn trial(&self) -> Result<SemaphorePermit<'_>, Problem> {
+    pub(super) fn trial(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let busy = |_| Problem::new(ProblemKind::Overloaded, "this node is checking another plugin: try again");
-        self.trials.try_acquire().map_err(busy)
+        Arc::clone(&self.trials).try_acquire_owned().map_err(busy)
     }
 
     /// Runs the law check on a component, with cases made from the collections that would use it. Also returns how many

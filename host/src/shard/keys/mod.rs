@@ -12,6 +12,7 @@ pub mod automerge;
 pub mod catalog;
 pub mod change;
 pub(crate) mod compact;
+pub mod conflict;
 pub mod edge;
 pub mod ended;
 pub mod feed;
@@ -45,6 +46,9 @@ enum RowKind {
     Change = 0x12,
     Fold = 0x13,
     Automerge = 0x14,
+    Conflict = 0x15,
+    ConflictSince = 0x16,
+    ConflictsIndexed = 0x17,
     Feed = 0x20,
     FeedFloor = 0x21,
     Horizon = 0x22,

@@ -48,6 +48,12 @@ pub struct Remote {
 }
 
 impl Remote {
+    /// Whether `--url` names an admin socket.
+    #[must_use]
+    pub fn is_socket(&self) -> bool {
+        self.url.iter().any(|url| url.starts_with("unix:"))
+    }
+
     /// Creates a client of the given nodes, or of the nodes at `default_urls` if none are given. It repeats a request when
     /// a node was busy and provably did not carry it out.
     ///

@@ -31,9 +31,9 @@ use tokio::time::{Instant, timeout};
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
 use crate::bodies::{
-    ArchiveSpec, Audit, Backup, Backups, Cluster, Collection, CollectionSpec, Collections, Deployed, Drain, DryRun,
-    History, HotDocument, NewBackup, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement, Replica,
-    Replicas, RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone,
+    ArchiveSpec, Audit, Backup, Backups, Cluster, Collection, CollectionSpec, Collections, ConsoleTicket, Deployed,
+    Drain, DryRun, History, HotDocument, NewBackup, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement,
+    Replica, Replicas, RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone,
     StrandedPage, StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
 };
 use crate::conditions;
@@ -508,6 +508,14 @@ impl Client {
     /// [`Error`].
     pub async fn create_token(&self, token: &NewToken) -> Result<TokenCreated, Error> {
         self.send(Request::new(Method::POST, "/v1/tokens".to_owned()).json(token)).await?.json()
+    }
+
+    /// Gets a ticket with which a browser can sign in to the console.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn console_ticket(&self) -> Result<ConsoleTicket, Error> {
+        self.send(Request::new(Method::POST, "/v1/console/ticket".to_owned())).await?.json()
     }
 
     /// Revokes a token.

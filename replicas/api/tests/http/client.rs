@@ -197,7 +197,7 @@ async fn answers_of_other_servers_are_reported_as_such() {
 async fn collections_are_put_and_the_token_is_sent() {
     let echo = |headers: axum::http::HeaderMap, Json(spec): Json<CollectionSpec>| async move {
         assert_eq!(headers["authorization"], "Bearer moonlight");
-        Json(Collection { name: "items".parse().unwrap(), spec, plugin: None })
+        Json(Collection { name: "items".parse().unwrap(), spec, plugin: None, world: None })
     };
     let url = serve(Router::new().route("/v1/collections/items", put(echo))).await;
     let client = Client::new(&[url], Some("moonlight")).unwrap();

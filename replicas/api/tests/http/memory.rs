@@ -168,7 +168,7 @@ impl Documents for Memory {
         };
         let candidates = vec![candidate(8, "shop-a"), candidate(9, "shop-b")];
         let conflict = Conflict { path: "/stock".to_owned(), ancestor: Some(10.into()), candidates };
-        let open = OpenConflict { conflict, shown: Some(9.into()) };
+        let open = OpenConflict { conflict, shown: Some(9.into()), by_plugin: false };
         let conflicts = if conflicts > 0 { vec![open] } else { Vec::new() };
         let notes = [("oversold".to_owned(), 1.into())].into();
         Ok(Conflicts { policy: stamp.policy, fallback, etag: stamp.etag, conflicts, notes })

@@ -10,7 +10,7 @@ use skerry_channel::message::Collection;
 use skerry_channel::rights::Right;
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::{Delta, Engine, MergeDocument, Open, Version, Write, WriteContext};
+use skerry_model::engine::{Delta, Engine, MergeDocument, Version, Write, WriteContext};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
@@ -253,7 +253,6 @@ impl Replica {
         document: Option<&dyn MergeDocument>,
     ) -> Answer<Conflicts> {
         let open = document.map(|document| self.open_conflicts(collection, document)).transpose()?.unwrap_or_default();
-        let listed = |open: Open| OpenConflict { conflict: open.conflict, shown: open.shown };
         let etag = shown.etag(&self.known).ok_or_else(|| {
             Problem::unavailable(Outcome::NotProposed, "the document was deleted while its conflicts were read")
         })?;
@@ -261,7 +260,7 @@ impl Replica {
             policy: policy_text(&collection.policy, shown.plugin),
             fallback: shown.fallback.clone(),
             etag,
-            conflicts: open.conflicts.into_iter().map(listed).collect(),
+            conflicts: open.conflicts.into_iter().map(OpenConflict::from).collect(),
             notes: open.notes,
         })
     }

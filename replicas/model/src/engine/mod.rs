@@ -185,6 +185,8 @@ pub struct Open {
     pub conflict: Conflict,
     /// The value in the view; `None` when the view leaves the field or item out.
     pub shown: Option<Value>,
+    /// Whether the resolver decided this conflict. Otherwise the built-in order did.
+    pub by_plugin: bool,
 }
 
 /// The open conflicts of a document, and what its view shows for them.

@@ -48,10 +48,12 @@ pub(super) fn open(reader: Reader<'_>, chooser: Chooser<'_>) -> Result<OpenConfl
     let Decided { walked, wanted, resolution, .. } = decided;
     let resolution = resolution.filter(|_| is_shown);
     let choice = |at: usize| resolution.as_ref()?.choices.get(*wanted.get(&at)?).cloned();
-    let shown: Vec<_> = open.iter().map(|&at| walked.chosen(at, choice(at))).collect();
     let set = conflict_set(reader, open.iter().map(|&at| &walked.places[at]), true);
-    let mut conflicts: Vec<_> =
-        set.conflicts.into_iter().zip(shown).map(|(conflict, shown)| Open { conflict, shown }).collect();
+    let conflicts = set.conflicts.into_iter().zip(&open).map(|(conflict, &at)| {
+        let choice = choice(at);
+        Open { conflict, by_plugin: choice.is_some(), shown: walked.chosen(at, choice) }
+    });
+    let mut conflicts: Vec<_> = conflicts.collect();
     conflicts.sort_by(|one, other| one.conflict.path.cmp(&other.conflict.path));
     let notes = resolution.map(|resolution| resolution.notes.into_iter().collect()).unwrap_or_default();
     Ok(OpenConflicts { conflicts, notes })

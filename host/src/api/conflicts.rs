@@ -1,0 +1,49 @@
+//! `GET /v1/conflicts`.
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use skerry_api::bodies::ConflictPage;
+use skerry_api::extract::Parameters;
+use skerry_api::openapi::OpenApi;
+use skerry_api::problem::ProblemResponse;
+use skerry_model::CollectionName;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX};
+
+use crate::documents::DocumentService;
+use crate::documents::changes::Filter;
+
+pub(super) fn routes(documents: DocumentService) -> Router {
+    Router::new().route("/v1/conflicts", get(list)).with_state(documents)
+}
+
+pub(super) fn describe_routes(api: &mut OpenApi) {
+    let mut list = api.get("/v1/conflicts", "Lists the documents with open conflicts, the oldest conflict first");
+    list.query::<ListParameters>().answers::<ConflictPage>(200).problems(&[ProblemKind::CollectionNotFound]);
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListParameters {
+    collection: Option<CollectionName>,
+    #[serde(default)]
+    prefix: String,
+    #[schemars(range(min = 1, max = SCAN_LIMIT_MAX))]
+    limit: Option<u32>,
+    cursor: Option<String>,
+}
+
+async fn list(
+    State(documents): State<DocumentService>,
+    Parameters(ListParameters { collection, prefix, limit, cursor }): Parameters<ListParameters>,
+) -> Result<Json<ConflictPage>, ProblemResponse> {
+    let limit = limit.unwrap_or(SCAN_LIMIT_DEFAULT);
+    if !(1..=SCAN_LIMIT_MAX).contains(&limit) {
+        let detail = format!("limit is {limit}, it must be 1 to {SCAN_LIMIT_MAX}");
+        return Err(Problem::new(ProblemKind::Malformed, detail).into());
+    }
+    Ok(Json(documents.conflicted(&Filter { collection, prefix }, cursor.as_deref(), limit as usize).await?))
+}

@@ -1,0 +1,389 @@
+// The only script of the console. The server renders all HTML. This script sends the token, puts pages and notices in
+// their places, and gets the page again when the server says that something has changed.
+
+/** The server sends an event every second or two. After this long without any, it counts as unreachable. */
+const SILENCE_MS = 8_000;
+/** Every page is refreshed this often, because a node that is cut off from its cluster sees no changes. */
+const REFRESH_MS = 10_000;
+const PAGE_TIMEOUT_MS = 60_000;
+const ACTION_TIMEOUT_MS = 300_000;
+const RECONNECT_MS = 1_000;
+/** A click this soon after a form has changed was meant for the form as it was before. */
+const REACTION_MS = 700;
+/** A proxy can show several servers under one origin. */
+const TOKEN_KEY = `token of ${location.pathname}`;
+
+const [page, notice, connection] = ["page", "notice", "connection"].map((id) => document.getElementById(id));
+/** Only a server that asks for tokens has this template. */
+const signIn = document.getElementById("sign-in");
+const asItIs = { createHTML: (html) => html };
+const fromServer = globalThis.trustedTypes?.createPolicy("skerry", asItIs) ?? asItIs;
+
+// Requests
+
+/** An answer with an error status. `problem` is missing if it came from a proxy. */
+class Refusal extends Error {
+  constructor(status, problem) {
+    super(problem?.detail ?? `the answer has the status ${status}`);
+    this.hadNoEffect = problem ? problem.outcome !== "unknown" : status < 500;
+  }
+}
+
+const token = () => sessionStorage.getItem(TOKEN_KEY);
+const isSignedOut = () => signIn !== null && token() === null;
+
+async function request(url, options) {
+  const sent = token();
+  const response = await fetch(url, { ...options, headers: sent ? { authorization: `Bearer ${sent}` } : {} });
+  if (response.ok) return response;
+  const isProblem = response.headers.get("content-type") === "application/problem+json";
+  const refusal = new Refusal(response.status, isProblem ? await response.json() : undefined);
+  if (response.status === 401 && signIn && sent === token()) {
+    signOut();
+    say(`You are not signed in: ${refusal.message}.`);
+  }
+  throw refusal;
+}
+
+/** Gets HTML from the server, and returns its only element. */
+async function fragment(url, options) {
+  const html = await (await request(url, options)).text();
+  const element = new DOMParser().parseFromString(fromServer.createHTML(html), "text/html").body.firstElementChild;
+  element.querySelectorAll("time").forEach(addLocalTime);
+  for (const cell of element.querySelectorAll("td")) {
+    cell.dataset.column = cell.closest("table").rows[0].cells[cell.cellIndex].textContent;
+  }
+  return element;
+}
+
+function addLocalTime(time) {
+  const date = new Date(time.dateTime);
+  if (Number.isNaN(date.getTime())) return;
+  const local = document.createElement("bdi");
+  local.textContent = date.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
+  const utc = document.createElement("span");
+  utc.textContent = `(${date.getDate() === date.getUTCDate() ? time.textContent.replace(/^\S+ /, "") : time.textContent})`;
+  time.replaceChildren(local, " ", utc);
+}
+
+// Updates that leave focus, scroll position, selection and typed text alone
+
+const keyOf = (node) => `${node.nodeName} ${node.dataset?.key ?? ""}`;
+
+/** The action that a form had until a moment ago. */
+const replacedActions = new WeakMap();
+
+/** Changes `old` so that it looks like `fresh`, and keeps all nodes that both have. */
+function update(old, fresh) {
+  if (old.nodeType !== Node.ELEMENT_NODE) {
+    if (old.data !== fresh.data) old.data = fresh.data;
+  } else if (old.matches("[data-edited]")) {
+    // The form keeps the version that its visitor saw. So it cannot overwrite a change that they did not see.
+    old.toggleAttribute("data-outdated", old.getAttribute("action") !== fresh.getAttribute("action"));
+  } else if (!old.matches(".result")) {
+    if (old.matches("form") && old.textContent !== fresh.textContent) {
+      replacedActions.set(old, old.getAttribute("action"));
+      setTimeout(() => replacedActions.delete(old), REACTION_MS);
+    }
+    updateAttributes(old, fresh);
+    updateChildren(old, fresh);
+  }
+}
+
+function updateAttributes(old, fresh) {
+  for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    const value = fresh.getAttribute(name);
+    if (["open", "aria-busy"].includes(name) || value === old.getAttribute(name)) continue;
+    if (value === null) old.removeAttribute(name);
+    else old.setAttribute(name, value);
+  }
+  if (old.type === "range") old.value = fresh.value;
+}
+
+function updateChildren(old, fresh) {
+  const unused = Map.groupBy(old.childNodes, keyOf);
+  const pairs = [...fresh.childNodes].map((child) => [unused.get(keyOf(child))?.shift(), child]);
+  const leftOver = new Set([...unused.values()].flat());
+  for (const child of leftOver) {
+    const edited = child.matches?.("[data-edited]") ? child : child.querySelector?.("[data-edited]");
+    if (edited) edited.toggleAttribute("data-outdated", true);
+    else child.remove();
+  }
+  let next = old.firstChild;
+  for (const [kept, child] of pairs) {
+    while (leftOver.has(next)) next = next.nextSibling;
+    if (kept) update(kept, child);
+    if (kept === next) next = next.nextSibling;
+    else old.insertBefore(kept ?? child, next);
+  }
+}
+
+// Pages
+
+/** Aborts the request for the page. `null` while there is none. */
+let loading = null;
+/** Whether something has changed since the last request for the page began. */
+let isBehind = false;
+/** Whether the address names another page than the one that is shown. */
+let isNewPage = true;
+/** The last page that was left with unsent input. The visitor finds it again at its URL. */
+let draft = null;
+
+function leavePage() {
+  if (page.querySelector("[method=post][data-edited]")) draft = { url: page.dataset.url, nodes: [...page.childNodes] };
+  page.replaceChildren();
+}
+
+async function load() {
+  loading?.abort();
+  if (isSignedOut()) return;
+  const own = (loading = new AbortController());
+  const { search } = location;
+  isBehind = false;
+  try {
+    const signal = AbortSignal.any([own.signal, AbortSignal.timeout(PAGE_TIMEOUT_MS)]);
+    const fresh = await fragment(`console/page${search}`, { signal });
+    if (search === location.search) show(fresh);
+    else load();
+  } catch (error) {
+    if (!own.signal.aborted) markOld(error instanceof Refusal ? error.message : undefined);
+  } finally {
+    if (loading === own) loading = null;
+  }
+}
+
+function show(fresh) {
+  if (fresh.id !== "page") return markOld("another server has answered");
+  const { outage, release, title, url } = fresh.dataset;
+  if (outage && !isNewPage) return markOld(outage);
+  const wasEmpty = !page.hasChildNodes();
+  if (isNewPage) leavePage();
+  if (isNewPage && draft && draft.url === url) {
+    page.append(...draft.nodes);
+    draft = null;
+  }
+  update(page, fresh);
+  if (isNewPage && !wasEmpty) {
+    scrollTo(0, 0);
+    page.querySelector("main").focus({ preventScroll: true });
+  }
+  if (url && !location.search) history.replaceState(null, "", url);
+  document.title = title ? `${title} · Skerry` : "Skerry";
+  isNewPage = false;
+  isBehind ||= Boolean(outage);
+  warn(release === document.body.dataset.release ? "" : "The server runs another release now: reload this page.");
+  const undo = notice.querySelector("[data-while]");
+  if (undo) undo.hidden = undo.dataset.while !== page.querySelector("[data-etag]")?.dataset.etag;
+}
+
+function markOld(reason = "the server does not answer") {
+  if (isSignedOut()) return;
+  isBehind = true;
+  page.toggleAttribute("data-old", true);
+  warn(`This page is out of date: ${reason}. It will continue by itself.`);
+}
+
+/** A screen reader would repeat the message at each assignment. */
+function warn(message) {
+  if (connection.textContent !== message) connection.textContent = message;
+}
+
+function openPage() {
+  isNewPage = true;
+  notice.replaceChildren();
+  page.toggleAttribute("data-loading", true);
+  load();
+}
+
+function go(url) {
+  history.pushState(null, "", url);
+  openPage();
+}
+
+/** Goes to another view of the same page, such as another version. */
+function stay(url) {
+  history.replaceState(null, "", url);
+  // A request that is under way sees the new address when it ends. So the slider has one request at a time.
+  if (!loading) load();
+}
+
+// Events
+
+/** Aborts the stream of events. */
+let following = null;
+
+async function follow() {
+  following?.abort();
+  // Hidden tabs do not follow, because a browser opens only six connections to a server.
+  if (document.hidden || isSignedOut()) return;
+  const { signal } = (following = new AbortController());
+  while (!signal.aborted) {
+    const error = await readEvents(signal).catch((error) => error);
+    if (!signal.aborted) markOld(error instanceof Refusal ? error.message : undefined);
+    await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+  }
+}
+
+async function readEvents(stopped) {
+  const silence = new AbortController();
+  const inTime = (promise) => {
+    const timer = setTimeout(() => silence.abort(), SILENCE_MS);
+    return promise.finally(() => clearTimeout(timer));
+  };
+  const response = await inTime(request("console/events", { signal: AbortSignal.any([stopped, silence.signal]) }));
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = ""; ; ) {
+    const { value, done } = await inTime(reader.read());
+    if (done) return;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop();
+    isBehind ||= lines.includes("data: changed") || page.hasAttribute("data-polls");
+    if (isBehind && !loading) load();
+  }
+}
+
+// Forms
+
+function say(message) {
+  const paragraph = document.createElement("p");
+  paragraph.dataset.outcome = "failed";
+  paragraph.textContent = message;
+  notice.replaceChildren(paragraph);
+}
+
+async function fieldsOf(form) {
+  // The server cannot know under which URL a proxy shows it.
+  const fields = { console: new URL(".", location.href).href };
+  for (const [name, value] of new FormData(form)) {
+    fields[name] = value instanceof File ? await inBase64(value, form.elements[name].dataset.bytesMax) : value;
+  }
+  return fields;
+}
+
+function inBase64(file, bytesMax) {
+  return new Promise((resolve, reject) => {
+    const refuse = (detail) => reject(new Refusal(0, { detail }));
+    if (file.size > bytesMax) return refuse(`the file has ${file.size} bytes, the limit is ${bytesMax}`);
+    if (file.name && file.size === 0) return refuse("the file is empty");
+    const reader = new FileReader();
+    reader.onload = () => resolve(reader.result.split(",")[1] ?? "");
+    reader.onerror = () => refuse("the file has changed or cannot be read, so choose it again");
+    reader.readAsDataURL(file);
+  });
+}
+
+/** Counts the edits in all forms, so that a preview is never shown beside input that it does not belong to. */
+let edits = 0;
+
+async function submit(form, url) {
+  const editsBefore = edits;
+  form.ariaBusy = "true";
+  try {
+    const body = JSON.stringify(await fieldsOf(form));
+    const answer = await fragment(url, { method: "POST", body, signal: AbortSignal.timeout(ACTION_TIMEOUT_MS) });
+    if (answer.dataset.outcome) {
+      conclude(form, answer, edits !== editsBefore);
+    } else if (edits === editsBefore || answer.hasAttribute("data-kept")) {
+      form.toggleAttribute("data-edited", true);
+      notice.replaceChildren();
+      form.querySelector(".result").replaceChildren(answer);
+      answer.scrollIntoView({ block: "nearest" });
+    }
+  } catch (error) {
+    if (error.hadNoEffect) say(`Nothing was changed: ${error.message}.`);
+    else say("No answer arrived, so this may or may not have happened. Look at the page before you try again.");
+  } finally {
+    form.ariaBusy = null;
+  }
+}
+
+/** Shows the notice that says how a form has ended. */
+function conclude(form, answer, isEditedAgain) {
+  const { outcome } = answer.dataset;
+  if (notice.contains(form)) answer.append(...notice.querySelectorAll("[data-kept]"));
+  notice.replaceChildren(answer);
+  if (outcome === "failed") return;
+  form.querySelector(".result")?.replaceChildren();
+  if (outcome === "done") {
+    if (!isEditedAgain) form.reset();
+  } else if (form.querySelector(".outdated")) {
+    // The form is replaced with the conflicts of the new version, so the notice keeps the typed values.
+    const typed = [...form.querySelectorAll(".own > input")].map((input) => input.value).filter(Boolean);
+    if (typed.length > 0) answer.append(`You had typed: ${typed.join(", ")}`);
+    form.reset();
+  }
+  if (!isEditedAgain) notice.focus();
+  load();
+}
+
+function signOut() {
+  sessionStorage.removeItem(TOKEN_KEY);
+  [loading, following].forEach((request) => request?.abort());
+  ["data-old", "data-loading"].forEach((name) => page.removeAttribute(name));
+  [notice, connection].forEach((message) => message.replaceChildren());
+  leavePage();
+  page.append(signIn.content.cloneNode(true));
+}
+
+async function start() {
+  const ticket = new URLSearchParams(location.hash.slice(1)).get("ticket");
+  history.replaceState(null, "", location.pathname + location.search);
+  if (ticket && signIn) {
+    try {
+      const response = await request("v1/console/session", { method: "POST", body: JSON.stringify({ ticket }) });
+      sessionStorage.setItem(TOKEN_KEY, (await response.json()).token);
+    } catch (error) {
+      signOut();
+      return say(`You are not signed in: ${error.message}.`);
+    }
+  }
+  if (isSignedOut()) return signOut();
+  openPage();
+  follow();
+}
+
+addEventListener("click", (event) => {
+  if (event.target.id === "sign-out") {
+    signOut();
+    draft = null;
+  }
+  if (event.target.id === "close-notice") {
+    notice.replaceChildren();
+    page.querySelector("main")?.focus({ preventScroll: true });
+  }
+  const link = event.target.closest("a");
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  event.preventDefault();
+  (link.hasAttribute("data-stays") ? stay : go)(link.href);
+});
+
+addEventListener("input", ({ target }) => {
+  if (target.type === "range") return stay(page.querySelector(`[data-slider="${target.value}"]`).href);
+  edits += 1;
+  target.form.toggleAttribute("data-edited", true);
+  target.form.querySelector(".result > :not([data-kept])")?.remove();
+  if (target.matches(".own > input")) target.parentElement.querySelector("[type=radio]").checked = true;
+});
+
+addEventListener("reset", ({ target: form }) => {
+  form.removeAttribute("data-edited");
+  isBehind = true;
+});
+
+addEventListener("submit", (event) => {
+  event.preventDefault();
+  const form = event.target;
+  if (form.id === "token") {
+    sessionStorage.setItem(TOKEN_KEY, form.elements.token.value.trim());
+    start();
+  } else if (form.method === "get") {
+    go(`?${new URLSearchParams(new FormData(form))}`);
+  } else if (!form.ariaBusy) {
+    submit(form, event.submitter?.getAttribute("formaction") ?? replacedActions.get(form) ?? form.getAttribute("action"));
+  }
+});
+
+addEventListener("popstate", () => (location.hash ? start() : openPage()));
+document.addEventListener("visibilitychange", follow);
+setInterval(() => (isBehind = true), REFRESH_MS);
+start();

@@ -1,0 +1,40 @@
+//! `GET /console/events`: `changed` at most once a second while documents change, and otherwise `idle`. Events name no
+//! document, so every visitor may get them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::IntoResponse;
+use axum::response::sse::{Event, Sse};
+use futures::{FutureExt as _, future, stream};
+use skerry_api::problem::ProblemResponse;
+use skerry_api::serve::Endless;
+use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::Console;
+use crate::limits::{EVENT_INTERVAL, EVENT_STREAMS_MAX};
+
+static STREAMS: Semaphore = Semaphore::const_new(EVENT_STREAMS_MAX);
+
+pub(crate) async fn stream(State(console): State<Arc<Console>>) -> Result<impl IntoResponse, ProblemResponse> {
+    let permit = STREAMS.try_acquire().map_err(|_| {
+        let detail = format!("{EVENT_STREAMS_MAX} pages of the console are open at this server, the limit: close one");
+        Problem::new(ProblemKind::Overloaded, detail)
+    })?;
+    // The first event is `changed`, because the page may have missed changes before it connected.
+    let first = (console, permit, future::ready(()).boxed(), Instant::now());
+    let events = stream::unfold(first, |(console, permit, mut change, mut earliest)| async move {
+        sleep_until(earliest).await;
+        let has_changed = timeout(EVENT_INTERVAL, &mut change).await.is_ok();
+        if has_changed {
+            (change, earliest) = ((console.next_change)(), Instant::now() + EVENT_INTERVAL);
+        }
+        let event = Event::default().data(if has_changed { "changed" } else { "idle" });
+        Some((Ok::<_, Infallible>(event), (console, permit, change, earliest)))
+    });
+    // Without this header, nginx collects events until its buffer is full.
+    Ok((Extension(Endless), [("x-accel-buffering", "no")], Sse::new(events)))
+}

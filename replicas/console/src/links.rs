@@ -1,0 +1,133 @@
+//! The URLs of pages and forms. Everything is in the query, so all pages have the same path and can use
+//! relative links.
+
+use maud::Render;
+use serde::{Deserialize, Serialize};
+use skerry_model::request::{Address, ETag};
+use skerry_model::{CollectionName, Origin, PluginName};
+
+/// A view of the console. In a template it stands for its URL.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "page", rename_all = "kebab-case")]
+pub(crate) enum Page {
+    Overview,
+    Waiting {
+        cursor: Option<String>,
+    },
+    Collections,
+    Collection {
+        collection: CollectionName,
+        prefix: Option<String>,
+        cursor: Option<String>,
+    },
+    Document(DocumentLink),
+    Value(ValueLink),
+    Playground {
+        plugin: Option<PluginName>,
+        /// The document with whose conflicts the playground begins.
+        #[serde(flatten)]
+        at: Option<Address>,
+    },
+    Edges {
+        prefix: Option<String>,
+    },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DocumentLink {
+    #[serde(flatten)]
+    pub(crate) at: Address,
+    /// The newest version in the list of versions. With it, the list stays as it is while others write.
+    pub(crate) until: Option<ETag>,
+    /// The selected version. `None` for the first one in the list.
+    pub(crate) version: Option<ETag>,
+    /// The version with which it is compared. `None` for the version before it.
+    pub(crate) against: Option<ETag>,
+}
+
+/// A value that is too large for the page of its document.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ValueLink {
+    #[serde(flatten)]
+    pub(crate) at: Address,
+    #[serde(flatten)]
+    pub(crate) source: ValueSource,
+    /// The JSON Pointer of the value within the source.
+    pub(crate) pointer: String,
+    /// How many fields, items or characters are left out, as a decimal number.
+    pub(crate) skip: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "in", rename_all = "kebab-case")]
+pub(crate) enum ValueSource {
+    Document,
+    /// The answer of `GET …/conflicts`.
+    Conflicts,
+    Past {
+        version: ETag,
+    },
+}
+
+/// What a form does. In a template it stands for its URL.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub(crate) enum Action {
+    Settle(SeenDocument),
+    Preview(Address),
+    Patch(SeenDocument),
+    Restore(SeenDocument),
+    Undo(SeenDocument),
+    Drain,
+    Transfer,
+    Block { edge: Origin },
+    Unblock { edge: Origin },
+    Enrol,
+    Try,
+    Deploy,
+    Activate { plugin: PluginName },
+    Sync,
+    Retry { id: String },
+    Discard { id: String },
+}
+
+/// A document as the visitor saw it. A form writes only if the document is still at this version.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SeenDocument {
+    #[serde(flatten)]
+    pub(crate) at: Address,
+    /// `None` if there was no document.
+    pub(crate) etag: Option<ETag>,
+}
+
+impl Page {
+    pub(crate) fn document(at: &Address) -> Self {
+        Self::Document(DocumentLink { at: at.clone(), until: None, version: None, against: None })
+    }
+
+    pub(crate) fn collection(name: &CollectionName) -> Self {
+        Self::Collection { collection: name.clone(), prefix: None, cursor: None }
+    }
+}
+
+impl ValueLink {
+    pub(crate) fn new(at: &Address, source: ValueSource) -> Self {
+        Self { at: at.clone(), source, pointer: String::new(), skip: None }
+    }
+}
+
+impl Render for Page {
+    fn render_to(&self, html: &mut String) {
+        format!("?{}", query(self)).render_to(html);
+    }
+}
+
+impl Render for Action {
+    fn render_to(&self, html: &mut String) {
+        format!("console/action?{}", query(self)).render_to(html);
+    }
+}
+
+fn query(link: &impl Serialize) -> String {
+    serde_urlencoded::to_string(link).expect("all fields of a link are text")
+}

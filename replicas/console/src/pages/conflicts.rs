@@ -1,0 +1,240 @@
+//! Explains the open conflicts of a document, and settles them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use axum::http::Method;
+use maud::{Markup, html};
+use serde_json::Value;
+use skerry_api::bodies::Settle;
+use skerry_model::policy::{Choice, Conflict, Policy};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, Conflicts, OpenConflict};
+
+use super::{edit, playground};
+use crate::api::{Api, document_path, json, malformed};
+use crate::html::{Form, count, done, duration, sentence, shortened, table, time};
+use crate::limits::{CANDIDATES_TARGET, CANDIDATES_UNFOLDED, CONFLICTS_MAX, INLINE_CHARS_MAX, STRING_PAGE_CHARS};
+use crate::links::{Action, Page, SeenDocument, ValueLink, ValueSource};
+use crate::values;
+
+pub(super) fn path(at: &Address) -> String {
+    document_path(at) + "/conflicts"
+}
+
+pub(super) fn read(api: &Api, at: &Address) -> Result<Conflicts, Problem> {
+    api.get(&path(at))
+}
+
+/// The indexes of the candidates in the order of the policy `lww`, the winner first.
+pub(super) fn latest_first(conflict: &Conflict) -> Vec<usize> {
+    let mut order: Vec<_> = (0..conflict.candidates.len()).collect();
+    order.sort_by_key(|&index| Reverse((conflict.candidates[index].time, index)));
+    order
+}
+
+/// The conflicts that fit on one page, with their indexes.
+fn on_page(open: &Conflicts) -> impl Iterator<Item = (usize, &OpenConflict)> {
+    let mut candidates = 0;
+    open.conflicts.iter().enumerate().take(CONFLICTS_MAX).take_while(move |(_, next)| {
+        let has_room = candidates < CANDIDATES_TARGET;
+        candidates += next.conflict.candidates.len();
+        has_room
+    })
+}
+
+/// Why a document reads as it does. For a visitor who may write, this is also the form that settles its conflicts.
+pub(super) struct Explanation<'a> {
+    pub(super) api: &'a Api,
+    pub(super) at: &'a Address,
+    pub(super) open: &'a Conflicts,
+    pub(super) policy: &'a Policy,
+    pub(super) may_write: bool,
+}
+
+impl Explanation<'_> {
+    pub(super) fn section(&self) -> Markup {
+        let seen = SeenDocument { at: self.at.clone(), etag: Some(self.open.etag.clone()) };
+        let (shown, all) = (on_page(self.open).count(), self.open.conflicts.len());
+        html! {
+            section class="card why" data-key="why" {
+                h2 { "Why it reads like this" }
+                @if let Some(reason) = &self.open.fallback {
+                    p { span class="badge danger" { "the plugin did not decide" } " " (sentence(reason)) }
+                }
+                form action=(Action::Settle(seen)) method="post" {
+                    @for (number, open) in on_page(self.open) { (self.conflict(number, open)) }
+                    @if shown < all { p { "These are the first " (shown) " of " (all) " conflicts." } }
+                    (self.hint(0, "Keep these decisions or choose others, and every node and edge will follow."))
+                    div class="row" {
+                        @if self.may_write { button class="primary" { "Settle" } }
+                        @if playground::is_allowed(self.api) {
+                            a href=(Page::Playground { plugin: None, at: Some(self.at.clone()) }) {
+                                "Try it in the playground"
+                            }
+                        }
+                    }
+                    p class="outdated" {
+                        "The document has changed since you began. " button type="reset" { "Show it as it is now" }
+                    }
+                }
+            }
+        }
+    }
+
+    fn conflict(&self, number: usize, open: &OpenConflict) -> Markup {
+        let Conflict { path, ancestor, candidates } = &open.conflict;
+        let order = match self.policy {
+            Policy::Json => (0..candidates.len()).rev().collect(),
+            _ => latest_first(&open.conflict),
+        };
+        let candidate = |&index: &usize| self.candidate(number, open, index, order[0]);
+        let (unfolded, folded) = order.split_at(order.len().min(CANDIDATES_UNFOLDED));
+        html! {
+            fieldset data-key=(path[..path.floor_char_boundary(INLINE_CHARS_MAX)]) {
+                legend {
+                    code { (values::name(path)) } " "
+                    span class="quiet" {
+                        @match ancestor {
+                            Some(before) => { "was " (self.value(before, format!("{number}/ancestor"))) ", then got " }
+                            None => "got ",
+                        }
+                        (candidates.len()) " values from writers who did not know of each other"
+                    }
+                }
+                (self.hint(number, "Two shops were offline, and each of them sold the last lantern."))
+                @for index in unfolded { (candidate(index)) }
+                @if !folded.is_empty() {
+                    details {
+                        summary { (count(folded.len(), "more value")) } @for index in folded { (candidate(index)) }
+                    }
+                }
+                @if open.by_plugin {
+                    (self.hint(number, "A plugin counted both sales, with the same result on every node and edge."))
+                    (self.decision(number, open))
+                }
+                @if self.may_write {
+                    div class="row other" {
+                        div class="own" {
+                            label { (self.radio(number, "value", false)) "Another value" }
+                            input name={ "value-" (number) } aria-label="Another value as JSON" placeholder="JSON";
+                        }
+                        label { (self.radio(number, "remove", false)) "Remove" }
+                        label { (self.radio(number, "", false)) "Leave open" }
+                    }
+                }
+            }
+        }
+    }
+
+    /// `first` is the index of the candidate that the built-in order chooses.
+    fn candidate(&self, number: usize, open: &OpenConflict, index: usize, first: usize) -> Markup {
+        let (candidate, winner) = (&open.conflict.candidates[index], &open.conflict.candidates[first]);
+        let has_won = !open.by_plugin && index == first;
+        let reason = match self.policy {
+            _ if open.by_plugin => "The plugin took it into account.".to_owned(),
+            Policy::Json if has_won => "Comes last in the order of Automerge, which ignores clocks.".to_owned(),
+            Policy::Json => "Comes earlier in the order of Automerge.".to_owned(),
+            Policy::Plugin { .. } if has_won => "The latest write wins where the plugin does not decide.".to_owned(),
+            _ if has_won => "The latest write wins.".to_owned(),
+            _ if candidate.time == winner.time => {
+                "Written at the same time, but earlier in the order of Automerge.".to_owned()
+            }
+            _ => format!("Written {} earlier.", duration(winner.time.abs_diff(candidate.time))),
+        };
+        html! {
+            label.choice.shown[has_won] data-key={ (candidate.origin) " " (candidate.sequence) " " (candidate.time) } {
+                (self.radio(number, &index.to_string(), has_won))
+                span class="value" { (self.value(&candidate.value, format!("{number}/candidates/{index}/value"))) }
+                span {
+                    strong { (values::name(&candidate.origin)) } " " (time(candidate.time))
+                    small { @if has_won { span class="badge good" { "shown" } " " } (reason) }
+                }
+            }
+        }
+    }
+
+    fn decision(&self, number: usize, open: &OpenConflict) -> Markup {
+        let shown = open.shown.as_ref().map(|shown| self.value(shown, format!("{number}/shown")));
+        html! {
+            label class="choice shown" data-key="plugin" {
+                (self.radio(number, "shown", true))
+                span class="value" { (shown.unwrap_or_else(|| values::optional(None))) }
+                span {
+                    strong { "Decision of the plugin" @if let Policy::Plugin { name, .. } = self.policy { " " (name) } }
+                    small {
+                        span class="badge good" { "shown" }
+                        @if !self.open.notes.is_empty() {
+                            " It also adds " (values::inline(&Value::from_iter(self.open.notes.clone())))
+                            ", which stays if you keep all its decisions."
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn radio(&self, number: usize, value: &str, is_checked: bool) -> Markup {
+        html! {
+            @if self.may_write { input type="radio" name={ "choice-" (number) } value=(value) checked[is_checked]; }
+        }
+    }
+
+    /// `place` is the path of the value in the list of conflicts.
+    fn value(&self, value: &Value, place: String) -> Markup {
+        let link =
+            ValueLink { pointer: format!("/conflicts/{place}"), ..ValueLink::new(self.at, ValueSource::Conflicts) };
+        html! { (values::inline(value)) @if values::is_long(value) { " " a href=(Page::Value(link)) { "Show all" } } }
+    }
+
+    /// A sentence for newcomers, which points at the element below it. Only the first conflict of the example has them,
+    /// and only while the plugin notes that the lantern is oversold.
+    fn hint(&self, number: usize, sentence: &str) -> Markup {
+        let is_example = self.api.core().is_some_and(|core| core.example.as_ref() == Some(self.at));
+        html! { @if is_example && number == 0 && !self.open.notes.is_empty() { p class="hint" { (sentence) } } }
+    }
+}
+
+pub(super) fn settle(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {
+    // The form names conflicts and candidates by their indexes, which mean something else in another version.
+    let open = read(api, &seen.at)?;
+    if seen.etag.as_ref() != Some(&open.etag) {
+        return Err(Problem::new(ProblemKind::PreconditionFailed, "the document has changed"));
+    }
+    let mut settle = BTreeMap::new();
+    for (number, OpenConflict { conflict, shown, .. }) in on_page(&open) {
+        let field = format!("choice-{number}");
+        let choice = match form.text(&field) {
+            "" => continue,
+            "shown" => shown.clone().map_or(Choice::Remove, Choice::Value),
+            "remove" => Choice::Remove,
+            "value" => {
+                Choice::Value(form.json(&format!("value-{number}"), &format!("the value for {}", conflict.path))?)
+            }
+            _ => Choice::Candidate(form.parsed(&field)?),
+        };
+        settle.insert(conflict.path.clone(), choice);
+    }
+    if settle.is_empty() {
+        return Err(malformed("all conflicts are left open: choose a value for at least one"));
+    }
+    let settled: Vec<_> = open.conflicts.iter().filter(|open| settle.contains_key(&open.conflict.path)).collect();
+    let undo = edit::write(api, seen, Method::POST, &path(&seen.at), json(&Settle { settle }))?;
+    Ok(done(html! {
+        div class="row" { strong { "Settled " (count(settled.len(), "conflict")) "." } (undo) }
+        details data-kept {
+            summary { "The values that were in conflict" }
+            (table(&["Field", "Writer", "Value"], html! {
+                @for OpenConflict { conflict, .. } in settled {
+                    @for candidate in &conflict.candidates {
+                        tr {
+                            th scope="row" { code { (values::name(&conflict.path)) } }
+                            td { (values::name(&candidate.origin)) }
+                            td { code { (shortened(&candidate.value.to_string(), STRING_PAGE_CHARS)) } }
+                        }
+                    }
+                }
+            }))
+        }
+    }))
+}

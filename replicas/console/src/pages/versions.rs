@@ -1,0 +1,167 @@
+//! The versions of a document: who wrote each one and why, how two of them differ, and the way back to one.
+
+use axum::http::Method;
+use maud::{Markup, html};
+use serde_json::Value;
+use skerry_api::bodies::{History, PastVersion};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, ETag};
+
+use super::edit;
+use crate::api::{Api, document_path, encoded, if_found, json, parameter};
+use crate::html::{Form, button, count, done, sentence, time};
+use crate::limits::VERSIONS_MAX;
+use crate::links::{Action, DocumentLink, Page, SeenDocument, ValueLink, ValueSource};
+use crate::values;
+
+/// `writable` is the present document, if the visitor may restore a version.
+pub(super) fn section(api: &Api, link: &DocumentLink, writable: Option<&SeenDocument>) -> Result<Markup, Problem> {
+    let content = match if_found(content(api, link, writable)) {
+        Ok(Some(content)) => content,
+        Ok(None) => return Ok(html! {}),
+        Err(problem) if problem.kind == ProblemKind::PastHorizon => html! { p { (sentence(&problem.detail)) } },
+        Err(problem) => return Err(problem),
+    };
+    Ok(html! {
+        section class="card versions" data-key="versions" {
+            div class="row" {
+                h2 { "Versions" }
+                @if link.until.is_some() { a href=(Page::document(&link.at)) data-stays { "Back to the newest" } }
+            }
+            (content)
+        }
+    })
+}
+
+fn content(api: &Api, link: &DocumentLink, writable: Option<&SeenDocument>) -> Result<Markup, Problem> {
+    let list = VersionList::read(api, link)?;
+    let is_selected = |version: &PastVersion| link.version.as_ref().is_none_or(|etag| *etag == version.etag);
+    let selected = list.versions.iter().position(is_selected).ok_or_else(gone)?;
+    let (version, after) = read(api, &link.at, &list.versions[selected].etag)?;
+    let against = link.against.as_ref().or_else(|| list.before(selected).map(|before| &before.etag));
+    let against = against.map(|etag| read(api, &link.at, etag)).transpose()?;
+    let pinned =
+        DocumentLink { until: Some(list.versions[0].etag.clone()), version: None, against: None, at: link.at.clone() };
+    let select = |version: &ETag, against: Option<&ETag>| {
+        Page::Document(DocumentLink { version: Some(version.clone()), against: against.cloned(), ..pinned.clone() })
+    };
+    let last = list.versions.len() - 1;
+    Ok(html! {
+        @if last > 0 {
+            input type="range" min="0" max=(last) value=(last - selected) aria-label="Version, from old to new"
+                aria-valuetext={ (list.cause(selected)) ", " (version.origin) };
+        }
+        div class="past" {
+            div class="stack" {
+                p {
+                    strong { (list.cause(selected)) } " · " (version.origin) " · " (time(version.time))
+                    @if let (Some((other, _)), Some(_)) = (&against, &link.against) {
+                        small { "Compared with " (time(other.time)) }
+                    }
+                }
+                (values::differences(against.as_ref().and_then(|(_, before)| before.as_ref()), after.as_ref()))
+                @if after.is_some() {
+                    div class="row" {
+                        @if let Some(seen) = writable.filter(|seen| seen.etag.as_ref() != Some(&version.etag) && link.until.is_some()) {
+                            (button(&Action::Restore(seen.clone()), "Restore this version", &[("version", &version.etag.0)]))
+                        }
+                        @let whole = ValueLink::new(&link.at, ValueSource::Past { version: version.etag.clone() });
+                        a href=(Page::Value(whole)) { "Show the whole version" }
+                    }
+                }
+            }
+            ol {
+                @for (index, listed) in list.versions.iter().enumerate() {
+                    li data-key=(listed.etag.0) aria-current=[(index == selected).then_some("true")] {
+                        div {
+                            a href=(select(&listed.etag, None)) data-stays data-slider=(last - index) {
+                                (list.cause(index))
+                            }
+                            " · " (listed.origin) small { (time(listed.time)) }
+                        }
+                        @if index != selected {
+                            a href=(select(&version.etag, Some(&listed.etag))) data-stays { "Compare" }
+                        }
+                    }
+                }
+                @if let Older::Kept(older) = &list.older {
+                    @let next = DocumentLink { until: Some(older.etag.clone()), ..pinned.clone() };
+                    li { a href=(Page::Document(next)) data-stays { "Older versions" } }
+                }
+            }
+        }
+    })
+}
+
+/// One page of versions, the newest first.
+struct VersionList {
+    versions: Vec<PastVersion>,
+    older: Older,
+}
+
+/// What comes before the oldest version of a page.
+enum Older {
+    Nothing,
+    Deleted,
+    Kept(PastVersion),
+}
+
+impl VersionList {
+    fn read(api: &Api, link: &DocumentLink) -> Result<Self, Problem> {
+        let as_of = parameter("as_of", link.until.as_ref().map(|until| until.0.as_str()));
+        let History { versions, cursor } = history(api, &link.at, &format!("limit={VERSIONS_MAX}{as_of}"))?;
+        let Some(cursor) = cursor else { return Ok(Self { versions, older: Older::Nothing }) };
+        let older = history(api, &link.at, &format!("limit=1&cursor={}", encoded(&cursor)))?.versions.pop();
+        Ok(Self { versions, older: older.map_or(Older::Deleted, Older::Kept) })
+    }
+
+    fn before(&self, index: usize) -> Option<&PastVersion> {
+        let older = if let Older::Kept(older) = &self.older { Some(older) } else { None };
+        self.versions.get(index + 1).or(older)
+    }
+
+    /// The log does not store why a version was written. This follows from the version before it.
+    fn cause(&self, index: usize) -> String {
+        let version = &self.versions[index];
+        match self.before(index) {
+            _ if version.deleted => "Deleted".to_owned(),
+            None if matches!(self.older, Older::Deleted) => "Oldest kept version".to_owned(),
+            None | Some(PastVersion { deleted: true, .. }) => "Created".to_owned(),
+            Some(before) if before.conflicts < version.conflicts => {
+                format!("Opened {}", count(version.conflicts - before.conflicts, "conflict"))
+            }
+            Some(before) if before.conflicts > version.conflicts => {
+                format!("Settled {}", count(before.conflicts - version.conflicts, "conflict"))
+            }
+            Some(before) if before.plugin != version.plugin && version.conflicts > 0 => {
+                "Decided by a new rule".to_owned()
+            }
+            Some(_) => "Changed".to_owned(),
+        }
+    }
+}
+
+fn history(api: &Api, at: &Address, query: &str) -> Result<History, Problem> {
+    api.get(&format!("{}/history?{query}", document_path(at)))
+}
+
+/// A version, and its content unless it deleted the document.
+pub(super) fn read(api: &Api, at: &Address, etag: &ETag) -> Result<(PastVersion, Option<Value>), Problem> {
+    let found = history(api, at, &format!("limit=1&values=true&as_of={}", encoded(&etag.0)))?.versions.pop();
+    let mut version = found.filter(|found| found.etag == *etag).ok_or_else(gone)?;
+    let content = version.value.take().map(Value::Object);
+    Ok((version, content))
+}
+
+fn gone() -> Problem {
+    Problem::new(
+        ProblemKind::PastHorizon,
+        "this version is no longer kept: `skerry restore` can get it from the archive",
+    )
+}
+
+pub(super) fn restore(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {
+    let (_, content) = read(api, &seen.at, &ETag(form.parsed("version")?))?;
+    let undo = edit::write(api, seen, Method::PUT, &document_path(&seen.at), json(&content))?;
+    Ok(done(html! { div class="row" { strong { "Restored as a new version." } (undo) } }))
+}

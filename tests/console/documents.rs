@@ -60,6 +60,16 @@ pub(crate) fn the_second_of_two_people_sees_what_the_first_did(browser: &Browser
     browser.sees("You had typed: 77");
     browser.loses("Why it reads like this");
     until_reads(&url, "rope", &json!({ "price": 5 }));
+
+    // Nobody else writes now, so the visitor can still take the other candidate.
+    create_concurrently(&url, "tent", [json!({ "price": 1 }), json!({ "price": 2 })]);
+    browser.open(&page(&url, "tent"));
+    browser.click_on("[data-key^=tent-0] input");
+    browser.click("Settle");
+    until_reads(&url, "tent", &json!({ "price": 1 }));
+    browser.click("Changed your mind");
+    browser.click("Use this instead");
+    until_reads(&url, "tent", &json!({ "price": 2 }));
     browser.assert_unharmed();
 }
 
@@ -129,7 +139,7 @@ pub(crate) fn versions_are_compared_and_restored(browser: &Browser) {
     assert_eq!(browser.evaluate("document.activeElement.value"), "{half");
     browser.click("Restore this version");
     until_reads(&url, "rope", &json!({ "price": 1 }));
-    browser.sees("price: 1");
+    browser.loses("Back to the newest");
     browser.click("Undo");
     browser.sees("There is no such document.");
     browser.assert_unharmed();

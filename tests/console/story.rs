@@ -27,7 +27,7 @@ pub(crate) fn a_newcomer_understands_and_settles_the_lantern(browser: &Browser) 
     browser.click_on(".playground button");
     browser.sees(r#"Added fields {"oversold":1}"#);
     let pages = [
-        ("Overview", "Waiting for a person: 1 document"),
+        ("Overview", "Waiting for a person 1 document"),
         ("Edges", "shop-2"),
         ("Collections", "The plugin stock"),
         ("items", "lantern 2 conflicts"),

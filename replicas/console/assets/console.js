@@ -62,7 +62,8 @@ function addLocalTime(time) {
   const local = document.createElement("bdi");
   local.textContent = date.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
   const utc = document.createElement("span");
-  utc.textContent = `(${date.getDate() === date.getUTCDate() ? time.textContent.replace(/^\S+ /, "") : time.textContent})`;
+  const inUtc = date.getDate() === date.getUTCDate() ? time.textContent.replace(/^\S+ /, "") : time.textContent;
+  utc.textContent = date.getTimezoneOffset() === 0 ? "UTC" : `(${inUtc})`;
   time.replaceChildren(local, " ", utc);
 }
 
@@ -172,8 +173,8 @@ function show(fresh) {
   isNewPage = false;
   isBehind ||= Boolean(outage);
   warn(release === document.body.dataset.release ? "" : "The server runs another release now: reload this page.");
-  const undo = notice.querySelector("[data-while]");
-  if (undo) undo.hidden = undo.dataset.while !== page.querySelector("[data-etag]")?.dataset.etag;
+  const etag = page.querySelector("[data-etag]")?.dataset.etag;
+  for (const button of notice.querySelectorAll("[data-while]")) button.hidden = button.dataset.while !== etag;
 }
 
 function markOld(reason = "the server does not answer") {
@@ -312,6 +313,8 @@ function conclude(form, answer, isEditedAgain) {
     if (typed.length > 0) answer.append(`You had typed: ${typed.join(", ")}`);
     form.reset();
   }
+  const next = answer.querySelector("[data-next]");
+  if (next && form.isConnected) history.replaceState(null, "", next.dataset.next);
   if (!isEditedAgain) notice.focus();
   load();
 }

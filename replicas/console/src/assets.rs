@@ -55,7 +55,10 @@ fn sign_in(server: &Server) -> Markup {
             img src="console/assets/icon.svg" alt="" width="48" height="48";
             h1 { "Sign in to Skerry" }
             @match server {
-                Server::Core(_) => p { "Run " code { "skerry console" } " and follow its link, or paste a token." },
+                Server::Core(_) => p {
+                    "Paste a token. Or get a link from " code { "skerry console" } ", with " code { "--token @FILE" }
+                    " or, on the machine of the node, with " code { "--url unix:DATA/admin.sock" } "."
+                },
                 Server::Edge => p { "Paste a token of this edge. " code { "skerry-edge token create" } " makes one." },
             }
             form id="token" class="stack" {

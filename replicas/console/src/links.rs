@@ -77,6 +77,7 @@ pub(crate) enum Action {
     Preview(Address),
     Patch(SeenDocument),
     Restore(SeenDocument),
+    Replace(SeenDocument),
     Undo(SeenDocument),
     Drain,
     Transfer,

@@ -7,11 +7,12 @@ use axum::http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 use skerry_api::bodies::Settle;
-use skerry_model::policy::{Choice, Conflict, Policy};
+use skerry_model::policy::{Candidate, Choice, Conflict, Policy};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, OpenConflict};
 
-use super::{edit, playground};
+use super::edit::{self, Undoable};
+use super::playground;
 use crate::api::{Api, document_path, json, malformed};
 use crate::html::{Form, count, done, duration, sentence, shortened, table, time};
 use crate::limits::{CANDIDATES_TARGET, CANDIDATES_UNFOLDED, CONFLICTS_MAX, INLINE_CHARS_MAX, STRING_PAGE_CHARS};
@@ -166,7 +167,7 @@ impl Explanation<'_> {
                         span class="badge good" { "shown" }
                         @if !self.open.notes.is_empty() {
                             " It also adds " (values::inline(&Value::from_iter(self.open.notes.clone())))
-                            ", which stays if you keep all its decisions."
+                            ", unless you overrule it."
                         }
                     }
                 }
@@ -218,23 +219,58 @@ pub(super) fn settle(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Mark
     if settle.is_empty() {
         return Err(malformed("all conflicts are left open: choose a value for at least one"));
     }
-    let settled: Vec<_> = open.conflicts.iter().filter(|open| settle.contains_key(&open.conflict.path)).collect();
-    let undo = edit::write(api, seen, Method::POST, &path(&seen.at), json(&Settle { settle }))?;
-    Ok(done(html! {
-        div class="row" { strong { "Settled " (count(settled.len(), "conflict")) "." } (undo) }
-        details data-kept {
-            summary { "The values that were in conflict" }
-            (table(&["Field", "Writer", "Value"], html! {
-                @for OpenConflict { conflict, .. } in settled {
-                    @for candidate in &conflict.candidates {
-                        tr {
-                            th scope="row" { code { (values::name(&conflict.path)) } }
-                            td { (values::name(&candidate.origin)) }
-                            td { code { (shortened(&candidate.value.to_string(), STRING_PAGE_CHARS)) } }
-                        }
+    let body = Settle { settle };
+    let undo = edit::write(api, seen, Method::POST, &path(&seen.at), json(&body))?;
+    Ok(settled(&open, &body.settle, &undo))
+}
+
+/// The notice after settling. A conflict cannot be opened again, so the notice offers its candidates once more.
+fn settled(open: &Conflicts, choices: &BTreeMap<String, Choice>, undo: &Undoable) -> Markup {
+    let closed = open
+        .conflicts
+        .iter()
+        .filter_map(|open| Some((open, chosen(&open.conflict, choices.get(&open.conflict.path)?))));
+    let closed: Vec<_> = closed.collect();
+    // Behind a removed item of a list, the paths of conflicts lead to other items.
+    let paths_hold =
+        closed.iter().all(|(_, value)| value.is_some()) && open.conflicts.iter().all(|open| open.shown.is_some());
+    let row = |path: &str, candidate: &Candidate, chosen: Option<&Value>| {
+        let value = candidate.value.to_string();
+        html! {
+            tr {
+                th scope="row" { code { (values::name(path)) } }
+                td { (values::name(&candidate.origin)) }
+                td {
+                    code { (shortened(&value, STRING_PAGE_CHARS)) }
+                    @if paths_hold && chosen != Some(&candidate.value) && path.len() + value.len() <= STRING_PAGE_CHARS {
+                        @let pointer = Value::from(path);
+                        (undo.button(Action::Replace, "Use this instead", &[("pointer", &pointer), ("value", &value)]))
                     }
+                }
+            }
+        }
+    };
+    done(html! {
+        div class="row" {
+            strong { "Settled " (count(closed.len(), "conflict")) "." }
+            @if closed.iter().any(|(open, value)| open.shown.as_ref() != *value) { (undo) }
+        }
+        details data-kept {
+            summary { "Changed your mind? These were the candidates" }
+            (table(&["Field", "Writer", "Value"], html! {
+                @for (OpenConflict { conflict, .. }, chosen) in closed {
+                    @for candidate in &conflict.candidates { (row(&conflict.path, candidate, chosen)) }
                 }
             }))
         }
-    }))
+    })
+}
+
+/// The value that a choice stands for. `None` if it removes the field or item.
+pub(super) fn chosen<'a>(conflict: &'a Conflict, choice: &'a Choice) -> Option<&'a Value> {
+    match choice {
+        Choice::Candidate(index) => conflict.candidates.get(*index as usize).map(|candidate| &candidate.value),
+        Choice::Value(value) => Some(value),
+        Choice::Remove => None,
+    }
 }

@@ -26,8 +26,9 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
     let listed = header(headers::CONFLICTS).map(|_| conflicts::read(api, at));
     let open = listed.as_ref().and_then(|listed| listed.as_ref().ok()).filter(|open| !open.conflicts.is_empty());
     let seen = SeenDocument { at: at.clone(), etag: read.as_ref().and_then(Answer::etag) };
+    let engine = collection.spec.policy.engine(collection.world);
     let may_write = api.may(Method::PUT, &path)
-        && match collection.spec.policy.engine(collection.world) {
+        && match engine {
             EngineKind::Json => true,
             EngineKind::Strict => api.core().is_some(),
             EngineKind::State => false,
@@ -47,6 +48,9 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
                 }
                 @if let Some(Err(problem)) = &listed {
                     p { "Its conflicts cannot be shown. " (sentence(&problem.detail)) }
+                }
+                @if engine == EngineKind::State {
+                    p class="quiet" { "Under the policy " (collection.spec.policy) ", only operations change a document." }
                 }
                 @if may_write && content.is_some() { (edit::form(at)) }
             }
@@ -82,7 +86,8 @@ pub(super) fn value(api: &Api, link: ValueLink) -> Result<Markup, Problem> {
 fn heading(at: &Address) -> Markup {
     html! {
         h1 {
-            a href=(Page::collection(&at.collection)) { (at.collection) } span class="quiet" { " / " } (text(at.key.as_str()))
+            a href=(Page::collection(&at.collection)) { (at.collection) }
+            span class="quiet" { " / " } (text(at.key.as_str()))
         }
     }
 }

@@ -20,6 +20,9 @@ pub(super) fn page(api: &Api, prefix: &str) -> Result<Markup, Problem> {
     let Replicas { replicas: mut edges } = api.get("/v1/replicas")?;
     edges.retain(|edge| edge.name.as_str().starts_with(prefix));
     edges.sort_by_key(|edge| (stranded(edge) == 0, silent_since(edge).is_none()));
+    let may_block = api.may(Method::POST, "/v1/replicas/any/block") && edges.iter().any(|edge| edge.enrolled.is_some());
+    let mut columns = vec!["Edge", "Last contact", "Lag", "Unsent", "Stranded", "Release", "Rights"];
+    columns.extend(may_block.then_some("Action"));
     let may_enrol = api.may(Method::POST, "/v1/tokens");
     Ok(html! {
         h1 { "Edges" }
@@ -34,8 +37,7 @@ pub(super) fn page(api: &Api, prefix: &str) -> Result<Markup, Problem> {
             @if edges.is_empty() {
                 p class="quiet" { "No edges." }
             } @else {
-                @let rows = html! { @for edge in edges.iter().take(LISTED_MAX) { (row(api, edge)) } };
-                (table(&["Edge", "Last contact", "Lag", "Unsent", "Stranded", "Release", "Rights"], rows))
+                (table(&columns, html! { @for edge in edges.iter().take(LISTED_MAX) { (row(edge, may_block)) } }))
                 p class="quiet" {
                     "The numbers are from the last contact. Edges that need you come first."
                     @if edges.len() > LISTED_MAX {
@@ -66,7 +68,7 @@ pub(super) fn contact(edge: &Replica) -> Markup {
     }
 }
 
-fn row(api: &Api, edge: &Replica) -> Markup {
+fn row(edge: &Replica, may_block: bool) -> Markup {
     let name = edge.name.clone();
     html! {
         tr data-key=(name) {
@@ -91,15 +93,11 @@ fn row(api: &Api, edge: &Replica) -> Markup {
             } @else {
                 @for _ in 0..3 { td { "–" } }
             }
-            td {
-                @if let Some(may) = &edge.may {
-                    code { (text(&joined(may))) } " "
-                    @if api.may(Method::POST, &format!("/v1/replicas/{name}/block")) {
-                        @if edge.blocked { (button(&Action::Unblock { edge: name }, "Unblock", &[])) }
-                        @else { (button(&Action::Block { edge: name }, "Block", &[])) }
-                    }
-                } @else {
-                    span class="quiet" { "not enrolled" }
+            td { @match &edge.may { Some(may) => code { (text(&joined(may))) }, None => "not enrolled" } }
+            @if may_block {
+                td {
+                    @if edge.blocked { (button(&Action::Unblock { edge: name }, "Unblock", &[])) }
+                    @else if edge.enrolled.is_some() { (button(&Action::Block { edge: name }, "Block", &[])) }
                 }
             }
         }
@@ -163,7 +161,9 @@ pub(super) fn enrol(api: &Api, form: &Form) -> Result<Markup, Problem> {
     Ok(html! {
         div class="enrolment" data-kept {
             @match QrCode::with_error_correction_level(&word, EcLevel::L) {
-                Ok(code) => div role="img" aria-label="The token as a QR code" { (PreEscaped(code.render::<svg::Color>().build())) },
+                Ok(code) => div role="img" aria-label="The token as a QR code" {
+                    (PreEscaped(code.render::<svg::Color>().build()))
+                },
                 Err(_) => p { "The token is too long for a QR code." },
             }
             div class="stack" {

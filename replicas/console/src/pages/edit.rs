@@ -1,14 +1,16 @@
 //! Edits a document by a patch, and undoes any write of the console.
 
+use std::fmt::Display;
+
 use axum::http::Method;
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use serde_json::Value;
 use skerry_model::document;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 
-use crate::api::{Api, document_path, json};
+use crate::api::{Api, document_path, json, malformed};
 use crate::html::{Form, button, done};
 use crate::links::{Action, SeenDocument};
 use crate::values;
@@ -48,26 +50,57 @@ pub(super) fn patch(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Marku
     Ok(done(html! { div class="row" { strong { "Saved." } (undo) } }))
 }
 
-/// Writes if the document is still as the visitor saw it. Returns a button that undoes the write until somebody else
-/// writes. The button carries the old content, because edges keep no old versions.
+/// A write that can be undone until somebody else writes. In a template it stands for the button that does this. The
+/// button carries the old content, because edges keep no old versions.
+pub(super) struct Undoable {
+    written: SeenDocument,
+    /// Empty if there was no document.
+    before: Bytes,
+}
+
+impl Undoable {
+    /// A button that disappears at the next write.
+    pub(super) fn button(
+        &self,
+        action: fn(SeenDocument) -> Action,
+        label: &str,
+        values: &[(&str, &dyn Display)],
+    ) -> Markup {
+        let etag = self.written.etag.as_ref().map_or("", |etag| &etag.0);
+        html! { div data-while=(etag) { (button(&action(self.written.clone()), label, values)) } }
+    }
+}
+
+impl Render for Undoable {
+    fn render(&self) -> Markup {
+        self.button(Action::Undo, "Undo", &[("document", &String::from_utf8_lossy(&self.before))])
+    }
+}
+
+/// Writes if the document is still as the visitor saw it.
 pub(super) fn write(
     api: &Api,
     seen: &SeenDocument,
     method: Method,
     path: &str,
     body: Bytes,
-) -> Result<Markup, Problem> {
+) -> Result<Undoable, Problem> {
     let before = match &seen.etag {
         Some(etag) => api.send_if(Some(etag), Method::GET, &document_path(&seen.at), Bytes::new())?.body,
         None => Bytes::new(),
     };
-    let written =
-        SeenDocument { at: seen.at.clone(), etag: api.send_if(seen.etag.as_ref(), method, path, body)?.etag() };
-    Ok(html! {
-        div data-while=(written.etag.as_ref().map_or("", |etag| &etag.0)) {
-            (button(&Action::Undo(written), "Undo", &[("document", &String::from_utf8_lossy(&before))]))
-        }
-    })
+    let etag = api.send_if(seen.etag.as_ref(), method, path, body)?.etag();
+    Ok(Undoable { written: SeenDocument { at: seen.at.clone(), etag }, before })
+}
+
+/// Replaces one value. Its JSON Pointer comes as JSON too, because HTML cannot carry every character.
+pub(super) fn replace(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {
+    let (path, pointer) = (document_path(&seen.at), form.json("pointer", "the pointer")?);
+    let mut content: Value = api.send_if(seen.etag.as_ref(), Method::GET, &path, Bytes::new())?.json()?;
+    let place = pointer.as_str().and_then(|pointer| content.pointer_mut(pointer));
+    *place.ok_or_else(|| malformed("the document has no such field"))? = form.json("value", "the value")?;
+    let undo = write(api, seen, Method::PUT, &path, json(&content))?;
+    Ok(done(html! { div class="row" { strong { "Replaced." } (undo) } }))
 }
 
 pub(super) fn undo(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {

@@ -38,7 +38,10 @@ pub(crate) fn show(api: &Api, query: &str) -> Markup {
         div id="page" data-url=[&page] data-title=[current] data-outage=[outage]
             data-release=(RELEASE) data-polls[!is_content] {
             header {
-                a class="brand" href="./" { img src="console/assets/icon.svg" alt="" width="24" height="24"; "Skerry" }
+                a class="brand" href="./" {
+                    img src="console/assets/icon.svg" alt="" width="24" height="24";
+                    "Skerry" @if api.core().is_none() { " edge" }
+                }
                 nav aria-label="Pages" {
                     @for linked in navigation(api) {
                         @let name = section(&linked);
@@ -84,6 +87,7 @@ pub(crate) fn carry_out(api: &Api, action: Action, form: &[u8]) -> Markup {
         Action::Preview(at) => edit::preview(api, at, &form),
         Action::Patch(seen) => edit::patch(api, &seen, &form),
         Action::Restore(seen) => versions::restore(api, &seen, &form),
+        Action::Replace(seen) => edit::replace(api, &seen, &form),
         Action::Undo(seen) => edit::undo(api, &seen, &form),
         Action::Drain => overview::drain(api, &form),
         Action::Transfer => overview::transfer(api, &form),

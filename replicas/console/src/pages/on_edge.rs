@@ -90,7 +90,7 @@ pub(super) fn stranded(api: &Api, after: Option<&str>) -> Result<Markup, Problem
 fn change(work: &StrandedWork) -> Markup {
     let (verb, value) = match &work.wanted {
         Wanted::Put(value) => ("Replace the document with", Some(value)),
-        Wanted::Patch(value) => ("Change the fields", Some(value)),
+        Wanted::Patch(value) => ("Set the fields", Some(value)),
         Wanted::Operation(value) => ("Apply the operation", Some(value)),
         Wanted::Settle(value) => ("Settle conflicts with", Some(value)),
         Wanted::Delete => ("Delete the document", None),

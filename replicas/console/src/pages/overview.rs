@@ -70,8 +70,8 @@ pub(super) fn page(api: &Api) -> Result<Markup, Problem> {
     Ok(html! {
         (findings.show(&format!("The cluster has {nodes} and {shards}. This page comes from node {}.", cluster.node)))
         @if let Some(page) = waiting {
-            p {
-                "Waiting for a person: "
+            section class="card" data-key="waiting" {
+                h2 { "Waiting for a person" }
                 a href=(Page::Waiting { cursor: None }) {
                     @if page.cursor.is_some() { "more than " }
                     (count(page.documents.len(), "document")) " with open conflicts"
@@ -115,7 +115,8 @@ fn check_nodes(cluster: &Cluster) -> Findings {
             let advice = "Free some space. Until then the node takes no writes as a leader";
             findings.add(Danger, format!("The disk of node {id} is nearly full"), advice);
         }
-        if let Some(ahead_ms) = health.clock_ahead_ms {
+        // Without most of its peers, a node has only old times to compare its clock with.
+        if let Some(ahead_ms) = health.clock_ahead_ms.filter(|_| leaderless == 0) {
             let fact = format!("The clock of node {id} is wrong by {}", duration(ahead_ms.unsigned_abs()));
             findings.add(Warning, fact, "Set it, for example with NTP");
         }
@@ -205,7 +206,8 @@ fn shard_row(cluster: &Cluster, shard: &Shard, may_steer: bool) -> Markup {
             @if may_steer {
                 td {
                     @for Member { id, .. } in cluster.members.iter().filter(can_take_over) {
-                        (button(&Action::Transfer, &format!("Transfer to node {id}"), &[("shard", &shard.id), ("node", id)]))
+                        @let label = format!("Transfer to node {id}");
+                        (button(&Action::Transfer, &label, &[("shard", &shard.id), ("node", id)]))
                     }
                 }
             }

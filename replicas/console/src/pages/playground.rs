@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use skerry_api::bodies::{Deployed, DryRun, Plugin, Plugins, Rollback, RolledBack, Trial, TrialResult};
 use skerry_channel::rights::Right;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
-use skerry_model::policy::{Choice, Conflict, Policy};
+use skerry_model::policy::{Conflict, Policy};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_model::{PluginDigest, PluginName};
@@ -42,7 +42,7 @@ pub(super) fn page(api: &Api, plugin: Option<PluginName>, at: Option<&Address>) 
                 (Some(at), None) => { (document_link(at)) " has no conflicts that fit here, so this is an example. " }
                 (None, _) => "This is an example. Each document with a conflict has a link that brings it here. ",
             }
-            "Change them as you like: trying writes nothing."
+            "You can edit the conflicts here. Trying writes nothing."
         }
         form class="playground" action=(Action::Try) method="post" {
             div class="card stack" {
@@ -142,6 +142,7 @@ pub(super) fn compare(api: &Api, form: &Form) -> Result<Markup, Problem> {
                 (row(html! { "Fuel" }, &|result| html! { (result.fuel) }, None))
                 (row(html! { "Time" }, &|result| html! { (result.time_us) " µs" }, None))
             }))
+            small { "With lww, the latest write wins. Fuel counts the instructions of a plugin." }
             @for (name, trial) in &trials {
                 @if let Err(problem) = trial {
                     p { span class="badge danger" { (name) } " " (sentence(&problem.detail)) }
@@ -159,12 +160,10 @@ pub(super) fn compare(api: &Api, form: &Form) -> Result<Markup, Problem> {
 }
 
 fn decision(conflict: &Conflict, result: &TrialResult) -> Markup {
-    values::optional(match result.choices.get(&conflict.path) {
-        Some(Choice::Candidate(index)) => conflict.candidates.get(*index as usize).map(|candidate| &candidate.value),
-        Some(Choice::Value(value)) => Some(value),
-        Some(Choice::Remove) => None,
-        None => return html! { span class="quiet" { "leaves it to lww" } },
-    })
+    match result.choices.get(&conflict.path) {
+        Some(choice) => values::optional(conflicts::chosen(conflict, choice)),
+        None => html! { span class="quiet" { "leaves it to lww" } },
+    }
 }
 
 fn consequences(run: &DryRun) -> Markup {

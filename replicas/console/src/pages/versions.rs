@@ -45,6 +45,7 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<&SeenDocument>) -> R
     let select = |version: &ETag, against: Option<&ETag>| {
         Page::Document(DocumentLink { version: Some(version.clone()), against: against.cloned(), ..pinned.clone() })
     };
+    let restorable = writable.filter(|seen| link.until.is_some() && seen.etag.as_ref() != Some(&version.etag)).cloned();
     let last = list.versions.len() - 1;
     Ok(html! {
         @if last > 0 {
@@ -54,7 +55,7 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<&SeenDocument>) -> R
         div class="past" {
             div class="stack" {
                 p {
-                    strong { (list.cause(selected)) } " · " (version.origin) " · " (time(version.time))
+                    strong { (list.cause(selected)) } " · " (version.origin) small { (time(version.time)) }
                     @if let (Some((other, _)), Some(_)) = (&against, &link.against) {
                         small { "Compared with " (time(other.time)) }
                     }
@@ -62,8 +63,8 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<&SeenDocument>) -> R
                 (values::differences(against.as_ref().and_then(|(_, before)| before.as_ref()), after.as_ref()))
                 @if after.is_some() {
                     div class="row" {
-                        @if let Some(seen) = writable.filter(|seen| seen.etag.as_ref() != Some(&version.etag) && link.until.is_some()) {
-                            (button(&Action::Restore(seen.clone()), "Restore this version", &[("version", &version.etag.0)]))
+                        @if let Some(seen) = restorable {
+                            (button(&Action::Restore(seen), "Restore this version", &[("version", &version.etag.0)]))
                         }
                         @let whole = ValueLink::new(&link.at, ValueSource::Past { version: version.etag.clone() });
                         a href=(Page::Value(whole)) { "Show the whole version" }
@@ -163,5 +164,6 @@ fn gone() -> Problem {
 pub(super) fn restore(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {
     let (_, content) = read(api, &seen.at, &ETag(form.parsed("version")?))?;
     let undo = edit::write(api, seen, Method::PUT, &document_path(&seen.at), json(&content))?;
-    Ok(done(html! { div class="row" { strong { "Restored as a new version." } (undo) } }))
+    let newest = Page::document(&seen.at);
+    Ok(done(html! { div class="row" data-next=(newest) { strong { "Restored as a new version." } (undo) } }))
 }

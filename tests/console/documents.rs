@@ -98,7 +98,7 @@ pub(crate) fn a_patch_is_previewed_saved_and_undone(browser: &Browser) {
         until_reads(&url, key, &before);
 
         // Somebody writes between preview and save, and again before the undo.
-        browser.sees("price: 1");
+        browser.sees("Undone.");
         browser.type_in("[name=patch]", r#"{"price": 3}"#);
         browser.click("Preview");
         browser.sees("/price 1 3");

@@ -1,4 +1,6 @@
 //! Documents that are written for years: their history must not grow for ever, and nothing may be lost when it is replaced.
+//!
+//! `cargo test --release -p skerry-tests --test peers -- --ignored long_lived` runs these tests.
 
 use std::time::{Duration, Instant};
 

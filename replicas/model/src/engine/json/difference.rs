@@ -18,7 +18,7 @@ pub(super) struct Edit {
 
 impl Edit {
     /// The edit with its old range shifted by `old` items, and its new range by `new` items.
-    fn after(self, old: usize, new: usize) -> Self {
+    pub(super) fn after(self, old: usize, new: usize) -> Self {
         Self { old: self.old.start + old..self.old.end + old, new: self.new.start + new..self.new.end + new }
     }
 }

@@ -86,21 +86,17 @@ pub(super) fn item_edits(seen: &[Value], wanted: &[Value]) -> Vec<ItemEdit> {
         let (old, new) = (&seen[changed.old.clone()], &wanted[changed.new.clone()]);
         let steps_max = DIFFERENCE_STEPS_MAX.min(budget.isqrt()).min(old.len() + new.len());
         budget -= steps_max.pow(2);
-        let (first_old, first_new) = (changed.old.start, changed.new.start);
-        let (mut old_end, mut new_end) = (old.len(), new.len());
+        let (mut old_end, mut new_end) = (changed.old.end, changed.new.end);
         let (old_items, new_items): (Vec<_>, Vec<_>) = (old.iter().map(Item).collect(), new.iter().map(Item).collect());
         for replaced in edits(&old_items, &new_items, steps_max).into_iter().rev() {
-            push_changes(&mut steps, first_old + replaced.old.end..first_old + old_end, first_new + new_end);
-            push_replaced(&mut steps, seen, wanted, shift(&replaced.old, first_old), shift(&replaced.new, first_new));
+            let replaced = replaced.after(changed.old.start, changed.new.start);
+            push_changes(&mut steps, replaced.old.end..old_end, new_end);
             (old_end, new_end) = (replaced.old.start, replaced.new.start);
+            push_replaced(&mut steps, seen, wanted, replaced.old, replaced.new);
         }
-        push_changes(&mut steps, first_old..first_old + old_end, first_new + new_end);
+        push_changes(&mut steps, changed.old.start..old_end, new_end);
     }
     steps
-}
-
-fn shift(range: &Range<usize>, by: usize) -> Range<usize> {
-    range.start + by..range.end + by
 }
 
 /// Adds steps for items that are the same in both lists: those of `old`, and equally many new items that end at

@@ -12,7 +12,7 @@ use super::bytes::{Changes, SeenHeads};
 use super::items::is_same;
 use super::limits::REMOVED_STEPS_MAX;
 use super::marks::ChangeMark;
-use super::walk::{Order, milliseconds};
+use super::walk::{Order, Reader, milliseconds};
 use super::write::{ConflictEnd, Task, WriteMode};
 use super::{JsonDocument, within};
 use crate::engine::{Author, Error, WriteContext};
@@ -146,42 +146,36 @@ impl JsonDocument {
         let reader = self.reader(heads);
         let (mut objects, mut unread) = (BTreeMap::new(), vec![(ROOT, ObjType::Map)]);
         while let Some((container, kind)) = unread.pop() {
-            let mut note = |property: Prop, has_conflict: bool, shown: Found<'_>, id: ObjId| {
+            for (property, has_conflict, shown) in nested(reader, &container, kind) {
                 let values =
-                    if has_conflict && heads.is_none() { reader.all(&container, &property) } else { vec![(shown, id)] };
+                    if has_conflict && heads.is_none() { reader.all(&container, &property) } else { vec![shown] };
                 for (value, id) in values {
-                    if let Found::Object(kind) = value {
-                        unread.push((id.clone(), kind));
-                        objects.insert(id, (container.clone(), property.clone()));
-                    }
-                }
-            };
-            match kind {
-                ObjType::Text => {}
-                ObjType::List => {
-                    for item in reader
-                        .items(&container)
-                        .filter(|item| item.conflict || matches!(item.value, ValueRef::Object(_)))
-                    {
-                        note(Prop::Seq(item.index), item.conflict, item.value.clone().into_value(), item.id());
-                    }
-                }
-                ObjType::Map | ObjType::Table => {
-                    for field in reader
-                        .fields(&container)
-                        .filter(|field| field.conflict || matches!(field.value, ValueRef::Object(_)))
-                    {
-                        note(
-                            Prop::Map(field.key.to_string()),
-                            field.conflict,
-                            field.value.clone().into_value(),
-                            field.id(),
-                        );
-                    }
+                    let Found::Object(kind) = value else { continue };
+                    unread.push((id.clone(), kind));
+                    objects.insert(id, (container.clone(), property.clone()));
                 }
             }
         }
         Objects(objects)
+    }
+}
+
+/// The fields or items of a container that hold an object or a conflict. Each comes with whether it has a conflict, and
+/// with the value that Automerge shows.
+fn nested(reader: Reader<'_>, container: &ObjId, kind: ObjType) -> Vec<(Prop, bool, (Found<'static>, ObjId))> {
+    let may_nest = |has_conflict: bool, value: &ValueRef<'_>| has_conflict || matches!(value, ValueRef::Object(_));
+    match kind {
+        ObjType::Text => Vec::new(),
+        ObjType::List => reader
+            .items(container)
+            .filter(|item| may_nest(item.conflict, &item.value))
+            .map(|item| (Prop::Seq(item.index), item.conflict, (item.value.clone().into_value(), item.id())))
+            .collect(),
+        ObjType::Map | ObjType::Table => reader
+            .fields(container)
+            .filter(|field| may_nest(field.conflict, &field.value))
+            .map(|field| (Prop::from(&*field.key), field.conflict, (field.value.clone().into_value(), field.id())))
+            .collect(),
     }
 }
 

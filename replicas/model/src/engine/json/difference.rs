@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::limits::DIFFERENCE_STEPS_MAX;
+use super::limits::{ANCHOR_WORDS, CORRECTION_STEPS_MAX, DIFFERENCE_STEPS_MAX, WORD_CHARACTERS_MAX};
 
 /// One replacement. One of the ranges may be empty, but not both.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +21,31 @@ impl Edit {
     pub(super) fn after(self, old: usize, new: usize) -> Self {
         Self { old: self.old.start + old..self.old.end + old, new: self.new.start + new..self.new.end + new }
     }
+}
+
+/// The edits that turn one text into another. Words are compared first, because different words share letters by chance.
+/// If such letters were kept, a concurrent edit of the old word would damage the new one.
+pub(super) fn text_edits(old: &[char], new: &[char]) -> Vec<Edit> {
+    let ((old_words, old_starts), (new_words, new_starts)) = (words(old), words(new));
+    let in_characters = |changed: Edit| {
+        let (from, to) = (old_starts[changed.old.start], new_starts[changed.new.start]);
+        let (old, new) = (&old[from..old_starts[changed.old.end]], &new[to..new_starts[changed.new.end]]);
+        edits(old, new, CORRECTION_STEPS_MAX).into_iter().map(move |edit| edit.after(from, to))
+    };
+    anchored_edits(&old_words, &new_words, ANCHOR_WORDS).into_iter().flat_map(in_characters).collect()
+}
+
+/// The words of a text, each with the white space after it, and their positions. The last position is the end of the text.
+fn words(text: &[char]) -> (Vec<&[char]>, Vec<usize>) {
+    let whole = text.chunk_by(|last, next| next.is_whitespace() || !last.is_whitespace());
+    let words: Vec<_> =
+        whole.flat_map(|word| word.chunks(if word.len() > WORD_CHARACTERS_MAX { 1 } else { word.len() })).collect();
+    let ends = words.iter().scan(0, |end, word| {
+        *end += word.len();
+        Some(*end)
+    });
+    let starts = std::iter::once(0).chain(ends).collect();
+    (words, starts)
 }
 
 /// Like [`edits`], but also finds differences of more than [`DIFFERENCE_STEPS_MAX`] steps. Then it keeps anchors: runs of
@@ -251,6 +276,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn text_edits_turn_the_old_text_into_the_new_one(old in "( |a|b{1,40}){0,30}", new in "( |a|b{1,40}){0,30}") {
+            let found = text_edits(&old.chars().collect::<Vec<_>>(), &new.chars().collect::<Vec<_>>());
+            prop_assert_eq!(applied(old.as_bytes(), new.as_bytes(), &found), new.as_bytes());
+        }
+
         #[test]
         fn edits_turn_the_old_sequence_into_the_new_one(
             old in proptest::collection::vec(0u8..4, 0..40),

@@ -10,9 +10,9 @@ use automerge::transaction::{Transactable, Transaction};
 use automerge::{AutomergeError, ObjId, ObjType, Prop, ROOT, ReadDoc, ScalarValue, Value as Found};
 use serde_json::{Map, Value, json};
 
-use super::difference::anchored_edits;
+use super::difference::text_edits;
 use super::items::{ItemEdit, item_edits};
-use super::limits::{ANCHOR_CHARACTERS, CHARACTERS_REMOVED_MAX, ITEMS_CHANGED_MAX};
+use super::limits::{CHARACTERS_REMOVED_MAX, ITEMS_CHANGED_MAX};
 use super::splice::{TextSplice, text_at};
 use super::table::{is_text_field, same, to_automerge, to_scalar};
 
@@ -391,7 +391,7 @@ impl Writer<'_, '_> {
     fn put_text(&mut self, text: &ObjId, wanted: &str, map: &ObjId, name: &str) -> Result<(), AutomergeError> {
         let (before, after): (Vec<_>, Vec<_>) =
             (self.transaction.text(text)?.chars().collect(), wanted.chars().collect());
-        let edits = anchored_edits(&before, &after, ANCHOR_CHARACTERS);
+        let edits = text_edits(&before, &after);
         let removed = edits.iter().map(|edit| edit.old.len()).sum();
         if !fits(&mut self.characters, removed, CHARACTERS_REMOVED_MAX)
             || !fits(&mut self.items, edits.len(), ITEMS_CHANGED_MAX)

@@ -8,7 +8,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_model::Epoch;
 use skerry_model::document::View;
-use skerry_model::engine::Write;
+use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::policy::Policy;
 use skerry_model::request::Address;
 
@@ -202,6 +202,23 @@ fn late_edits_find_their_places_after_others_have_written_much() {
 }
 
 #[test]
+fn late_edits_do_not_take_other_words_for_their_own() {
+    let after = |own: &str, others: &str| {
+        let own = vec![Write::Patch(json!({ "text": own }))];
+        across_an_epoch("lww", json!({"text": "Ann: tea. Bo: milk. End"}), own, json!({ "text": others })).0["text"]
+            .clone()
+    };
+    let with_rice = "Ann: tea. Bo: milk and rice. End";
+    let with_bob = "Ann: tea. Bob: milk and bread. Bo: milk. End!";
+    assert_eq!(after(with_rice, with_bob), "Ann: tea. Bob: milk and bread. Bo: milk and rice. End!");
+    let with_rolls = "1 Ann: three dark rolls. Bo: milk. End";
+    assert_eq!(
+        after("Ann: tea and rice. Bo: milk. End", with_rolls),
+        "1 Ann: three dark rolls and rice. Bo: milk. End"
+    );
+}
+
+#[test]
 fn a_late_change_inside_a_removed_object_brings_it_back() {
     let own = json!({"a": {"x": 2, "y": 1}});
     for write in [Write::Put(object(own.clone())), Write::Patch(json!({"a": {"x": 2}}))] {
@@ -316,6 +333,89 @@ fn a_new_epoch_does_not_harm_changes_to_other_documents() {
     assert_eq!(read(&world, "deleted"), json!({"text": "one two", "who": "somebody"}));
     assert_eq!(read(&world, "patched"), json!({"text": "one two", "who": "somebody", "mark": 1}));
     assert_eq!(world.edges[0].stranded(), [] as [&str; 0]);
+}
+
+/// An offline edge makes the writes `own` to a document, and the core the writes `others`. Returns the document after the
+/// sync, and the number of stranded changes. If `renews`, the edge must send its changes anew, because another document
+/// has begun an epoch.
+fn beside_an_epoch(policy: &str, [first, own, others]: [&[Write]; 3], renews: bool) -> (Option<Value>, usize) {
+    let mut world = World::new(1, &[("boards", "lww"), ("others", policy)]);
+    let other = Address { collection: "others".parse().unwrap(), ..board() };
+    world.core.write(&board(), Write::Patch(json!({"mark": 0}))).unwrap();
+    first.iter().for_each(|write| world.core.write(&other, write.clone()).unwrap());
+    world.settle();
+    world.edges[0].write(&board(), Write::Patch(json!({"mark": 1}))).unwrap();
+    // The writer may have nothing to delete.
+    own.iter().for_each(|write| drop(world.edges[0].write(&other, write.clone())));
+    others.iter().for_each(|write| drop(world.core.write(&other, write.clone())));
+    while renews && world.core.epoch(&board()) == Epoch::default() {
+        churn(&mut world, 40);
+    }
+    world.settle();
+    let view = world.core.view(&other).map(|(view, _)| view);
+    assert_eq!(world.edges[0].view(&other).map(|(view, _)| view), view);
+    (view.map(|view| Value::Object(view.object().unwrap())), world.edges[0].stranded().len())
+}
+
+/// Policies of the state engine, with the names of their operations.
+static STATE_POLICIES: [(&str, &[&str]); 3] =
+    [("counter", &["inc"]), ("set", &["add", "remove"]), ("plugin:max-register", &["set"])];
+
+/// Lists of deletes and of operations with these names.
+fn operations(names: &'static [&'static str]) -> impl Strategy<Value = Vec<Write>> {
+    let operation = (proptest::sample::select(names), 1..3).prop_map(|(name, n)| Write::Operation(json!({ name: n })));
+    proptest::collection::vec(prop_oneof![3 => operation, 1 => Just(Write::Delete)], 0..5)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn states_merge_the_same_beside_an_epoch_of_another_document(
+        (policy, first, own, others) in proptest::sample::select(&STATE_POLICIES[..])
+            .prop_flat_map(|(policy, names)| (Just(policy), Just(names[0]), operations(names), operations(names)))
+    ) {
+        let writes = [&[Write::Operation(json!({ first: 1 }))][..], &own, &others];
+        prop_assert_eq!(beside_an_epoch(policy, writes, true).0, beside_an_epoch(policy, writes, false).0);
+    }
+}
+
+#[test]
+fn a_document_that_was_created_anew_does_not_mix_with_another() {
+    let put = |value| Write::Put(object(value));
+    let (ann, bo) = (put(json!({"name": "Ann", "card": 1})), put(json!({"name": "Bo"})));
+    let writes = [&[ann.clone()][..], &[Write::Delete, bo.clone()], &[Write::Patch(json!({"card": 2}))]];
+    assert_eq!(beside_an_epoch("lww", writes, true), (Some(json!({"name": "Ann", "card": 2})), 1));
+    let writes = [&[ann, Write::Delete][..], &[bo, Write::Delete], &[put(json!({"name": "Cy"}))]];
+    assert_eq!(beside_an_epoch("lww", writes, true), (Some(json!({"name": "Cy"})), 2));
+}
+
+#[test]
+fn a_late_settlement_ends_only_the_candidates_that_its_writer_saw() {
+    let conflict = |world: &mut World, prices: [u32; 2]| {
+        world.edges[1].settle(&mut world.core);
+        world.edges[1].write(&board(), Write::Patch(json!({"price": prices[0]}))).unwrap();
+        world.core.write(&board(), Write::Patch(json!({"price": prices[1]}))).unwrap();
+        world.edges[1].settle(&mut world.core);
+    };
+    for has_other_candidates in [false, true] {
+        let mut world = World::new(1, &[("boards", "lww")]);
+        world.core.write(&board(), Write::Patch(json!({"price": 10}))).unwrap();
+        conflict(&mut world, [11, 12]);
+        world.settle();
+        let conflicts = [("/price".to_owned(), Settled::Value(json!(11)))].into();
+        world.edges[0].write(&board(), Write::Settle(Settlement { conflicts, ..Settlement::default() })).unwrap();
+        if has_other_candidates {
+            conflict(&mut world, [70, 80]);
+        }
+        let epoch = world.core.epoch(&board());
+        while world.core.epoch(&board()) == epoch {
+            churn(&mut world, 40);
+        }
+        world.settle();
+        assert_eq!(world.core.view(&board()).unwrap().1, u32::from(has_other_candidates));
+        assert_eq!(world.edges[0].stranded().len(), usize::from(has_other_candidates));
+    }
 }
 
 /// The writer of the delete has seen its own unsent change and one of somebody else.

@@ -91,7 +91,7 @@ fn described(change: StrandedChange) -> Result<StrandedWork, Problem> {
         Operation::Patch { patch, .. } => Wanted::Patch(json(&patch)?),
         Operation::Delete | Operation::Nothing => Wanted::Delete,
         Operation::Operate { operation, .. } => Wanted::Operation(json(&operation)?),
-        Operation::Settle { settlement } => Wanted::Settle(json(&settlement)?),
+        Operation::Settle { settlement, .. } => Wanted::Settle(json(&settlement)?),
     };
     Ok(StrandedWork { id: id.to_string(), collection, key, time, wanted, kind: refusal.kind, detail: refusal.detail })
 }

@@ -44,6 +44,9 @@ pub enum Operation {
     Settle {
         /// The settlement as JSON.
         settlement: Bytes,
+        /// A digest of the candidates that the writer saw. `None` if the settlement ends any candidates.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        candidates: Option<ByteArray<32>>,
     },
 }
 

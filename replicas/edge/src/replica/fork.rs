@@ -16,11 +16,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use skerry_channel::change::{Change, Original};
-use skerry_channel::message::{Refusal, SequenceRuns};
+use skerry_channel::message::{Collection, Refusal, SequenceRuns};
 use skerry_channel::push::sender::{Acknowledged, ForkedChange, Sender};
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::{MergeDocument, Version, Write, WriteContext};
+use skerry_model::engine::state::Renumbering;
+use skerry_model::engine::{MergeDocument, Repeated, Version, Write, WriteContext};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Epoch, Incarnation, Nonce, Origin, ShardId, VersionId};
 use skerry_store::Limit;
@@ -28,19 +29,30 @@ use skerry_store::Limit;
 use super::document::object;
 use super::outbox::PushOutcome;
 use super::restate::{Overlap, may_have_seen};
+use super::write::candidates;
 use super::{Answer, Error, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::keys::{self, DocumentId};
 use crate::limits;
 
-/// The version that a reapplied put starts from.
+/// The version that a reapplied operation starts from.
 pub(super) enum ReapplyOn<'a> {
     /// The present version. A person retries the operation, so it counts as a new write.
     Present,
-    /// The version that the writer had seen. It may contain changes that were reapplied too: see
-    /// [`MergeDocument::built_on`].
-    Seen(&'a BTreeMap<Version, Version>),
+    /// The version that the writer had seen. It may contain changes that were reapplied too.
+    Seen(&'a mut EarlierChanges),
+}
+
+/// What became of the unsent changes to one document that were reapplied so far.
+#[derive(Default)]
+pub(super) struct EarlierChanges {
+    /// In the json engine: see [`MergeDocument::built_on`].
+    versions: BTreeMap<Version, Version>,
+    /// In the state engine: see [`MergeDocument::repeat`].
+    numbers: Renumbering,
+    /// Set when a change belonged to another document than the one that has its key now. So do all later changes.
+    replaced: Option<Problem>,
 }
 
 /// The result of reapplying an operation.
@@ -219,15 +231,16 @@ impl Replica {
         covered.iter().for_each(|(slot, entry, _)| self.keep(*slot, entry));
         let (mut again, mut stranded) = (0, 0);
         let mut documents: BTreeMap<DocumentId, Box<dyn MergeDocument>> = BTreeMap::new();
-        let mut reapplied = BTreeMap::new();
+        let mut reapplied = BTreeMap::<DocumentId, EarlierChanges>::new();
         for (slot, entry, _) in rest {
             let place = entry.place()?;
             let Change { time_ms, delta, .. } = entry.change()?;
-            let base = ReapplyOn::Seen(&reapplied);
+            let earlier = reapplied.entry(place.clone()).or_default();
+            let base = ReapplyOn::Seen(&mut *earlier);
             match self.reapply(id, &place, (documents.get(&place).map(AsRef::as_ref), base), &entry, time_ms)? {
                 ReapplyResult::Made(document, made) => {
                     again += 1;
-                    reapplied.extend(document.left_by(&delta).zip(document.left_by(&made.change()?.delta)));
+                    earlier.versions.extend(document.left_by(&delta).zip(document.left_by(&made.change()?.delta)));
                     documents.insert(place.clone(), document);
                     self.put_waiting(&place, slot, &made);
                     if let Some(shard) = self.shards.get_mut(&id) {
@@ -342,43 +355,29 @@ impl Replica {
         let change = entry.change()?;
         let head = self.head(place)?;
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
-        let recreates = entry.recreates || head.is_some_and(|head| head.view.is_none());
-        let (original, overlap) = match base {
-            ReapplyOn::Present => (None, Overlap::Overwritten),
-            ReapplyOn::Seen(_) => {
+        let (author, number) = (self.author(), Some(self.next_sequence(shard)));
+        let (original, overlap, repeated) = match base {
+            ReapplyOn::Present => (None, Overlap::Overwritten, Ok(Repeated::Impossible)),
+            ReapplyOn::Seen(earlier) => {
                 let original = change.original.clone().unwrap_or_else(|| self.original(entry, &change));
-                (Some(original), Overlap::Decided(collection))
+                let context = WriteContext { author: &author, time_ms, number, base: None, seen: None };
+                let present = (&**collection, epoch, shown.is_some());
+                let repeated = self.repeat(scratch.as_mut(), present, (entry, &change), &context, earlier);
+                earlier.replaced = repeated.as_ref().err().cloned();
+                (Some(original), Overlap::Decided(collection), repeated)
             }
         };
-        // On the version that the writer saw, the operation merges with what others have written since.
-        let base = match base {
-            ReapplyOn::Seen(reapplied) if !entry.recreates => {
-                scratch.built_on(&change.delta, reapplied).and_then(|base| {
-                    let outcome = self.outcome_of(collection, &|chooser| scratch.view_at(&base, chooser)).ok()?;
-                    Some((base, outcome.viewed.view))
-                })
+        let recreates = entry.recreates || head.is_some_and(|head| head.view.is_none());
+        let made = repeated.and_then(|repeated| match repeated {
+            Repeated::Made(delta) => Ok((entry.operation.clone(), Some(delta))),
+            Repeated::Moot => Ok((entry.operation.clone(), None)),
+            Repeated::Impossible => {
+                let operation = self.restated((engine.as_ref(), overlap), &entry.operation, shown.as_ref(), time_ms)?;
+                let made =
+                    apply_operation(self, scratch.as_mut(), &operation, (shown.as_ref(), time_ms, number, None))?;
+                Ok((operation, made))
             }
-            ReapplyOn::Seen(_) | ReapplyOn::Present => None,
-        };
-        // Earlier changes may have been reapplied to other content than their writer saw.
-        let base = base.filter(|(_, view)| may_have_seen(&entry.operation, view.as_ref()));
-        let number = Some(self.next_sequence(shard));
-        let on_base = base.and_then(|(base, view)| {
-            let circumstances = (view.as_ref(), time_ms, number, Some(base));
-            // It fails if the document has too many branches. A write to the present version joins them.
-            let made = apply_operation(self, scratch.as_mut(), &entry.operation, circumstances).ok()?;
-            Some((entry.operation.clone(), made))
         });
-        let made = match on_base {
-            Some(made) => Ok(made),
-            None => self.restated((engine.as_ref(), overlap), &entry.operation, shown.as_ref(), time_ms).and_then(
-                |operation| {
-                    let made =
-                        apply_operation(self, scratch.as_mut(), &operation, (shown.as_ref(), time_ms, number, None))?;
-                    Ok((operation, made))
-                },
-            ),
-        };
         let framed = made.and_then(|(operation, delta)| {
             let change = delta.map(|delta| self.frame(shard, place, epoch, time_ms, delta, original)).transpose()?;
             Ok(change.map(|change| (change, operation)))
@@ -394,6 +393,42 @@ impl Replica {
                 ReapplyResult::Stranded(Refusal { kind: problem.kind.name().to_owned(), detail: problem.detail })
             }
         })
+    }
+
+    /// Makes a change again on the version that its writer saw, so that it merges with what others have written since.
+    /// Fails if the key belongs to another document now. `exists` says whether readers see `document`.
+    fn repeat(
+        &self,
+        document: &mut dyn MergeDocument,
+        (collection, epoch, exists): (&Collection, Epoch, bool),
+        (entry, change): (&OutboxEntry, &Change),
+        context: &WriteContext<'_>,
+        earlier: &mut EarlierChanges,
+    ) -> Answer<Repeated> {
+        earlier.replaced.clone().map_or(Ok(()), Err)?;
+        let saw_none =
+            matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
+        if entry.recreates && saw_none {
+            let detail = "the document was created anew here, but the core has another one with this key";
+            return if exists { Err(Problem::new(ProblemKind::Refused, detail)) } else { Ok(Repeated::Impossible) };
+        }
+        let Some(base) = document.built_on(&change.delta, &earlier.versions) else {
+            let is_present = change.epoch == epoch;
+            return Ok(if is_present {
+                document.repeat(&change.delta, context, &mut earlier.numbers)?
+            } else {
+                Repeated::Impossible
+            });
+        };
+        let seen = self.outcome_of(collection, &|chooser| document.view_at(&base, chooser)).ok();
+        // Earlier changes may have been reapplied to other content than their writer saw.
+        let seen =
+            seen.map(|outcome| outcome.viewed.view).filter(|seen| may_have_seen(&entry.operation, seen.as_ref()));
+        let Some(seen) = seen else { return Ok(Repeated::Impossible) };
+        let circumstances = (seen.as_ref(), context.time_ms, context.number, Some(base));
+        // It fails if the document has too many branches. A write to the present version joins them.
+        let made = apply_operation(self, document, &entry.operation, circumstances);
+        Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))
     }
 }
 
@@ -425,8 +460,12 @@ fn apply_operation(
             }
             (Write::Operation(operation), shown)
         }
-        Operation::Settle { settlement } => {
+        Operation::Settle { settlement, candidates: seen } => {
             let settlement = serde_json::from_slice(settlement).map_err(skerry_model::document::Error::Syntax)?;
+            if seen.is_some() && *seen != Some(candidates(&settlement, document)?) {
+                let detail = "the conflict has changed since: read it, and settle it again if it is still open";
+                return Err(Problem::new(ProblemKind::Refused, detail));
+            }
             (Write::Settle(settlement), object(shown)?)
         }
     };

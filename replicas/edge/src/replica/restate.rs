@@ -69,6 +69,9 @@ impl Replica {
                 }
                 Operation::Patch { patch: json(&patch), seen: Some(View::of(&named_fields(&patch, &fields))?) }
             }
+            Operation::Settle { settlement, .. } if matches!(overlap, Overlap::Overwritten) => {
+                Operation::Settle { settlement: settlement.clone(), candidates: None }
+            }
             other => other.clone(),
         })
     }

@@ -1,6 +1,7 @@
 //! Local writes: evaluated on a copy of the document, stored in the outbox with their operation, and answered after the
 //! commit.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_bytes::ByteArray;
@@ -9,7 +10,7 @@ use skerry_channel::change::{self, Change, Original};
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::{Delta, Engine, MergeDocument, Version, Write, WriteContext};
+use skerry_model::engine::{Delta, Engine, MergeDocument, Settlement, Version, Write, WriteContext};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
@@ -128,7 +129,7 @@ impl Replica {
         seen: Option<&View>,
     ) -> Answer<EvaluatedWrite> {
         let fields = object(seen)?;
-        let operation = operation(write, seen, fields.as_ref())?;
+        let operation = operation(write, document.as_ref(), seen, fields.as_ref())?;
         let (author, time_ms) = (self.author(), self.now_ms());
         let context = WriteContext {
             author: &author,
@@ -275,8 +276,24 @@ pub(super) fn json(value: &impl serde::Serialize) -> bytes::Bytes {
     serde_json::to_vec(value).expect("JSON values serialize").into()
 }
 
+/// A digest of the values between which a settlement decides in a document.
+pub(super) fn candidates(settlement: &Settlement, document: &dyn MergeDocument) -> Answer<ByteArray<32>> {
+    let open = document.conflicts()?.conflicts;
+    let settled = open.iter().filter(|conflict| settlement.conflicts.contains_key(&conflict.path));
+    // The order of candidates depends on their actors, which a new epoch changes.
+    let values: BTreeSet<_> = settled
+        .flat_map(|conflict| conflict.candidates.iter().map(|candidate| (&conflict.path, candidate.value.to_string())))
+        .collect();
+    Ok(ByteArray::new(blake3::hash(&json(&values)).into()))
+}
+
 /// The operation of a write, in the form that the outbox stores.
-fn operation(write: &Write, seen: Option<&View>, fields: Option<&Map<String, Value>>) -> Answer<Operation> {
+fn operation(
+    write: &Write,
+    document: &dyn MergeDocument,
+    seen: Option<&View>,
+    fields: Option<&Map<String, Value>>,
+) -> Answer<Operation> {
     Ok(match write {
         Write::Put(document) => Operation::Put { document: View::of(document)?, seen: seen.cloned() },
         Write::Patch(patch) => Operation::Patch { patch: json(patch), seen: named_view(patch, fields)? },
@@ -285,7 +302,9 @@ fn operation(write: &Write, seen: Option<&View>, fields: Option<&Map<String, Val
             let texts = texts(operation, fields).map(ByteArray::new);
             Operation::Operate { operation: json(operation), texts }
         }
-        Write::Settle(settlement) => Operation::Settle { settlement: json(settlement) },
+        Write::Settle(settlement) => {
+            Operation::Settle { settlement: json(settlement), candidates: Some(candidates(settlement, document)?) }
+        }
         Write::Merge { .. } => {
             let detail = "edges do not serve Automerge clients: connect to a core node";
             return Err(Problem::new(ProblemKind::NotWritableHere, detail));

@@ -323,6 +323,22 @@ pub trait MergeDocument: Send {
         None
     }
 
+    /// Makes an unsent change of this replica again under the number in `context`, with the effect that it had for its
+    /// writer. `earlier` belongs to this document: give it to each call, in the order of the changes. The delta must be of
+    /// this document's epoch.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] when others have deleted the document and created it again.
+    fn repeat(
+        &mut self,
+        delta: &Delta,
+        context: &WriteContext<'_>,
+        earlier: &mut state::Renumbering,
+    ) -> Result<Repeated, Error> {
+        let (_, _, _) = (delta, context, earlier);
+        Ok(Repeated::Impossible)
+    }
+
     /// The incarnation and sequence number of a replica's last operation on the document. `None` if there is none, or
     /// if the engine does not identify changes by these numbers.
     fn last_operation(&self, replica: &Writer) -> Option<(u32, u64)> {
@@ -401,6 +417,17 @@ pub trait MergeDocument: Send {
 
     /// A copy on which changes can be tried without changing this document.
     fn scratch(&self) -> Box<dyn MergeDocument>;
+}
+
+/// The result of [`MergeDocument::repeat`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Repeated {
+    /// The document contains the change now. Other replicas get this delta.
+    Made(Delta),
+    /// The change has no effect.
+    Moot,
+    /// The document is unchanged. The operation of the change can only be applied to the present content.
+    Impossible,
 }
 
 /// A document in a new epoch, and the delta that creates it there.

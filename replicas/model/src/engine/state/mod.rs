@@ -12,6 +12,7 @@
 
 mod counter;
 mod delta;
+mod renumber;
 mod seen;
 mod set;
 #[cfg(test)]
@@ -24,7 +25,7 @@ use bytes::Bytes;
 
 use self::delta::{CausalState, LastOperation, OperationDelta, Sent, StateDelta};
 use self::seen::{Dot, VersionVector};
-use super::{Author, Delta, Engine, Error, MergeDocument, Renewed, Version, Viewed, Write, WriteContext};
+use super::{Author, Delta, Engine, Error, MergeDocument, Renewed, Repeated, Version, Viewed, Write, WriteContext};
 use serde_json::Value;
 
 use crate::document::{self, View};
@@ -33,6 +34,7 @@ use crate::limits::STATE_BYTES_MAX;
 use crate::policy::{Chooser, ConflictSet, MergePolicy, OperationContext, PluginError, Policy};
 
 pub use self::counter::Counter;
+pub use self::renumber::Renumbering;
 pub use self::set::Set;
 pub use self::unavailable::Unavailable;
 
@@ -346,6 +348,29 @@ impl MergeDocument for StateDocument {
         Ok(StateDelta { made: None, held: joined }.encode())
     }
 
+    fn repeat(
+        &mut self,
+        delta: &Delta,
+        context: &WriteContext<'_>,
+        earlier: &mut Renumbering,
+    ) -> Result<Repeated, Error> {
+        let author = context.author;
+        let (Ok(sent), Some(sequence)) = (Sent::decode(delta), context.number) else { return Ok(Repeated::Impossible) };
+        let is_late_delete = matches!(&sent, Sent::State(StateDelta { held, .. })
+            if held.is_deleted() && self.seen().unknown_to(&held.seen, &author.origin).is_some());
+        if let Some(delta) = earlier.renumber(sent, Dot { incarnation: author.incarnation, sequence }) {
+            // These are the checks of the core. They fail if the replica has another name now, if another copy of its
+            // folder has written to the document, or if a restored core has lost what the writer saw.
+            match self.merge_from(&delta, author, context.time_ms) {
+                Ok(_) => return Ok(Repeated::Made(delta)),
+                Err(Error::Refused { reason }) if reason == CREATED_AGAIN => return Err(created_again()),
+                Err(_) => {}
+            }
+        }
+        earlier.end();
+        Ok(if is_late_delete { Repeated::Moot } else { Repeated::Impossible })
+    }
+
     fn is_known_deleted_to(&self, delta: &Delta) -> bool {
         match Sent::decode(delta) {
             Ok(Sent::State(delta)) => self.covered().is_in(&delta.held.covered),
@@ -431,8 +456,10 @@ fn builds_on_what_is_here(made: &LastOperation, seen: &VersionVector) -> Result<
     })
 }
 
+const CREATED_AGAIN: &str = "the document was deleted and created again meanwhile";
+
 fn created_again() -> Error {
-    Error::Refused { reason: "the document was deleted and created again meanwhile".to_owned() }
+    Error::Refused { reason: CREATED_AGAIN.to_owned() }
 }
 
 impl From<PluginError> for Error {

@@ -1,0 +1,53 @@
+//! Gives unsent operations new numbers, when their edge continues under a new incarnation. The states of the merge policy
+//! stay as they were written. So an operation still acts on what its writer saw: a removal does not remove a later addition,
+//! and a position in a list names the same item.
+
+use std::collections::BTreeMap;
+
+use super::delta::{LastOperation, OperationDelta, Sent, StateDelta};
+use super::seen::Dot;
+use crate::engine::Delta;
+
+/// The new numbers of a replica's unsent operations on one document.
+#[derive(Debug)]
+pub struct Renumbering {
+    /// The new number for each old one. `None` after an operation that could not be renumbered, because all later states
+    /// contain its old effect.
+    dots: Option<BTreeMap<Dot, Dot>>,
+}
+
+impl Default for Renumbering {
+    fn default() -> Self {
+        Self { dots: Some(BTreeMap::new()) }
+    }
+}
+
+impl Renumbering {
+    /// The delta of the next operation, with the number `dot`.
+    pub(super) fn renumber(&mut self, sent: Sent, dot: Dot) -> Option<Delta> {
+        let dots = self.dots.as_mut()?;
+        let (LastOperation { author, previous }, old) = match &sent {
+            Sent::Operation(operation) => (operation.made.clone(), operation.dot),
+            Sent::State(StateDelta { made, held }) => (made.clone()?, held.seen.of(&made.as_ref()?.author)?),
+        };
+        dots.insert(old, dot);
+        let new = |old: Dot| dots.get(&old).copied().unwrap_or(old);
+        let made = LastOperation { author, previous: previous.map(new) };
+        Some(match sent {
+            Sent::Operation(operation) => OperationDelta { made, dot, ..operation }.encode(),
+            Sent::State(StateDelta { mut held, .. }) => {
+                for operations in [&mut held.seen, &mut held.covered, &mut held.behind] {
+                    if let Some(old) = operations.of(&made.author) {
+                        operations.add(&made.author, new(old));
+                    }
+                }
+                StateDelta { made: Some(made), held }.encode()
+            }
+        })
+    }
+
+    /// Notes that an operation could not be renumbered.
+    pub(super) fn end(&mut self) {
+        self.dots = None;
+    }
+}

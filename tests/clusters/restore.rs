@@ -164,7 +164,110 @@ fn an_encrypted_archive_needs_its_key() {
     let verify = |key: &[&str]| run(&[&["backup", "verify"], key].concat());
     assert!(verify(&[]).contains("the archive is encrypted: name its key file with --key-file"));
     assert!(verify(&["--key-file", &other]).contains("is this the key file of the archive?"));
+    // Objects that cannot be decrypted do no harm as long as the restore does not need them.
+    let only = |folder: &Path| folder.read_dir().unwrap().map(|entry| entry.unwrap().path()).find(|path| path.is_dir());
+    let timeline = only(&only(&folder.path().join("archive")).unwrap()).unwrap();
+    for stray in [timeline.join("restore-points/.DS_Store"), timeline.join("base/0/manifest")] {
+        std::fs::create_dir_all(stray.parent().unwrap()).unwrap();
+        std::fs::write(stray, "not encrypted").unwrap();
+    }
     assert!(verify(&["--key-file", &key]).contains("the archive was restored up to"));
+}
+
+/// One node with an archive, and the document `a` in the collection `items`.
+fn archived_node() -> (Cluster, String) {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    create(&cluster.url(0), "items", "lww");
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "a", &json!({})), 201);
+    let url = archive(&cluster);
+    (cluster, url)
+}
+
+/// The paths in the archive of a cluster that match a pattern of `find`, in the order of their names.
+fn objects(cluster: &Cluster, pattern: &str) -> Vec<String> {
+    let found = Command::new("find").arg(cluster.folder().join("archive")).args(["-path", pattern]).output().unwrap();
+    let mut paths: Vec<_> = String::from_utf8(found.stdout).unwrap().lines().map(str::to_owned).collect();
+    paths.sort();
+    paths
+}
+
+/// Somebody tries a restore without `--copy`, so the result continues the archive. The real cluster is idle meanwhile.
+#[test]
+fn pruning_keeps_the_timeline_of_the_running_cluster() {
+    let (cluster, url) = archived_node();
+    let (data, http_address) = (cluster.folder().join("drill"), format!("127.0.0.1:{}", free_port()));
+    let node_address = format!("127.0.0.1:{}", free_port());
+    let places = ["--data", data.to_str().unwrap(), "--http", &http_address, "--node-addr", &node_address];
+    let drill = format!("http://{http_address}");
+    cluster.cli_through(&drill, &[&["restore", "--from", &url, "--at", "end"][..], &places].concat()).unwrap();
+    let _node = serve(&data, &http_address, &node_address);
+    cluster.cli_through(&drill, &["backup", "archive", &url]).unwrap();
+    for from in [&[][..], &["--from", &url]] {
+        cluster.cli(&[&["backup", "prune", "--keep", "0s"][..], from].concat()).unwrap();
+        cluster.cli(&["backup", "verify"]).unwrap();
+    }
+}
+
+#[test]
+fn pruning_keeps_older_backups_while_the_newest_is_damaged() {
+    let (cluster, url) = archived_node();
+    cluster.cli(&["backup", "create", "--to", &url]).unwrap();
+    std::fs::remove_file(objects(&cluster, "*/base/*/00000/*").pop().unwrap()).unwrap();
+    cluster.cli(&["backup", "verify"]).unwrap_err();
+    let refused = cluster.cli(&["backup", "prune", "--keep", "0s"]).unwrap_err();
+    assert!(refused.contains("its older backups may be needed"), "{refused}");
+    assert_eq!(objects(&cluster, "*/manifest").len(), 2);
+}
+
+#[test]
+fn a_lost_segment_is_reported_to_the_cluster() {
+    let (cluster, _) = archived_node();
+    let before = objects(&cluster, "*/log/00000/*");
+    let archive_one_more = |name: &str| {
+        assert_eq!(write(&cluster.url(0), "PUT", "items", name, &json!({})), 201);
+        cluster.cli(&["restore-point", "create", name]).unwrap();
+    };
+    archive_one_more("one");
+    let lost = objects(&cluster, "*/log/00000/*").into_iter().filter(|object| !before.contains(object));
+    archive_one_more("two");
+    lost.for_each(|object| std::fs::remove_file(object).unwrap());
+    cluster.cli(&["backup", "verify"]).unwrap_err();
+    assert_eq!(objects(&cluster, "*/refused").len(), 1);
+}
+
+/// A volume cannot be replaced by another folder, and neither can the link that stands for it here.
+#[test]
+fn a_cluster_is_restored_into_an_empty_volume() {
+    let (cluster, url) = archived_node();
+    let volume = cluster.folder().join("volume");
+    std::fs::create_dir_all(volume.join("lost+found")).unwrap();
+    std::os::unix::fs::symlink(&volume, cluster.folder().join("restored-end")).unwrap();
+    let (_node, copy) = restored(&cluster, &url, "end", &["--copy"]);
+    assert_eq!(read(&copy, "items", "a"), Some(json!({})));
+}
+
+#[test]
+fn a_collection_does_not_return_to_a_moment_of_another_timeline() {
+    let (cluster, _) = archived_node();
+    let (_, history) =
+        http(&format!("{}/v1/collections/items/documents/a/history", cluster.url(0)), "GET", None).unwrap();
+    let scn = history["versions"][0]["scn"].as_str().unwrap().rsplit('.').next().unwrap();
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "b", &json!({})), 201);
+    cluster.cli(&["restore", "--collection", "items", "--at", &format!("{}.{scn}", "7".repeat(32))]).unwrap_err();
+    assert_eq!(read(&cluster.url(0), "items", "b"), Some(json!({})));
+}
+
+#[test]
+fn a_restored_document_gets_no_fields_of_the_template_that_it_lacked() {
+    let (cluster, _) = archived_node();
+    let cli = |arguments: &[&str]| cluster.cli(arguments).unwrap();
+    cli(&["collection", "create", "forms", "--policy", "lww", "--template", r#"{"state": "new"}"#]);
+    assert_eq!(write(&cluster.url(0), "PUT", "forms", "a", &json!({ "n": 1 })), 201);
+    assert_eq!(write(&cluster.url(0), "PATCH", "forms", "a", &json!({ "state": null })), 200);
+    cli(&["restore-point", "create", "v1.2"]);
+    cli(&["collection", "delete", "forms", "--yes"]);
+    cli(&["restore", "--collection", "forms", "--at", "v1.2"]);
+    assert_eq!(read(&cluster.url(0), "forms", "a"), Some(json!({ "n": 1 })));
 }
 
 /// Where a write of an edge is.

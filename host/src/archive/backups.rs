@@ -76,7 +76,11 @@ impl ArchiveService {
         let Some(known) = known else { return Ok(()) };
         if known.looked.elapsed() >= PROOF_LOOK_EVERY {
             known.proof = Proof::read(&store, self.line()).await?;
-            known.is_refused = is_refused(&store, self.line()).await?;
+            let was_refused = std::mem::replace(&mut known.is_refused, is_refused(&store, self.line()).await?);
+            if known.is_refused && !was_refused {
+                tracing::error!("a restore has found damage in the archive: making a new base backup");
+                known.newest = None;
+            }
             known.looked = Instant::now();
         }
         // A base backup needs the log after it.

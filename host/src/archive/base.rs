@@ -215,11 +215,15 @@ fn manifest_name(line: Line, job: &str) -> String {
 /// # Errors
 /// [`Error`].
 pub async fn all(store: &Store, line: Line) -> Result<Vec<Manifest>, Error> {
-    let mut found = Vec::new();
+    let (mut found, mut unreadable) = (Vec::new(), None);
     for job in store.folders(&line.bases()).await? {
         let object = manifest_name(line, &job);
         let content = match store.get(&object).await {
             Err(store::Error::Missing { .. }) => continue,
+            Err(error @ store::Error::Encryption(_)) => {
+                unreadable = Some(error);
+                continue;
+            }
             content => content?,
         };
         let manifest: Manifest = match serde_json::from_slice(&content) {
@@ -233,6 +237,12 @@ pub async fn all(store: &Store, line: Line) -> Result<Vec<Manifest>, Error> {
             return Err(Error::Format { object, format: manifest.format });
         }
         found.push(manifest);
+    }
+    match unreadable {
+        // If no manifest can be decrypted, the key is probably wrong.
+        Some(error) if found.is_empty() => return Err(error.into()),
+        Some(error) => tracing::warn!(%error, "a base backup is left out, since its manifest is damaged"),
+        None => {}
     }
     found.sort_by_key(|manifest| manifest.scn);
     Ok(found)

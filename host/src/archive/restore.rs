@@ -6,8 +6,8 @@
 //!    be the same as in the cluster that wrote the archive.
 //! 3. [`StoppedNode::make_sole_member`] makes the folder a cluster of one node, on a new timeline.
 //!
-//! All this happens in a folder with another name, which gets its own name at the end. So an interrupted restore leaves
-//! nothing that could start, and the same command begins anew.
+//! All this happens in a folder with another name, and the data is moved to its place at the end. So an interrupted restore
+//! leaves nothing that could start, and the same command begins anew.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use super::base::{self, Manifest, ShardBase};
 use super::names::{Line, SegmentName};
 use super::route::{self, Route};
 use super::store::{self, Store};
-use super::{Proof, RestorePoint, prune, restore_points, segment, segments};
+use super::{Proof, RestorePoint, is_refused, prune, restore_points, segment, segments};
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::network::hello::Founding;
 use crate::consensus::snapshot::{self, Generations};
@@ -38,7 +38,10 @@ use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
 
-/// Why nothing was restored. The data folder does not exist.
+/// The name under which the data grows inside a folder that exists already.
+const UNFINISHED: &str = "restore.unfinished";
+
+/// Why nothing was restored. The data folder is empty or does not exist.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the archive has no cluster: check the URL")]
@@ -47,6 +50,8 @@ pub enum Error {
     Clusters(Vec<ClusterId>),
     #[error("the cluster was on several timelines at that moment, choose one with --timeline: {}", ids(.0))]
     Timelines(Vec<Timeline>),
+    #[error("timeline {0} is damaged, so its older backups may be needed: prune after skerry backup verify has passed")]
+    Damaged(Timeline),
     #[error("the archive has no timeline {0}")]
     NoTimeline(Timeline),
     #[error("the archive has no cluster {0}")]
@@ -55,7 +60,7 @@ pub enum Error {
     NoPoint(RestorePointName),
     #[error(transparent)]
     Route(#[from] route::Error),
-    #[error("the data folder {} exists already: name a new one with --data", .0.display())]
+    #[error("the data folder {} is not empty: name a new one with --data", .0.display())]
     Exists(PathBuf),
     #[error("cannot write to the folder {}: {source}", path.display())]
     Folder { path: PathBuf, source: std::io::Error },
@@ -88,11 +93,14 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether an object of the archive is damaged.
+    /// Whether an object of the archive is damaged or lost.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Segment(_) | Self::Differs { .. } | Self::Apply { .. } => true,
+            Self::Store(store) | Self::Base(base::Error::Store(store)) => {
+                matches!(store, store::Error::Missing { .. } | store::Error::Encryption(_))
+            }
             Self::Base(base) => matches!(base, base::Error::Changed { .. } | base::Error::Compression { .. }),
             _ => false,
         }
@@ -246,14 +254,21 @@ impl Archive {
     /// timelines of one cluster, as [`Self::all`] returns them. Returns how many objects were deleted. If this is
     /// interrupted, the archive is whole, and the next call deletes the rest.
     ///
+    /// `running` is the timeline of the running cluster. Only other timelines are deleted as a whole, and none if it is
+    /// unknown. The archive alone cannot tell an idle cluster from one that has ended.
+    ///
     /// # Errors
-    /// [`Error::Store`].
-    pub async fn prune(all: &[Self], since: Scn) -> Result<u64, Error> {
+    /// [`Error::Store`] and [`Error::Damaged`].
+    pub async fn prune(all: &[Self], since: Scn, running: Option<Timeline>) -> Result<u64, Error> {
         let mut deleted = 0;
         for (at, archive) in all.iter().enumerate() {
             // If the next timeline began while this one went on, it belongs to another cluster that was restored.
             let next = all.get(at + 1).and_then(|next| next.bases.first()).map(|base| base.scn);
             let next = next.filter(|next| archive.last().is_some_and(|last| last < *next));
+            let next = next.filter(|_| running.is_some_and(|running| running != archive.timeline()));
+            if next.is_none() && is_refused(&archive.store, archive.line).await? {
+                return Err(Error::Damaged(archive.timeline()));
+            }
             let objects = archive.store.list(&archive.line.to_string()).await?;
             let objects: Vec<String> = objects.into_iter().map(|object| object.name).collect();
             let content = prune::Content {
@@ -323,11 +338,11 @@ impl Archive {
         Ok((begun.swap_remove(at), Some(to)))
     }
 
-    /// Restores the cluster as it was at an SCN, or at the end of the archive, into a new folder. Calls `tell` with the
-    /// progress.
+    /// Restores the cluster as it was at an SCN, or at the end of the archive, into a new or empty folder. Calls `tell`
+    /// with the progress.
     ///
     /// # Errors
-    /// [`Error`]. The folder does not exist then.
+    /// [`Error`]. The folder has no data then.
     pub async fn restore(
         &self,
         to: Option<Scn>,
@@ -335,10 +350,13 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Recovered, Error> {
-        if folder.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        let is_data = |entry: std::fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != UNFINISHED;
+        if folder.read_dir().is_ok_and(|entries| entries.flatten().any(is_data)) {
             return Err(Error::Exists(folder.to_owned()));
         }
-        let unfinished = folder.with_added_extension("unfinished");
+        // A folder that exists may be a volume: it cannot be replaced, and its parent may be small or read-only.
+        let exists = folder.is_dir();
+        let unfinished = if exists { folder.join(UNFINISHED) } else { folder.with_added_extension("unfinished") };
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| Error::Folder { path, source }
@@ -364,10 +382,14 @@ impl Archive {
                 return Err(error);
             }
         };
-        if folder.exists() {
-            std::fs::remove_dir(folder).map_err(failed(folder))?;
+        if exists {
+            // The log has the identity of the node, so it comes last.
+            std::fs::rename(&state, folder.join("state")).map_err(failed(folder))?;
+            std::fs::rename(&log, folder.join("log")).map_err(failed(folder))?;
+            std::fs::remove_dir(&unfinished).map_err(failed(&unfinished))?;
+        } else {
+            std::fs::rename(&unfinished, folder).map_err(failed(folder))?;
         }
-        std::fs::rename(&unfinished, folder).map_err(failed(folder))?;
         Ok(recovered)
     }
 

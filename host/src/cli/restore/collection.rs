@@ -116,7 +116,8 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
     let known = client.collection(target).await;
     let is_missing =
         known.as_ref().is_err_and(|error| error.problem().is_some_and(|it| it.kind == ProblemKind::CollectionNotFound));
-    let policy = if is_missing { old_spec.policy.clone() } else { known?.spec.policy };
+    let spec = if is_missing { old_spec.clone() } else { known?.spec };
+    let (policy, has_template) = (spec.policy, spec.template.is_some());
     check_policy(client, target, &policy, &old_spec.policy).await?;
     let mut old = pin!(past.documents(name).peekable());
     // Fails here if the moment is too old.
@@ -135,7 +136,7 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
         false => client.scan_all(target, "", Consistency::AsOf(Moment("now".to_owned()))).right_stream(),
     };
     let (new, doing) = (pin!(new.peekable()), if *is_preview { "comparing" } else { "restoring" });
-    let writer = Writer { client, target, policy, only_missing: into.is_some(), is_preview: *is_preview };
+    let writer = Writer { client, target, policy, has_template, only_missing: into.is_some(), is_preview: *is_preview };
     let report = patiently(doing, writer.compare(old, new)).await?;
     Ok(output.show(&report, |report| text(report, wanted))?)
 }
@@ -160,6 +161,7 @@ struct Writer<'a> {
     client: &'a Client,
     target: &'a CollectionName,
     policy: Policy,
+    has_template: bool,
     /// Whether documents that exist stay as they are.
     only_missing: bool,
     is_preview: bool,
@@ -230,7 +232,14 @@ impl Writer<'_> {
         let value = |listed: Option<&Listed>| listed.map(|listed| listed.view.object()).transpose();
         for step in steps(&self.policy, value(old)?, value(new)?) {
             match step {
-                Step::Put(value) => self.client.put(&at, &value, &conditions).await?,
+                Step::Put(value) => {
+                    let written = self.client.put(&at, &value, &conditions).await?;
+                    // A new document gets all fields of the template. A second write removes those that the old value lacks.
+                    match written.stamp.as_ref().filter(|_| new.is_none() && self.has_template) {
+                        Some(stamp) => self.client.put(&at, &value, &unchanged(stamp.etag.clone())).await?,
+                        None => written,
+                    }
+                }
                 Step::Operate(operation) => self.client.operate(&at, &operation, &conditions).await?,
                 Step::Delete => self.client.delete(&at, &conditions).await?,
             };

@@ -25,6 +25,7 @@ use super::recover::access_lines;
 use super::serve::{self, HostPort};
 use crate::archive::encryption::{self, Key};
 use crate::archive::restore::{self, Archive, Moment, Target};
+use crate::archive::route;
 use crate::archive::store::{self, Store, Stores, SystemStores};
 use crate::lost_quorum::Recovered;
 use crate::shard::raft::NodeAddress;
@@ -153,14 +154,13 @@ impl From<restore::Error> for Error {
 
 /// The error with moments as people read them.
 fn sentence(error: &restore::Error) -> String {
-    use crate::archive::route;
     let time = |scn: &Scn| utc_of(*scn);
     match error {
         restore::Error::Route(route::Error::TooEarly { first }) => {
             format!("the archive begins later: the first moment that can be restored is --at {first} ({})", time(first))
         }
         restore::Error::Route(route::Error::TooLate { last }) => {
-            format!("nothing was archived after {}: to restore what there was then, use --at end", time(last))
+            format!("nothing was archived after {}: to restore what there was then, use --at {last}", time(last))
         }
         restore::Error::Route(gap @ route::Error::Gap { last, .. }) => {
             format!("{gap}; the last moment before the gap is --at {last} ({})", time(last))
@@ -182,6 +182,12 @@ impl Restore {
         }
     }
 
+    /// The timeline in front of the SCN or in the ETag that names the moment.
+    fn named_timeline(&self) -> Option<Timeline> {
+        let (timeline, _) = self.before.as_ref().or(self.at.as_ref())?.trim_matches('"').split_once('.')?;
+        timeline.parse().ok()
+    }
+
     /// Restores a collection with the old versions that the running cluster still has, or from an archive.
     async fn collection(
         &self,
@@ -192,7 +198,7 @@ impl Restore {
     ) -> Result<(), Error> {
         let wanted = Wanted { name: name.clone(), into: self.into.clone(), is_preview: self.preview };
         if self.source.from.is_none() {
-            let past = Past { client, moment: Some(in_cluster(client, moment).await?) };
+            let past = Past { client, moment: Some(in_cluster(client, moment, self.named_timeline()).await?) };
             output.note(&format!("comparing {name} with its documents of {}", described(moment)));
             return Ok(Box::pin(collection::restore(client, &wanted, past, output)).await?);
         }
@@ -286,11 +292,15 @@ fn in_archive(moment: &MomentText) -> Moment {
     }
 }
 
-/// The moment as the running cluster understands it.
-async fn in_cluster(client: &Client, moment: &MomentText) -> Result<request::Moment, Error> {
+/// The moment as the running cluster understands it. The cluster refuses an SCN of a timeline that it has left.
+async fn in_cluster(
+    client: &Client,
+    moment: &MomentText,
+    timeline: Option<Timeline>,
+) -> Result<request::Moment, Error> {
     Ok(request::Moment(match moment {
         MomentText::End => return Err(Error::End),
-        MomentText::Scn(scn) => scn.to_string(),
+        MomentText::Scn(scn) => timeline.map_or_else(|| scn.to_string(), |timeline| format!("{timeline}.{scn}")),
         MomentText::Time(time) => time.to_string(),
         MomentText::Point(name) => {
             let points = client.restore_points().await?.restore_points;
@@ -303,8 +313,11 @@ async fn in_cluster(client: &Client, moment: &MomentText) -> Result<request::Mom
 /// Deletes everything from an archive that is needed only for moments before this time. Returns how many objects there were.
 pub(super) async fn prune(source: &Source, client: &Client, keep: Span) -> Result<u64, Error> {
     let since = now().checked_sub(keep.abs()).map_err(|_| Error::Keep)?.timestamp();
-    let all = Archive::all(&source.open(client).await?, source.cluster).await?;
-    Ok(Archive::prune(&all, Scn::end_of_millis(millis(since))).await?)
+    let running = if source.from.is_none() { Some(client.cluster().await?) } else { None };
+    let cluster = source.cluster.or(running.as_ref().map(|running| running.cluster));
+    let timeline = running.filter(|running| Some(running.cluster) == cluster).map(|running| running.timeline);
+    let all = Archive::all(&source.open(client).await?, cluster).await?;
+    Ok(Archive::prune(&all, Scn::end_of_millis(millis(since)), timeline).await?)
 }
 
 impl Source {
@@ -363,8 +376,10 @@ pub(super) async fn restore(
     });
     let restored = Box::pin(restored).await;
     bar.finish_and_clear();
+    // The newest backup must lead to the end of the archive. Before that backup, gaps can be as the nodes have logged them.
+    let is_cut_off = to.is_none() && matches!(restored, Err(restore::Error::Route(route::Error::Gap { .. })));
     if let Err(error) = &restored
-        && error.is_damage()
+        && (error.is_damage() || is_cut_off)
         && let Err(unwritten) = archive.note_refusal(error).await
     {
         output.warn(&format!("the archive does not remember that it is damaged: {unwritten}"));

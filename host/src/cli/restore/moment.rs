@@ -3,7 +3,7 @@
 use jiff::civil::{DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Span, Timestamp, ZonedDateTime};
-use skerry_model::{RestorePointName, Scn};
+use skerry_model::{RestorePointName, Scn, Timeline};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MomentText {
@@ -36,8 +36,13 @@ pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<MomentText, Error
         return Ok(MomentText::End);
     }
     // Programs get an SCN together with its timeline.
-    if let Ok(scn) = text.split_once('.').map_or(text, |(_timeline, scn)| scn).parse() {
+    let parts = text.split_once('.').filter(|(timeline, _)| timeline.parse::<Timeline>().is_ok());
+    if let Ok(scn) = parts.map_or(text, |(_timeline, scn)| scn).parse() {
         return Ok(MomentText::Scn(scn));
+    }
+    // Names come before times, because a name such as t10 is also a time in ISO 8601.
+    if let Ok(name) = text.parse() {
+        return Ok(MomentText::Point(name));
     }
     let form = || Error::Form(text.to_owned());
     let time = if let Ok(time) = text.parse::<Timestamp>() {
@@ -51,7 +56,7 @@ pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<MomentText, Error
         let latest = if today > now.datetime() { today.yesterday().map_err(|_| form())? } else { today };
         local(text, latest, now.time_zone())?
     } else {
-        return text.parse().map(MomentText::Point).map_err(|_| form());
+        return Err(form());
     };
     if time > now.timestamp() {
         return Err(Error::Future { text: text.to_owned(), now: format!("{:.0}", now.timestamp()) });
@@ -90,6 +95,7 @@ mod tests {
         check("2026-10-24", "2026-10-23T22:00:00Z");
         check("12:03", "2026-10-25T11:03:00Z");
         check("12:03:30", "2026-10-25T11:03:30Z");
+        check("12:03:30.080", "2026-10-25T11:03:30.08Z");
         // Yesterday, since this time has not come today.
         check("14:03", "2026-10-24T12:03:00Z");
         check("2h ago", "2026-10-25T10:30:00Z");
@@ -102,7 +108,9 @@ mod tests {
         for scn in ["77", "000102030405060708090a0b0c0d0e0f.77"] {
             assert_eq!(parse(scn, &now()), Ok(MomentText::Scn(Scn::from_bits(77))));
         }
-        assert_eq!(parse("before-import", &now()), Ok(MomentText::Point("before-import".parse().unwrap())));
+        for name in ["before-import", "v1.2", "t120300"] {
+            assert_eq!(parse(name, &now()), Ok(MomentText::Point(name.parse().unwrap())));
+        }
     }
 
     #[test]

@@ -105,3 +105,24 @@ fn a_cursor_of_something_else_is_refused() {
     let (status, problem) = http(&format!("{}/v1/changes?since=yesterday", cluster.url(0)), "GET", None).unwrap();
     assert_eq!(status, 400, "{problem}");
 }
+
+/// Sooner than the 15 s after which a silent feed says how far it is.
+#[test]
+fn a_consumer_gets_a_cursor_before_the_first_change() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let feed = format!("{}/v1/changes", cluster.url(0));
+    let first = until("a line", || lines(&feed, 1).pop());
+    assert!(first.starts_with(r#"{"cursor":"#), "{first}");
+}
+
+#[test]
+fn the_feed_ends_at_a_node_that_has_lost_its_cluster() {
+    let mut cluster = Cluster::start(BINARIES, 3, 1);
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let client = http_client().build().unwrap();
+    let mut feed =
+        runtime.block_on(async { client.get(format!("{}/v1/changes", cluster.url(0))).send().await }).unwrap();
+    (1..3).for_each(|node| cluster.kill(node));
+    let end = Instant::now() + skerry_tests::processes::PATIENCE;
+    runtime.block_on(async { while let Ok(Some(_)) = timeout_at(end, feed.chunk()).await.expect("it ends") {} });
+}

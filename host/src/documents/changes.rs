@@ -151,7 +151,8 @@ impl DocumentService {
         }
         let now = Instant::now();
         let resolve = resolved_every.map(|every| Resolve { every, next: now + every, passed: None });
-        Ok(Changes { documents: self.clone(), filter, place, resolve, speak_at: now + SILENCE_MAX })
+        // The client gets a cursor at once. Without one, it would miss the changes that happen while it reconnects.
+        Ok(Changes { documents: self.clone(), filter, place, resolve, speak_at: now })
     }
 
     fn parse(&self, cursor: &str) -> Result<Place, Problem> {
@@ -195,6 +196,10 @@ impl Changes {
                 drop(reserved);
                 self.wait().await;
                 continue;
+            }
+            if lines.is_empty() {
+                // A node that has lost contact must not say that nothing has changed.
+                self.documents.node.be_in_touch().await?;
             }
             self.speak_at = Instant::now() + SILENCE_MAX;
             lines.push(Line::Position { resolved: resolved.map(|scn| scn.to_string()), cursor: self.cursor() });

@@ -37,7 +37,7 @@ pub(crate) fn document(read: &Read, format: Format) -> Result<Response, ProblemR
 
 /// 304: the client already has this version.
 pub(crate) fn not_modified(stamp: &Stamp) -> Result<Response, ProblemResponse> {
-    Ok((StatusCode::NOT_MODIFIED, version_headers(stamp)?).into_response())
+    Ok((StatusCode::NOT_MODIFIED, [(VARY, "accept")], version_headers(stamp)?).into_response())
 }
 
 /// 201 when the write created the document, else 200.

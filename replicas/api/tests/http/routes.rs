@@ -168,6 +168,7 @@ async fn requests_keep_their_conditions() {
         match expected {
             304 => {
                 assert_eq!((answer.header("etag"), answer.body.len()), (Some(now), 0));
+                assert_eq!(answer.header("vary"), Some("accept"));
             }
             412 => check_problem(&answer, ProblemKind::PreconditionFailed, "version"),
             _ => {}

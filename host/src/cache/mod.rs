@@ -61,7 +61,7 @@ pub async fn run(options: CacheOptions, stop: CancellationToken, ready: impl FnO
     open_files::raise();
     let listener = Listener::open(&HttpOptions::local(options.http)).await?;
     let network: Arc<dyn Network> = match &options.tls {
-        Some(files) => Arc::new(Tls::load(files)?),
+        Some(files) => Arc::new(Tls::load(files, None)?),
         None => Arc::new(Tcp),
     };
     let cache = CacheId { http: options.http, run: Nonce::from_bytes(SystemRandom.id()) };

@@ -268,7 +268,7 @@ mod tests {
         certificates(folder.path(), &["1=127.0.0.1"]).run(Output::new(true)).unwrap();
         certificates(folder.path(), &["2=127.0.0.1"]).run(Output::new(true)).unwrap();
         for node in ["node-1", "node-2"] {
-            Tls::load(&files(folder.path(), "ca.pem", node)).unwrap();
+            Tls::load(&files(folder.path(), "ca.pem", node), None).unwrap();
         }
         let again = certificates(folder.path(), &["3=localhost", "2=127.0.0.1"]).run(Output::new(true));
         assert!(matches!(again, Err(Error::Exists(_))), "{again:?}");
@@ -283,9 +283,9 @@ mod tests {
     async fn errors_name_a_file_without_a_certificate() {
         let folder = tempfile::tempdir().unwrap();
         certificates(folder.path(), &["1=127.0.0.1"]).run(Output::new(true)).unwrap();
-        let error = Tls::load(&files(folder.path(), "node-1-key.pem", "node-1")).err().unwrap();
+        let error = Tls::load(&files(folder.path(), "node-1-key.pem", "node-1"), None).err().unwrap();
         assert!(error.to_string().contains("node-1-key.pem"), "{error}");
-        let error = Tls::load(&files(folder.path(), "missing.pem", "node-1")).err().unwrap();
+        let error = Tls::load(&files(folder.path(), "missing.pem", "node-1"), None).err().unwrap();
         assert!(error.to_string().contains("missing.pem"), "{error}");
     }
 }

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use rustls::client::verify_server_name;
-use rustls::pki_types::{InvalidDnsNameError, ServerName};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::pki_types::{InvalidDnsNameError, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use skerry_tls::{CertificateFiles, Error, Expiries, PemFile, Reloaded};
 use tokio::net::TcpListener;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -35,42 +36,28 @@ struct Ends {
 }
 
 impl TlsFiles {
-    /// Checks that the certificates can be used.
+    /// Checks that the certificates can be used. See [`Tls::load`] for `address`.
     ///
     /// # Errors
     /// [`Error`] names the file.
-    pub fn check(&self) -> Result<(), Error> {
+    pub fn check(&self, address: Option<&str>) -> Result<(), Error> {
         let paths = [&self.authority, &self.own.certificate, &self.own.key];
         let files: Vec<_> = paths.into_iter().map(|path| PemFile::read(path)).collect::<Result<_, _>>()?;
-        Ends::new(&files)?;
+        Ends::new(&files, address)?;
         files[1].check_expiry()
-    }
-
-    /// Checks that the node's certificate names the host in `address`, which has the form `host:port`.
-    ///
-    /// # Errors
-    /// [`Error`] names the file.
-    pub fn check_host(&self, address: &str) -> Result<(), Error> {
-        let file = PemFile::read(&self.own.certificate)?;
-        let chain = file.certificates()?;
-        let parsed = ParsedCertificate::try_from(&chain[0]).map_err(|error| file.unfit(&error))?;
-        if server_name(address).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok()) {
-            return Ok(());
-        }
-        Err(file.unfit(&format!(
-            "other nodes connect to {address}, but it names another host: correct --node-cert or --member"
-        )))
     }
 }
 
 impl Tls {
-    /// Loads the certificates, and loads them again when their files change.
+    /// Loads the certificates, and loads them again when their files change. A certificate that other nodes would refuse
+    /// is not used. `address` is the `host:port` at which they connect, if they do so from other machines.
     ///
     /// # Errors
     /// [`Error`] names the file.
-    pub fn load(files: &TlsFiles) -> Result<Self, Error> {
+    pub fn load(files: &TlsFiles, address: Option<String>) -> Result<Self, Error> {
         let TlsFiles { authority, own } = files.clone();
-        Reloaded::new(vec![authority, own.certificate, own.key], Ends::new).map(Self)
+        let paths = vec![authority, own.certificate, own.key];
+        Reloaded::new(paths, move |files| Ends::new(files, address.as_deref())).map(Self)
     }
 
     #[must_use]
@@ -80,17 +67,19 @@ impl Tls {
 }
 
 impl Ends {
-    fn new(files: &[PemFile]) -> Result<Self, Error> {
+    fn new(files: &[PemFile], address: Option<&str>) -> Result<Self, Error> {
         let [authority, certificate, key] = files else { unreachable!("`load` names three files") };
         let roots = Arc::new(authority.authorities()?);
         let (chain, provider) = (certificate.certificates()?, skerry_tls::provider());
         let versions = &[&rustls::version::TLS13];
         let unfit = |error: rustls::Error| certificate.unfit_with(key, &error);
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+        let clients = clients.build().map_err(|error| authority.unfit(&error))?;
+        check_as_peer(certificate, address, &roots, clients.as_ref())?;
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions)
             .map_err(unfit)?
-            .with_client_cert_verifier(clients.build().map_err(|error| authority.unfit(&error))?)
+            .with_client_cert_verifier(clients)
             .with_single_cert(chain.clone(), key.key()?)
             .map_err(unfit)?;
         let client = ClientConfig::builder_with_provider(provider)
@@ -100,6 +89,34 @@ impl Ends {
             .with_client_auth_cert(chain, key.key()?)
             .map_err(unfit)?;
         Ok(Self { connector: Arc::new(client).into(), acceptor: Arc::new(server).into() })
+    }
+}
+
+/// Checks a node's own certificate as other nodes will. The node is both their client and their server.
+fn check_as_peer(
+    file: &PemFile,
+    address: Option<&str>,
+    roots: &RootCertStore,
+    clients: &dyn ClientCertVerifier,
+) -> Result<(), Error> {
+    let (chain, now) = (file.certificates()?, UnixTime::now());
+    let own = ParsedCertificate::try_from(&chain[0]).map_err(|error| file.unfit(&error))?;
+    if let Some(address) = address
+        && !server_name(address).is_ok_and(|name| verify_server_name(&own, &name).is_ok())
+    {
+        return Err(file.unfit(&format!(
+            "other nodes connect to {address}, but it names another host: correct --node-cert or --member"
+        )));
+    }
+    let algorithms = skerry_tls::provider().signature_verification_algorithms.all;
+    let as_client = clients.verify_client_cert(&chain[0], &chain[1..], now);
+    match as_client.and_then(|_| verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], now, algorithms)) {
+        // The clock of this machine may be wrong. Expiry has a check of its own.
+        Ok(())
+        | Err(rustls::Error::InvalidCertificate(
+            CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
+        )) => Ok(()),
+        Err(error) => Err(file.unfit(&format!("other nodes would refuse it: {error}"))),
     }
 }
 

@@ -88,6 +88,11 @@ impl ServeOptions {
         self.members.iter().find(|(id, _)| *id == self.node).map(|(_, address)| address)
     }
 
+    /// The `host:port` at which nodes on other machines reach this one. `None` if the node port is on loopback.
+    fn remote_node_address(&self) -> Option<String> {
+        self.own_address().filter(|_| !self.node_is_local).map(|own| own.node.clone())
+    }
+
     fn console(&self) -> CoreOptions {
         let serves_http = |tls: &&TlsFiles| self.http.exposure == Exposure::Secured(tls.own.clone());
         let authority = self.tls.as_ref().filter(serves_http).map(|tls| tls.authority.clone());
@@ -152,10 +157,7 @@ pub fn check(options: &ServeOptions) -> Result<(), Error> {
     }
     check_folder(&options.data)?;
     if let Some(files) = &options.tls {
-        files.check()?;
-        if let Some(own) = options.own_address().filter(|_| !options.node_is_local) {
-            files.check_host(&own.node)?;
-        }
+        files.check(options.remote_node_address().as_deref())?;
     }
     options.http.check()?;
     if !options.bootstrap && options.members.len() == 1 && !options.data.join("log").exists() {
@@ -172,7 +174,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     check(&options)?;
     open_files::raise();
     let listener = Listener::open(&options.http).await?;
-    let tls = options.tls.as_ref().map(Tls::load).transpose()?;
+    let tls = options.tls.as_ref().map(|files| Tls::load(files, options.remote_node_address())).transpose()?;
     let certificates = tls.iter().map(Tls::expiries).chain(listener.expiries()).collect();
     let network: Arc<dyn Network> = match tls {
         Some(tls) => Arc::new(tls),

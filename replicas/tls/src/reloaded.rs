@@ -29,7 +29,7 @@ impl Expiries {
     /// Each file with a certificate, and when the certificate expires, in seconds since 1970.
     #[must_use]
     pub fn current(&self) -> Vec<(PathBuf, i64)> {
-        self.0.borrow().iter().filter_map(|file| Some((file.path.clone(), file.expires()?))).collect()
+        self.0.borrow().iter().filter_map(|file| Some((file.path.clone(), file.chain_expires()?))).collect()
     }
 }
 
@@ -93,7 +93,7 @@ fn read(paths: &[PathBuf]) -> Result<Vec<PemFile>, Error> {
 }
 
 fn check_expiry(files: &[PemFile]) -> Result<(), Error> {
-    files.iter().try_for_each(PemFile::check_expiry)
+    files.iter().try_for_each(PemFile::check_chain_expiry)
 }
 
 async fn watch_files<T>(

@@ -63,6 +63,7 @@ fn credentials() -> Seeds {
         authority: None,
         names: EdgeNames::Beginning("shop-".to_owned()),
         created_ms: 5,
+        replaces_key: false,
         secret: token.clone(),
     };
     let mut content = Vec::new();

@@ -95,6 +95,9 @@ fn a_node_says_what_is_wrong_with_its_certificate() {
     let elsewhere = ["--http", &open, "--member", "1=core-1.example:7400"];
     let files = ["--node-ca", &authority, "--node-cert", &one, "--node-key", &key];
     check_refused(&[&elsewhere[..], &files].concat(), "connect to core-1.example:8400, but it names another host");
+    let other = Certificates::new();
+    let files = ["--node-ca", &other.file("ca.pem"), "--node-cert", &one, "--node-key", &key];
+    check_refused(&[&["--http", &address][..], &files].concat(), "other nodes would refuse it");
     check_refused(&["--member", "1=0.0.0.0:7400"], "others cannot connect to 0.0.0.0:7400");
 }
 
@@ -135,4 +138,27 @@ fn clients_follow_a_new_authority() {
         let answer = String::from_utf8(ran.unwrap().stdout).unwrap();
         assert!(answer.contains(expected), "{answer}");
     }
+}
+
+#[test]
+fn a_node_keeps_its_certificate_if_the_others_would_refuse_the_new_one() {
+    let (own, other) = (Certificates::new(), Certificates::new());
+    let mut guarded = Guarded::secured(&own, 1, 1);
+    for name in ["node-1-key.pem", "node-1.pem"] {
+        std::fs::copy(other.file(name), own.file(name)).unwrap();
+    }
+    let node = guarded.cluster.node(0);
+    node.signal("HUP");
+    until("the complaint", || node.said().contains("other nodes would refuse it").then_some(()));
+}
+
+#[test]
+fn the_key_of_the_authority_never_goes_into_an_enrolment_token() {
+    let certificates = Certificates::new();
+    let guarded = Guarded::secured(&certificates, 1, 1);
+    let both = ["ca.pem", "ca-key.pem"].map(|name| std::fs::read_to_string(certificates.file(name)).unwrap());
+    std::fs::write(certificates.file("both.pem"), both.concat()).unwrap();
+    let create = ["token", "create", "--enrol", "shop-1", "--may", "read", "--ca", &certificates.file("both.pem")];
+    let refused = guarded.operator(&create).unwrap_err();
+    assert!(refused.contains("without its private key"), "{refused}");
 }

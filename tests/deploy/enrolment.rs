@@ -1,5 +1,7 @@
 //! Edges with keys of their own.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 use skerry_tests::processes::{Edge, Process, free_port, http, until};
 
@@ -82,6 +84,40 @@ fn a_name_can_get_another_key() {
     let admin = guarded.token("admin", "admin");
     let status = |key: &str| guarded.ask("GET", &format!("/v1/collections/items/documents/{key}"), Some(&admin)).0;
     assert_eq!((status("b"), status("c")), (200, 404));
+}
+
+/// Somebody has copied the folder of a device. The device itself stays in use.
+#[test]
+fn a_device_replaces_its_own_key() {
+    let guarded = Guarded::start();
+    let token = guarded.enrolment_token("shop-1", "write:items");
+    drop(Edge::enrol(&guarded.cluster, "shop-1", &token).unwrap());
+    let folders = ["shop-1", "copy"].map(|name| guarded.cluster.folder().join(name));
+    assert!(Command::new("cp").arg("-r").args(folders).status().unwrap().success());
+    let created = ["token", "create", "--enrol", "shop-1", "--may", "write:items", "--replace-key"];
+    let replacing = guarded.operator(&created).unwrap();
+    Edge::enrol(&guarded.cluster, "shop-1", replacing.trim_end()).unwrap().synced();
+    let copy = Edge::start_as(&guarded.cluster, "shop-1", "copy");
+    let refused = error(&copy);
+    assert!(refused.contains("belongs to the key of another device"), "{refused}");
+}
+
+#[test]
+fn a_wrong_enrolment_leaves_the_edge_as_it_was() {
+    let (guarded, other) = (Guarded::start(), Guarded::start());
+    let mut shop = Edge::enrol(&guarded.cluster, "shop-1", &guarded.enrolment_token("shop-1", "write")).unwrap();
+    shop.synced();
+    let data = guarded.cluster.folder().join("shop-1").display().to_string();
+    for (token, expected) in [
+        (other.enrolment_token("shop-1", "write"), "this edge belongs to cluster"),
+        (guarded.enrolment_token("shop-2", "write"), "the edge is running"),
+    ] {
+        let mut enrolling = Process::start(BINARIES.edge, &["enrol", "--data", &data, &token].map(str::to_owned));
+        assert!(!enrolling.ended() && enrolling.said().contains(expected), "{}", enrolling.said());
+    }
+    shop.restart();
+    assert_eq!(write(&shop, "items", "a"), 201);
+    shop.synced();
 }
 
 /// The key of one edge does not open the name of another.

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use skerry_api::bodies::{NewToken, TOKEN_DAYS_MAX, TokenCreated};
 use skerry_api::cli::{self, Output, Remote, Source, list_tokens, patiently};
 use skerry_api::client::Client;
-use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
+use skerry_channel::enrolment::{EdgeNames, EnrolmentToken, check_cores};
 use skerry_channel::rights::Right;
 use skerry_model::TokenName;
 use skerry_model::env::{Clock as _, SystemClock, SystemRandom};
@@ -79,24 +79,16 @@ impl Token {
                     uses: *uses,
                     replace_key: *replace_key,
                 };
+                // A mistake in the options must not leave a token at the core.
+                let token = match for_edges {
+                    Some((names, secret)) => {
+                        let (cores, authority) = cores_for_edges(remote, client, core, output).await?;
+                        Some(EnrolmentToken { cores, authority, names, created_ms, replaces_key: *replace_key, secret })
+                    }
+                    None => None,
+                };
                 let mut created = patiently("creating", client.create_token(&wanted)).await?;
-                if let Some((names, secret)) = for_edges {
-                    let cores = match &core[..] {
-                        [] => urls_for_edges(client).await?,
-                        named => named.to_vec(),
-                    };
-                    if core.is_empty() {
-                        output.note(&format!("the edge will connect to {}; --core names other URLs", cores.join(", ")));
-                    }
-                    let uses_tls = !with_tls(&cores).is_empty();
-                    let authority = remote.authority()?.filter(|_| uses_tls);
-                    if authority.is_none() && uses_tls {
-                        let note = "the edge will only trust certificates of public authorities: if an authority of your own \
-                                    signs those of the core, repeat this with --ca";
-                        output.note(note);
-                    }
-                    created.secret = EnrolmentToken { cores, authority, names, created_ms, secret }.reveal();
-                }
+                created.secret = token.map_or(created.secret, |token| token.reveal());
                 Ok(output.show(&created, |created: &TokenCreated| created.secret.clone())?)
             }
             Self::List => list_tokens(client, output).await,
@@ -106,6 +98,28 @@ impl Token {
             }
         }
     }
+}
+
+/// The URLs and the authority for an enrolment token. `named` are the URLs of `--core`.
+async fn cores_for_edges(
+    remote: &Remote,
+    client: &Client,
+    named: &[String],
+    output: Output,
+) -> Result<(Vec<String>, Option<String>), cli::Error> {
+    let cores = if named.is_empty() { urls_for_edges(client).await? } else { named.to_vec() };
+    let uses_tls = !with_tls(&cores).is_empty();
+    let authority = remote.authority()?.filter(|_| uses_tls);
+    check_cores(&cores, authority.as_deref())?;
+    if named.is_empty() {
+        output.note(&format!("the edge will connect to {}; --core names other URLs", cores.join(", ")));
+    }
+    if authority.is_none() && uses_tls {
+        let note = "the edge will only trust certificates of public authorities: if an authority of your own signs those of \
+                    the core, repeat this with --ca";
+        output.note(note);
+    }
+    Ok((cores, authority))
 }
 
 /// The URLs of the nodes that speak TLS. If there are none, the URLs of a proxy with TLS that the client uses, or else

@@ -88,6 +88,9 @@ pub struct EnrolmentToken {
     pub names: EdgeNames,
     /// When it was made, in milliseconds since 1970. The edge's own clock may be wrong.
     pub created_ms: u64,
+    /// Whether the edge must make a new key, because somebody else may have its present one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_key: bool,
     #[serde(with = "revealed")]
     pub secret: Token,
 }
@@ -108,6 +111,32 @@ impl EnrolmentToken {
         ciborium::into_writer(self, &mut bytes).expect("texts and numbers serialize, and memory takes every write");
         format!("{PREFIX}{}", bs58::encode(bytes).with_check().into_string())
     }
+}
+
+/// Why a text cannot be the authority in an enrolment token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BadAuthority {
+    /// Every device would get the key.
+    #[error("the authority must be a certificate in PEM format, without its private key")]
+    NotPublic,
+    /// The token would be too long to be read.
+    #[error("URLs and authority have {0} bytes, the limit is {ADDRESS_BYTES_MAX}")]
+    TooLong(usize),
+}
+
+/// The room for URLs and authority in a token, in bytes.
+const ADDRESS_BYTES_MAX: usize = ENROLMENT_CHARS_MAX / 2;
+
+/// Checks the URLs of core nodes and their authority, before they go into a token.
+///
+/// # Errors
+/// [`BadAuthority`].
+pub fn check_cores(cores: &[String], authority: Option<&str>) -> Result<(), BadAuthority> {
+    if authority.is_some_and(|pem| pem.contains("PRIVATE KEY") || !pem.contains("BEGIN CERTIFICATE")) {
+        return Err(BadAuthority::NotPublic);
+    }
+    let bytes = cores.iter().map(String::as_str).chain(authority).map(str::len).sum();
+    if bytes > ADDRESS_BYTES_MAX { Err(BadAuthority::TooLong(bytes)) } else { Ok(()) }
 }
 
 impl fmt::Debug for EnrolmentToken {
@@ -166,6 +195,7 @@ mod tests {
             authority: None,
             names: "shop-1".parse().unwrap(),
             created_ms: 5,
+            replaces_key: false,
             secret: Token::new(&SystemRandom),
         };
         let text = token.reveal();

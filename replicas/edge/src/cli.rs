@@ -16,7 +16,7 @@ use skerry_api::cli::config::{self, Parsed};
 use skerry_api::cli::{self, HttpArguments, Output, Remote, complete, patiently};
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
-use skerry_channel::enrolment::EnrolmentToken;
+use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
 use skerry_channel::subscription::{Entry, Subscription, TooMany};
 use skerry_model::{Origin, ids};
 use skerry_tls::PemFile;
@@ -169,6 +169,13 @@ impl Enrol {
         let before = Enrolment::of(&self.data)?.map(|known| known.replica);
         let (replica, cores) = match &self.enrolment_token {
             Some(token) => {
+                let names = token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?.names;
+                let wanted = self.replica.clone().map_or(names, EdgeNames::One);
+                // The database of a running edge cannot be renamed, and the old key would be gone by then.
+                let is_renamed = before.as_ref().is_some_and(|name| !wanted.include(name));
+                if is_renamed && std::os::unix::net::UnixStream::connect(self.data.join(ADMIN_SOCKET)).is_ok() {
+                    return Err(Error::Running);
+                }
                 let enrolling = Enrolment::request(&self.data, token, self.replica.clone());
                 let Enrolment { replica, cores, .. } = patiently("enrolling", enrolling).await?;
                 output.note(&format!(
@@ -223,6 +230,8 @@ enum Error {
     Tls(#[from] skerry_tls::Error),
     #[error("name the edge with --replica and a core node with --core, or enrol it with `skerry-edge enrol`")]
     Nameless,
+    #[error("the edge is running: stop it before you give it another name")]
+    Running,
     #[error("cannot start the async runtime: {0}")]
     Runtime(#[source] io::Error),
     #[error("cannot write the output: {0}")]

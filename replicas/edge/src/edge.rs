@@ -544,11 +544,11 @@ fn parts(options: EdgeOptions, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
 
 /// The connection to the core. An enrolled edge uses its own key, unless it is given a token.
 fn wire(data: &Path, cores: &[String], mut trust: CoreTrust, heard_ms: u64) -> Result<Http, OpenError> {
+    trust.authority = trust.authority.or_else(|| Enrolment::authority(data));
     let enrolment = Enrolment::of(data)?.filter(|_| trust.token.is_none());
     let Some((enrolment, accepted)) = enrolment.and_then(|known| Some((known.clone(), known.accepted?))) else {
         return Ok(Http::new(cores, &trust, heard_ms)?);
     };
-    trust.authority = trust.authority.or_else(|| Enrolment::authority(data));
     let key = enrolment.key().map_err(enrolment::Error::from)?;
     let signer = Signer::new(enrolment.replica, key, accepted.cluster, accepted.receipt);
     Ok(Http::new(cores, &trust, heard_ms.max(enrolment.heard_ms))?.signed_by(signer))

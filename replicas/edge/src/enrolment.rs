@@ -47,6 +47,16 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
+    /// The folder has the documents of another cluster than the one of the token.
+    #[error(
+        "this edge belongs to cluster {own}, but the token to cluster {other}: use another token, or an empty folder"
+    )]
+    OtherCluster {
+        /// The cluster of the edge.
+        own: ClusterId,
+        /// The cluster of the token.
+        other: ClusterId,
+    },
     /// The key cannot be made or used.
     #[error(transparent)]
     Key(#[from] KeyError),
@@ -100,10 +110,18 @@ impl Enrolment {
             (None, EdgeNames::One(name)) => name.clone(),
             (None, names) => return Err(Error::Nameless { names: names.clone() }),
         };
+        for path in [data.join(FILE), data.join("edge")] {
+            skerry_store::folder::check_owner(&path).map_err(|source| Error::File { path: path.clone(), source })?;
+        }
         let attempt = data.join(ATTEMPT);
         skerry_store::folder::create(&attempt).map_err(|source| Error::File { path: attempt.clone(), source })?;
         // The same name keeps its key, because the core may have accepted it already.
-        let known = [Self::of(&attempt)?, Self::of(data)?].into_iter().flatten().find(|known| known.replica == replica);
+        let (present, tried) = (Self::of(data)?, Self::of(&attempt)?);
+        let known = match token.replaces_key {
+            true => [None, tried.filter(|tried| present.as_ref().is_none_or(|present| present.key != tried.key))],
+            false => [present.clone(), tried],
+        };
+        let known = known.into_iter().flatten().find(|known| known.replica == replica);
         let key = match &known {
             Some(known) => known.key()?,
             None => EdgeKey::generate()?,
@@ -119,6 +137,10 @@ impl Enrolment {
         let proof = token.secret.reveal();
         let request = Enrol { replica: enrolment.replica.clone(), key: key.public(), proof };
         let Enrolled { cluster, receipt, .. } = http.enrol_at_any(&enrolment.cores, &request).await?;
+        let own = present.and_then(|known| known.accepted).map(|accepted| accepted.cluster);
+        if let Some(own) = own.filter(|own| *own != cluster && data.join("edge").exists()) {
+            return Err(Error::OtherCluster { own, other: cluster });
+        }
         enrolment.accepted = Some(Accepted { cluster, receipt });
         match authority {
             Some(_) => write(&data.join(AUTHORITY), token.authority.unwrap_or_default().as_bytes())?,
@@ -187,6 +209,7 @@ mod tests {
             authority: None,
             names: "shop-*".parse().unwrap(),
             created_ms: 0,
+            replaces_key: false,
             secret: skerry_channel::token::Token::new(&skerry_model::env::SystemRandom),
         };
         let (folder, text) = (tempfile::tempdir().unwrap(), token.reveal());

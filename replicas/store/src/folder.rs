@@ -29,6 +29,22 @@ pub fn check(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Checks that a file, if it exists, belongs to the user of this process. Otherwise its owner could not read a
+/// new version of it.
+///
+/// # Errors
+/// [`io::ErrorKind::PermissionDenied`].
+pub fn check_owner(path: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    if let Ok(owner) = path.metadata().map(|found| std::os::unix::fs::MetadataExt::uid(&found))
+        && owner != rustix::process::geteuid().as_raw()
+    {
+        let reason = format!("it belongs to the user with the id {owner}: run this command as that user");
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+    }
+    Ok(())
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;

@@ -111,7 +111,10 @@ fn layers(
                 ArgAction::Append => text.split_whitespace().map(str::to_owned).collect(),
                 _ => vec![text],
             };
-            layers.add(long, option, &values, variable)?;
+            // An empty variable must not hide the list in the file.
+            if !values.is_empty() {
+                layers.add(long, option, &values, variable)?;
+            }
         }
     }
     let Some(path) = given.try_get_one::<PathBuf>(CONFIG).ok().flatten() else { return Ok(layers) };

@@ -77,7 +77,8 @@ impl Remote {
     /// [`Error::Read`].
     pub fn token(&self) -> Result<Option<String>, Error> {
         let Some(TokenFile(path)) = &self.token else {
-            return Ok(std::env::var("SKERRY_TOKEN").ok().map(|token| token.trim_end().to_owned()));
+            let token = std::env::var("SKERRY_TOKEN").ok().map(|token| token.trim_end().to_owned());
+            return Ok(token.filter(|token| !token.is_empty()));
         };
         text_in(path).map(Some)
     }
@@ -128,6 +129,9 @@ pub fn without_options(command: clap::Command, options: &[&str]) -> clap::Comman
 /// Why a document command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// The file of `--ca` cannot go into an enrolment token.
+    #[error("{0}: name another file with --ca")]
+    Authority(#[from] skerry_channel::enrolment::BadAuthority),
     /// The request failed.
     #[error(transparent)]
     Client(#[from] client::Error),

@@ -5,8 +5,7 @@ use maud::{Markup, PreEscaped, html};
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};
 use skerry_api::bodies::{Cluster, NewToken, Replica, Replicas, TokenCreated};
-use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
-use skerry_channel::limits::ENROLMENT_CHARS_MAX;
+use skerry_channel::enrolment::{EdgeNames, EnrolmentToken, check_cores};
 use skerry_model::Origin;
 use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::Problem;
@@ -148,15 +147,18 @@ pub(super) fn enrol(api: &Api, form: &Form) -> Result<Markup, Problem> {
     let (names, created_ms): (EdgeNames, _) = (form.parsed("name")?, SystemClock.now_ms());
     let may = form.text("rights").split_whitespace().map(str::parse).collect::<Result<_, _>>().map_err(malformed)?;
     let (cores, authority) = (core_urls(api, form)?, authority(api, form)?);
-    let (bytes, max) = (cores.iter().chain(&authority).map(String::len).sum::<usize>(), ENROLMENT_CHARS_MAX / 2);
-    if bytes > max {
-        return Err(malformed(format!("URLs and authority have {bytes} bytes, the limit is {max}")));
-    }
+    check_cores(&cores, authority.as_deref()).map_err(malformed)?;
     let (name, enrol) = (names.token_name(created_ms), Some(names.clone()));
     let wanted = NewToken { name, may, days: None, secret: None, enrol, uses: None, replace_key: false };
     let created: TokenCreated = api.post("/v1/tokens", &wanted)?.json()?;
-    let token =
-        EnrolmentToken { cores, authority, names, created_ms, secret: created.secret.parse().map_err(internal)? };
+    let token = EnrolmentToken {
+        cores,
+        authority,
+        names,
+        created_ms,
+        replaces_key: false,
+        secret: created.secret.parse().map_err(internal)?,
+    };
     let word = token.reveal();
     Ok(html! {
         div class="enrolment" data-kept {
@@ -190,13 +192,9 @@ fn core_urls(api: &Api, form: &Form) -> Result<Vec<String>, Problem> {
 }
 
 fn authority(api: &Api, form: &Form) -> Result<Option<String>, Problem> {
-    let pem = match (form.text("authority"), api.core().and_then(|core| core.authority.as_ref())) {
-        ("", None) => return Ok(None),
-        ("", Some(file)) => std::fs::read_to_string(file).map_err(internal)?,
-        (pasted, _) => pasted.to_owned(),
-    };
-    if pem.contains("PRIVATE KEY") || !pem.contains("BEGIN CERTIFICATE") {
-        return Err(malformed("the authority must be a certificate in PEM format, without its private key"));
+    match (form.text("authority"), api.core().and_then(|core| core.authority.as_ref())) {
+        ("", None) => Ok(None),
+        ("", Some(file)) => std::fs::read_to_string(file).map(Some).map_err(internal),
+        (pasted, _) => Ok(Some(pasted.to_owned())),
     }
-    Ok(Some(pem))
 }

@@ -5,7 +5,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::limits::{ANCHOR_WORDS, CORRECTION_STEPS_MAX, DIFFERENCE_STEPS_MAX, WORD_CHARACTERS_MAX};
+use super::limits::{
+    ANCHOR_CHARACTERS, ANCHOR_WORDS, CORRECTION_STEPS_MAX, DIFFERENCE_STEPS_MAX, KEPT_CHARACTERS_MIN,
+    WORD_CHARACTERS_MAX,
+};
 
 /// One replacement. One of the ranges may be empty, but not both.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,16 +26,55 @@ impl Edit {
     }
 }
 
+/// The work that all searches in the changed parts of one sequence share, since there can be thousands of them. A search
+/// costs the square of its steps.
+pub(super) struct StepBudget(usize);
+
+impl Default for StepBudget {
+    fn default() -> Self {
+        Self(2 * DIFFERENCE_STEPS_MAX.pow(2))
+    }
+}
+
+impl StepBudget {
+    /// The steps that a search among this number of old and new items may take.
+    pub(super) fn take(&mut self, items: usize) -> usize {
+        let steps = DIFFERENCE_STEPS_MAX.min(self.0.isqrt()).min(items);
+        self.0 -= steps.pow(2);
+        steps
+    }
+}
+
 /// The edits that turn one text into another. Words are compared first, because different words share letters by chance.
 /// If such letters were kept, a concurrent edit of the old word would damage the new one.
 pub(super) fn text_edits(old: &[char], new: &[char]) -> Vec<Edit> {
     let ((old_words, old_starts), (new_words, new_starts)) = (words(old), words(new));
+    let mut budget = StepBudget::default();
     let in_characters = |changed: Edit| {
         let (from, to) = (old_starts[changed.old.start], new_starts[changed.new.start]);
         let (old, new) = (&old[from..old_starts[changed.old.end]], &new[to..new_starts[changed.new.end]]);
-        edits(old, new, CORRECTION_STEPS_MAX).into_iter().map(move |edit| edit.after(from, to))
+        let steps_max = budget.take(old.len() + new.len()).max(CORRECTION_STEPS_MAX);
+        let found = without_chance_matches(anchored_edits(old, new, ANCHOR_CHARACTERS, steps_max));
+        found.into_iter().map(move |edit| edit.after(from, to))
     };
-    anchored_edits(&old_words, &new_words, ANCHOR_WORDS).into_iter().flat_map(in_characters).collect()
+    anchored_edits(&old_words, &new_words, ANCHOR_WORDS, DIFFERENCE_STEPS_MAX)
+        .into_iter()
+        .flat_map(in_characters)
+        .collect()
+}
+
+/// Joins edits that have only a few characters between them, unless all of them together are a small correction.
+fn without_chance_matches(mut edits: Vec<Edit>) -> Vec<Edit> {
+    if edits.iter().map(|edit| edit.old.len() + edit.new.len()).sum::<usize>() > CORRECTION_STEPS_MAX {
+        edits.dedup_by(|next, last| {
+            let is_near = next.old.start - last.old.end < KEPT_CHARACTERS_MIN;
+            if is_near {
+                (last.old.end, last.new.end) = (next.old.end, next.new.end);
+            }
+            is_near
+        });
+    }
+    edits
 }
 
 /// The words of a text, each with the white space after it, and their positions. The last position is the end of the text.
@@ -48,14 +90,14 @@ fn words(text: &[char]) -> (Vec<&[char]>, Vec<usize>) {
     (words, starts)
 }
 
-/// Like [`edits`], but also finds differences of more than [`DIFFERENCE_STEPS_MAX`] steps. Then it keeps anchors: runs of
+/// Like [`edits`], but also finds differences of more than `steps_max` steps. Then it keeps anchors: runs of
 /// `width` items that occur once in each sequence. The items between two anchors are replaced, except for their common
 /// start and end. The time is O(n log n).
-pub(super) fn anchored_edits<T: Ord>(old: &[T], new: &[T], width: usize) -> Vec<Edit> {
-    let found = edits(old, new, DIFFERENCE_STEPS_MAX);
+pub(super) fn anchored_edits<T: Ord>(old: &[T], new: &[T], width: usize, steps_max: usize) -> Vec<Edit> {
+    let found = edits(old, new, steps_max);
     let [middle] = &found[..] else { return found };
     let (old, new) = (&old[middle.old.clone()], &new[middle.new.clone()]);
-    if old.len() + new.len() <= DIFFERENCE_STEPS_MAX {
+    if old.len() + new.len() <= steps_max {
         return found;
     }
     let (mut between, mut old_start, mut new_start) = (Vec::new(), 0, 0);
@@ -246,6 +288,18 @@ mod tests {
     }
 
     #[test]
+    fn texts_keep_long_parts_of_changed_words_but_no_single_letters() {
+        let removed = |old: &str, new: &str| {
+            let found = text_edits(&old.chars().collect::<Vec<_>>(), &new.chars().collect::<Vec<_>>());
+            found.into_iter().map(|edit| &old[edit.old]).collect::<String>()
+        };
+        assert_eq!(removed("tea. End", "three dark rolls. End"), "ea");
+        assert_eq!(removed("see example.org now", "see https://example.org/docs.html now"), "");
+        let lines = |end: &str| (0..300).map(|line| format!("this is line {line}{end}\n")).collect::<String>();
+        assert_eq!(removed(&lines(""), &lines(";")), "");
+    }
+
+    #[test]
     fn with_too_many_steps_the_whole_middle_is_replaced() {
         let found = edits(b"-abcd-", b"-wabcdz-", 1);
         assert_eq!(found, [Edit { old: 1..5, new: 1..7 }]);
@@ -256,8 +310,10 @@ mod tests {
         let old: Vec<_> = (0..1_000).collect();
         let new: Vec<_> = (2_000..2_400).chain(0..500).chain(501..1_000).chain(3_000..3_400).collect();
         for width in [1, 16] {
-            let found: Vec<_> =
-                anchored_edits(&old, &new, width).into_iter().map(|edit| (edit.old, edit.new)).collect();
+            let found: Vec<_> = anchored_edits(&old, &new, width, DIFFERENCE_STEPS_MAX)
+                .into_iter()
+                .map(|edit| (edit.old, edit.new))
+                .collect();
             assert_eq!(found, [(0..0, 0..400), (500..501, 900..900), (1_000..1_000, 1_399..1_799)]);
         }
     }
@@ -271,7 +327,7 @@ mod tests {
             new in proptest::collection::vec(0u8..12, 400..700),
             width in 1usize..5,
         ) {
-            prop_assert_eq!(applied(&old, &new, &anchored_edits(&old, &new, width)), new);
+            prop_assert_eq!(applied(&old, &new, &anchored_edits(&old, &new, width, DIFFERENCE_STEPS_MAX)), new);
         }
     }
 

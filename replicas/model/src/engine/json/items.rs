@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use serde_json::{Map, Value};
 
-use super::difference::{anchored_edits, edits};
+use super::difference::{StepBudget, anchored_edits, edits};
 use super::limits::DIFFERENCE_STEPS_MAX;
 use super::table::same;
 
@@ -80,12 +80,10 @@ impl PartialEq for Item<'_> {
 /// of later steps.
 pub(super) fn item_edits(seen: &[Value], wanted: &[Value]) -> Vec<ItemEdit> {
     let mut steps = Vec::new();
-    // A search costs the square of its steps. All searches share this budget, because there can be thousands.
-    let mut budget = 2 * DIFFERENCE_STEPS_MAX.pow(2);
-    for changed in anchored_edits(&tokens(seen), &tokens(wanted), 1).into_iter().rev() {
+    let mut budget = StepBudget::default();
+    for changed in anchored_edits(&tokens(seen), &tokens(wanted), 1, DIFFERENCE_STEPS_MAX).into_iter().rev() {
         let (old, new) = (&seen[changed.old.clone()], &wanted[changed.new.clone()]);
-        let steps_max = DIFFERENCE_STEPS_MAX.min(budget.isqrt()).min(old.len() + new.len());
-        budget -= steps_max.pow(2);
+        let steps_max = budget.take(old.len() + new.len());
         let (mut old_end, mut new_end) = (changed.old.end, changed.new.end);
         let (old_items, new_items): (Vec<_>, Vec<_>) = (old.iter().map(Item).collect(), new.iter().map(Item).collect());
         for replaced in edits(&old_items, &new_items, steps_max).into_iter().rev() {

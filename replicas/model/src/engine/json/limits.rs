@@ -59,12 +59,16 @@ pub(super) const ACTOR_SHARE_BYTES_MAX: usize = 2 * ACTOR_BYTES_MAX;
 pub(super) const MEASURE_EVERY_BYTES: usize = 1 << 20;
 /// Insertions and removals with which the search for a small difference gives up. A coarser search follows.
 pub(super) const DIFFERENCE_STEPS_MAX: usize = 512;
-/// Length of the parts of a text that the coarser search looks for.
+/// Length of the parts of a text that the coarser search looks for, in words.
 pub(super) const ANCHOR_WORDS: usize = 8;
+/// The same in characters, for the search inside changed words.
+pub(super) const ANCHOR_CHARACTERS: usize = 16;
 /// In longer words, each character counts as a word. Some scripts have no spaces.
 pub(super) const WORD_CHARACTERS_MAX: usize = 32;
-/// Words that differ in more characters are other words, and no corrections of the old ones.
+/// Changed words with more inserted and removed characters are other words, not corrections of the old ones.
 pub(super) const CORRECTION_STEPS_MAX: usize = 8;
+/// Other words share fewer characters in a row with the old ones by chance.
+pub(super) const KEPT_CHARACTERS_MIN: usize = 5;
 /// Characters that one change removes one by one. If there are more, the whole Text is replaced.
 pub(super) const CHARACTERS_REMOVED_MAX: usize = 1 << 16;
 /// List items and parts of texts that one change edits one by one. If there are more, the whole list or Text is replaced.

@@ -381,6 +381,28 @@ proptest! {
 }
 
 #[test]
+fn a_counter_that_was_deleted_long_ago_stays_deleted_beside_an_epoch() {
+    let mut world = World::new(1, &[("boards", "lww"), ("tally", "counter")]);
+    let tally = Address { collection: "tally".parse().unwrap(), ..board() };
+    let add = || Write::Operation(json!({"inc": 1}));
+    world.core.write(&tally, add()).unwrap();
+    world.settle();
+    world.edges[0].write(&board(), Write::Patch(json!({"mark": 1}))).unwrap();
+    world.edges[0].write(&tally, add()).unwrap();
+    world.core.write(&tally, Write::Delete).unwrap();
+    let deleted = world.core.scn();
+    churn(&mut world, 40);
+    while world.edges[0].pull(&world.core, false, false) {}
+    world.core.forget(deleted);
+    // A few rounds, because an edge that takes the increment for a new counter would repeat it for ever.
+    for _ in 0..5 {
+        world.edges[0].push(&mut world.core, false, false);
+        while world.edges[0].pull(&world.core, false, false) {}
+    }
+    assert_eq!((world.core.view(&tally), world.edges[0].stranded().len()), (None, 1));
+}
+
+#[test]
 fn a_document_that_was_created_anew_does_not_mix_with_another() {
     let put = |value| Write::Put(object(value));
     let (ann, bo) = (put(json!({"name": "Ann", "card": 1})), put(json!({"name": "Bo"})));

@@ -44,7 +44,7 @@ pub enum Operation {
     Settle {
         /// The settlement as JSON.
         settlement: Bytes,
-        /// A digest of the candidates that the writer saw. `None` if the settlement ends any candidates.
+        /// A digest of the candidates that the writer saw. `None` if the settlement applies whatever the candidates are.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         candidates: Option<ByteArray<32>>,
     },

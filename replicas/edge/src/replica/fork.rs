@@ -51,7 +51,7 @@ pub(super) struct EarlierChanges {
     versions: BTreeMap<Version, Version>,
     /// In the state engine: see [`MergeDocument::repeat`].
     numbers: Renumbering,
-    /// Set when a change belonged to another document than the one that has its key now. So do all later changes.
+    /// Set once a change belongs to an earlier document with this key. All later changes are then stranded too.
     replaced: Option<Problem>,
 }
 
@@ -367,7 +367,9 @@ impl Replica {
                 (Some(original), Overlap::Decided(collection), repeated)
             }
         };
-        let recreates = entry.recreates || head.is_some_and(|head| head.view.is_none());
+        // A change that is repeated on the version that its writer saw does not know of a later delete.
+        let is_anew = matches!(repeated, Ok(Repeated::Impossible));
+        let recreates = entry.recreates || (is_anew && head.is_some_and(|head| head.view.is_none()));
         let made = repeated.and_then(|repeated| match repeated {
             Repeated::Made(delta) => Ok((entry.operation.clone(), Some(delta))),
             Repeated::Moot => Ok((entry.operation.clone(), None)),
@@ -408,7 +410,8 @@ impl Replica {
         earlier.replaced.clone().map_or(Ok(()), Err)?;
         let saw_none =
             matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
-        if entry.recreates && saw_none {
+        // After a restore, the document may consist of changes that other edges have made to this very creation.
+        if entry.recreates && saw_none && !entry.replayed {
             let detail = "the document was created anew here, but the core has another one with this key";
             return if exists { Err(Problem::new(ProblemKind::Refused, detail)) } else { Ok(Repeated::Impossible) };
         }
@@ -426,7 +429,8 @@ impl Replica {
             seen.map(|outcome| outcome.viewed.view).filter(|seen| may_have_seen(&entry.operation, seen.as_ref()));
         let Some(seen) = seen else { return Ok(Repeated::Impossible) };
         let circumstances = (seen.as_ref(), context.time_ms, context.number, Some(base));
-        // It fails if the document has too many branches. A write to the present version joins them.
+        // Applying fails if the document has too many branches. The caller then writes to the present version, which joins
+        // them.
         let made = apply_operation(self, document, &entry.operation, circumstances);
         Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))
     }

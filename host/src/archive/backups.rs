@@ -68,9 +68,10 @@ impl ArchiveService {
     async fn make_base_if_due(&self, url: String, known: &mut Option<Bases>) -> Result<(), Error> {
         let store = self.open(&url).await?;
         if known.is_none() {
-            let newest = base::all(&store, self.line()).await?.pop();
             let proof = Proof::read(&store, self.line()).await?;
             let is_refused = is_refused(&store, self.line()).await?;
+            // An earlier leader may have stopped before it made a new backup for the damage.
+            let newest = base::all(&store, self.line()).await?.pop().filter(|_| !is_refused);
             *known = Some(Bases { url, newest, unfinished: None, proof, is_refused, looked: Instant::now() });
         }
         let Some(known) = known else { return Ok(()) };
@@ -78,7 +79,9 @@ impl ArchiveService {
             known.proof = Proof::read(&store, self.line()).await?;
             let was_refused = std::mem::replace(&mut known.is_refused, is_refused(&store, self.line()).await?);
             if known.is_refused && !was_refused {
-                tracing::error!("a restore has found damage in the archive: making a new base backup");
+                tracing::error!(
+                    "a restore or a verification has found damage in the archive: making a new base backup"
+                );
                 known.newest = None;
             }
             known.looked = Instant::now();

@@ -511,13 +511,11 @@ pub async fn segments(store: &Store, line: Line, shard: ShardId) -> Result<(Vec<
 pub async fn restore_points(store: &Store, line: Line) -> Result<Vec<RestorePoint>, Error> {
     let mut points = Vec::new();
     for object in store.list(&line.points()).await? {
-        let content = match store.get(&object.name).await {
-            Err(error @ store::Error::Encryption(_)) => {
-                tracing::warn!(object = object.name, %error, "this is no restore point");
-                continue;
-            }
-            content => content?,
-        };
+        // Other programs leave files such as .DS_Store, which cannot be decrypted.
+        if object.name.rsplit('/').next().is_none_or(|name| name.parse::<RestorePointName>().is_err()) {
+            continue;
+        }
+        let content = store.get(&object.name).await?;
         match serde_json::from_slice(&content) {
             Ok(point) => points.push(point),
             Err(error) => tracing::warn!(object = object.name, %error, "this is no restore point"),

@@ -16,7 +16,7 @@ pub struct Content<'a> {
     pub bases: &'a [Manifest],
     /// The SCNs of the restore points.
     pub points: Vec<Scn>,
-    /// The first moment that can be restored on the next timeline. `None` if this is the newest one.
+    /// The first moment that can be restored on the next timeline. `None` if this one may still be in use.
     pub next: Option<Scn>,
 }
 

@@ -38,7 +38,7 @@ use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
 
-/// The name under which the data grows inside a folder that exists already.
+/// The subfolder for an unfinished restore, if the data folder exists already.
 const UNFINISHED: &str = "restore.unfinished";
 
 /// Why nothing was restored. The data folder is empty or does not exist.
@@ -50,7 +50,9 @@ pub enum Error {
     Clusters(Vec<ClusterId>),
     #[error("the cluster was on several timelines at that moment, choose one with --timeline: {}", ids(.0))]
     Timelines(Vec<Timeline>),
-    #[error("timeline {0} is damaged, so its older backups may be needed: prune after skerry backup verify has passed")]
+    #[error(
+        "timeline {0} is damaged and was not pruned, since its older backups may be needed: run skerry backup verify"
+    )]
     Damaged(Timeline),
     #[error("the archive has no timeline {0}")]
     NoTimeline(Timeline),
@@ -254,20 +256,21 @@ impl Archive {
     /// timelines of one cluster, as [`Self::all`] returns them. Returns how many objects were deleted. If this is
     /// interrupted, the archive is whole, and the next call deletes the rest.
     ///
-    /// `running` is the timeline of the running cluster. Only other timelines are deleted as a whole, and none if it is
-    /// unknown. The archive alone cannot tell an idle cluster from one that has ended.
+    /// `running` is the timeline of the running cluster. It is never deleted completely. If it is `None`, no timeline
+    /// is. The archive alone cannot tell an idle cluster from one that has ended.
     ///
     /// # Errors
-    /// [`Error::Store`] and [`Error::Damaged`].
+    /// [`Error::Store`]. [`Error::Damaged`] after all other timelines are pruned.
     pub async fn prune(all: &[Self], since: Scn, running: Option<Timeline>) -> Result<u64, Error> {
-        let mut deleted = 0;
+        let (mut deleted, mut damaged) = (0, None);
         for (at, archive) in all.iter().enumerate() {
             // If the next timeline began while this one went on, it belongs to another cluster that was restored.
             let next = all.get(at + 1).and_then(|next| next.bases.first()).map(|base| base.scn);
             let next = next.filter(|next| archive.last().is_some_and(|last| last < *next));
             let next = next.filter(|_| running.is_some_and(|running| running != archive.timeline()));
-            if next.is_none() && is_refused(&archive.store, archive.line).await? {
-                return Err(Error::Damaged(archive.timeline()));
+            if next.is_none_or(|next| next > since) && is_refused(&archive.store, archive.line).await? {
+                damaged = Some(archive.timeline());
+                continue;
             }
             let objects = archive.store.list(&archive.line.to_string()).await?;
             let objects: Vec<String> = objects.into_iter().map(|object| object.name).collect();
@@ -282,7 +285,7 @@ impl Archive {
                 deleted += 1;
             }
         }
-        Ok(deleted)
+        damaged.map_or(Ok(deleted), |timeline| Err(Error::Damaged(timeline)))
     }
 
     /// The last moment that all shards reach. `None` without a base backup.
@@ -350,6 +353,15 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Recovered, Error> {
+        let failed = |path: &Path| {
+            let path = path.to_owned();
+            move |source| Error::Folder { path, source }
+        };
+        // An earlier restore was interrupted between moving its two databases.
+        let has = |name: &str| folder.join(name).exists();
+        if has(&format!("{UNFINISHED}/log")) && !has(&format!("{UNFINISHED}/state")) && has("state") && !has("log") {
+            std::fs::remove_dir_all(folder.join("state")).map_err(failed(folder))?;
+        }
         let is_data = |entry: std::fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != UNFINISHED;
         if folder.read_dir().is_ok_and(|entries| entries.flatten().any(is_data)) {
             return Err(Error::Exists(folder.to_owned()));
@@ -357,10 +369,6 @@ impl Archive {
         // A folder that exists may be a volume: it cannot be replaced, and its parent may be small or read-only.
         let exists = folder.is_dir();
         let unfinished = if exists { folder.join(UNFINISHED) } else { folder.with_added_extension("unfinished") };
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| Error::Folder { path, source }
-        };
         if unfinished.exists() {
             std::fs::remove_dir_all(&unfinished).map_err(failed(&unfinished))?;
         }

@@ -57,7 +57,7 @@ pub(super) struct Restore {
     /// Only show what would change
     #[arg(long, requires = "collection")]
     preview: bool,
-    /// Restore the whole cluster into this new data folder
+    /// Restore the whole cluster into this new or empty data folder
     #[arg(long, value_name = "FOLDER", requires = "from")]
     data: Option<PathBuf>,
     #[command(flatten)]
@@ -160,7 +160,10 @@ fn sentence(error: &restore::Error) -> String {
             format!("the archive begins later: the first moment that can be restored is --at {first} ({})", time(first))
         }
         restore::Error::Route(route::Error::TooLate { last }) => {
-            format!("nothing was archived after {}: to restore what there was then, use --at {last}", time(last))
+            format!(
+                "nothing was archived after {}: to restore what there was then, use --at {last} (with --data, add --edges replay)",
+                time(last)
+            )
         }
         restore::Error::Route(gap @ route::Error::Gap { last, .. }) => {
             format!("{gap}; the last moment before the gap is --at {last} ({})", time(last))
@@ -376,7 +379,7 @@ pub(super) async fn restore(
     });
     let restored = Box::pin(restored).await;
     bar.finish_and_clear();
-    // The newest backup must lead to the end of the archive. Before that backup, gaps can be as the nodes have logged them.
+    // A gap after the newest backup is damage. Earlier gaps may be known to the nodes already.
     let is_cut_off = to.is_none() && matches!(restored, Err(restore::Error::Route(route::Error::Gap { .. })));
     if let Err(error) = &restored
         && (error.is_damage() || is_cut_off)

@@ -18,7 +18,7 @@ const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 const NOW_MS: u64 = 1_800_000_000_000;
 /// Reading a text of `n` bytes may use `READ_FACTOR_MAX * n + READ_BYTES_MAX` bytes of memory.
 const READ_FACTOR_MAX: usize = 16;
-/// serde reserves up to 1 MiB for a list before it reads the items, also if the input only claims to have them.
+/// serde reserves up to 1 MiB for a list before it reads the items, even if the input has only the length of the list.
 const READ_BYTES_MAX: usize = (1 << 20) + (1 << 16);
 
 /// The only JWT that the edge has ever signed.

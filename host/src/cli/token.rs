@@ -40,7 +40,7 @@ pub(super) enum Token {
         /// Number of edges that the enrolment token is for [default: 1]
         #[arg(long, value_name = "COUNT", requires = "enrol", value_parser = clap::value_parser!(u32).range(1..))]
         uses: Option<u32>,
-        /// Let the edge take a name that belongs to the key of another device
+        /// Let the edge take a name that belongs to another key. The edge makes a new key
         #[arg(long, requires = "enrol")]
         replace_key: bool,
         /// URL of a core node, as the edge will reach it. Repeat the option for more nodes [default: the addresses

@@ -49,8 +49,9 @@ impl TlsFiles {
 }
 
 impl Tls {
-    /// Loads the certificates, and loads them again when their files change. A certificate that other nodes would refuse
-    /// is not used. `address` is the `host:port` at which they connect, if they do so from other machines.
+    /// Loads the certificates, and loads them again when their files change. The node's own certificate must be signed
+    /// by the authority, be valid for clients and servers, and name the host in `address`. That is the `host:port` at which
+    /// nodes on other machines connect.
     ///
     /// # Errors
     /// [`Error`] names the file.
@@ -109,14 +110,29 @@ fn check_as_peer(
         )));
     }
     let algorithms = skerry_tls::provider().signature_verification_algorithms.all;
-    let as_client = clients.verify_client_cert(&chain[0], &chain[1..], now);
-    match as_client.and_then(|_| verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], now, algorithms)) {
-        // The clock of this machine may be wrong. Expiry has a check of its own.
-        Ok(())
-        | Err(rustls::Error::InvalidCertificate(
-            CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
-        )) => Ok(()),
-        Err(error) => Err(file.unfit(&format!("other nodes would refuse it: {error}"))),
+    let verify = |time| {
+        clients.verify_client_cert(&chain[0], &chain[1..], time)?;
+        verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], time, algorithms)
+    };
+    // The clock of this machine may be wrong, and expiry has a check of its own. So a time at which the certificate is
+    // valid takes the place of the present.
+    let verified = verify(now).or_else(|error| nearest_valid_time(&error).map_or(Err(error), verify));
+    match verified {
+        Err(error) if nearest_valid_time(&error).is_none() => {
+            Err(file.unfit(&format!("other nodes would refuse it: {error}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `None` unless the error is that a certificate has expired or is not valid yet.
+fn nearest_valid_time(error: &rustls::Error) -> Option<UnixTime> {
+    match error {
+        rustls::Error::InvalidCertificate(
+            CertificateError::ExpiredContext { not_after: time, .. }
+            | CertificateError::NotValidYetContext { not_before: time, .. },
+        ) => Some(*time),
+        _ => None,
     }
 }
 

@@ -169,11 +169,12 @@ impl Enrol {
         let before = Enrolment::of(&self.data)?.map(|known| known.replica);
         let (replica, cores) = match &self.enrolment_token {
             Some(token) => {
-                let names = token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?.names;
+                let EnrolmentToken { names, replaces_key, .. } =
+                    token.trim().parse().map_err(enrolment::Error::from)?;
                 let wanted = self.replica.clone().map_or(names, EdgeNames::One);
-                // The database of a running edge cannot be renamed, and the old key would be gone by then.
-                let is_renamed = before.as_ref().is_some_and(|name| !wanted.include(name));
-                if is_renamed && std::os::unix::net::UnixStream::connect(self.data.join(ADMIN_SOCKET)).is_ok() {
+                // A running edge would go on with its old name and key.
+                let is_changed = replaces_key || before.as_ref().is_some_and(|name| !wanted.include(name));
+                if is_changed && std::os::unix::net::UnixStream::connect(self.data.join(ADMIN_SOCKET)).is_ok() {
                     return Err(Error::Running);
                 }
                 let enrolling = Enrolment::request(&self.data, token, self.replica.clone());
@@ -230,7 +231,7 @@ enum Error {
     Tls(#[from] skerry_tls::Error),
     #[error("name the edge with --replica and a core node with --core, or enrol it with `skerry-edge enrol`")]
     Nameless,
-    #[error("the edge is running: stop it before you give it another name")]
+    #[error("the edge is running: stop it before you give it another name or key")]
     Running,
     #[error("cannot start the async runtime: {0}")]
     Runtime(#[source] io::Error),
@@ -349,7 +350,7 @@ impl Serve {
         let listener = Listener::open(&options).await?;
         let address = listener.address()?;
         let enrolment = match std::env::var(ENROLMENT_VARIABLE) {
-            Ok(token) if Enrolment::of(&self.data)?.is_none() => {
+            Ok(token) if !token.is_empty() && Enrolment::of(&self.data)?.is_none() => {
                 Some(Enrolment::request(&self.data, &token, self.replica.clone()).await?)
             }
             _ => Enrolment::of(&self.data)?,

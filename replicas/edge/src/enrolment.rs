@@ -49,7 +49,7 @@ pub enum Error {
     },
     /// The folder has the documents of another cluster than the one of the token.
     #[error(
-        "this edge belongs to cluster {own}, but the token to cluster {other}: use another token, or an empty folder"
+        "this edge belongs to cluster {own}, but the token to cluster {other}: create a token in cluster {own}, or one with --replace-key for an empty folder"
     )]
     OtherCluster {
         /// The cluster of the edge.
@@ -115,13 +115,12 @@ impl Enrolment {
         }
         let attempt = data.join(ATTEMPT);
         skerry_store::folder::create(&attempt).map_err(|source| Error::File { path: attempt.clone(), source })?;
-        // The same name keeps its key, because the core may have accepted it already.
-        let (present, tried) = (Self::of(data)?, Self::of(&attempt)?);
-        let known = match token.replaces_key {
-            true => [None, tried.filter(|tried| present.as_ref().is_none_or(|present| present.key != tried.key))],
-            false => [present.clone(), tried],
-        };
-        let known = known.into_iter().flatten().find(|known| known.replica == replica);
+        // The same name keeps its key, because the core may have accepted it already. A token that replaces the key reuses
+        // only a key that was made for this token.
+        let present = Self::of(data)?;
+        let is_usable =
+            |known: &Self| known.replica == replica && (!token.replaces_key || known.heard_ms == token.created_ms);
+        let known = [Self::of(&attempt)?, present.clone()].into_iter().flatten().find(is_usable);
         let key = match &known {
             Some(known) => known.key()?,
             None => EdgeKey::generate()?,

@@ -156,21 +156,21 @@ impl PemFile {
         }
     }
 
-    /// The earliest expiry of the certificate and its intermediates, in seconds since 1970. In a file of authorities, only
-    /// the first one counts.
+    /// When the certificate or the intermediate that has signed it expires, in seconds since 1970. Further certificates may
+    /// only serve clients that know an older authority. In a file of authorities, only the first one counts.
     fn chain_expires(&self) -> Option<i64> {
         let chain = self.certificates().ok()?;
         let decoded = chain.iter().filter_map(|one| x509_parser::parse_x509_certificate(one).ok());
         let decoded: Vec<_> = decoded.map(|(_, decoded)| decoded).collect();
-        let needed = if decoded.first()?.is_ca() { 1 } else { decoded.len() };
+        let needed = if decoded.first()?.is_ca() { 1 } else { decoded.len().min(2) };
         decoded[..needed].iter().map(|one| one.validity().not_after.timestamp()).min()
     }
 
-    /// Like [`Self::check_expiry`], and also for the intermediate certificates.
+    /// Like [`Self::check_expiry`], and also for the intermediate certificate.
     fn check_chain_expiry(&self) -> Result<(), Error> {
         self.check_expiry()?;
         if self.chain_expires().is_some_and(|expires| expires < UnixTime::now().as_secs().cast_signed()) {
-            return Err(self.unfit(&"one of its intermediate certificates has expired"));
+            return Err(self.unfit(&"its intermediate certificate has expired"));
         }
         Ok(())
     }

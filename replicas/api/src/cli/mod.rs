@@ -129,8 +129,8 @@ pub fn without_options(command: clap::Command, options: &[&str]) -> clap::Comman
 /// Why a document command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file of `--ca` cannot go into an enrolment token.
-    #[error("{0}: name another file with --ca")]
+    /// The URLs or the file of `--ca` cannot go into an enrolment token.
+    #[error("{0}: check --ca and --core")]
     Authority(#[from] skerry_channel::enrolment::BadAuthority),
     /// The request failed.
     #[error(transparent)]

@@ -97,7 +97,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.1.0
+          image: registry.example/skerry:0.2.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID
@@ -200,7 +200,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.1.0
+          image: registry.example/skerry:0.2.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID
@@ -303,7 +303,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.1.0
+          image: registry.example/skerry:0.2.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID

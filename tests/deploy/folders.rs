@@ -1,5 +1,4 @@
-//! Data folders of earlier releases. Each new format adds a file with the folders of its first release, and all later releases
-//! must open them.
+//! Data folders of earlier releases. Each release adds a file with its folders, and all later releases must open them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -55,7 +54,7 @@ fn folders_of_earlier_releases_open() {
     assert!(opened > 0);
 }
 
-/// Makes the file for a new format.
+/// Makes the file for this release.
 #[test]
 #[ignore = "changes a file of the repository"]
 fn make_folders() {
@@ -80,6 +79,5 @@ fn make_folders() {
     edge.restart_offline();
     send("PUT", document(&edge.url(), "items", "written-offline"), json!({ "n": 1 }));
     assert!(edge.process().stop() && cluster.node(0).stop());
-    let format = skerry_host::shard::format::Format::newest();
-    tar(&["-c", "-z", "-S"], &archives().join(format!("format-{format}.tar.gz")), &path);
+    tar(&["-c", "-z", "-S"], &archives().join(concat!("release-", env!("CARGO_PKG_VERSION"), ".tar.gz")), &path);
 }

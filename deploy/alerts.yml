@@ -39,7 +39,7 @@ groups:
         expr: skerry_archive_gaps > 0 or skerry_archive_refused > 0
         labels: { severity: page }
         annotations:
-          summary: "The archive has a gap or a damaged object: make a new base backup"
+          summary: "The archive has a gap or a damaged object: the cluster makes a new backup, prove it with skerry backup verify"
       - alert: SkerryPluginDiverges
         expr: increase(skerry_plugin_divergence_total[1h]) > 0
         labels: { severity: ticket }

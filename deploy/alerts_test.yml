@@ -80,7 +80,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "page", instance: "core-1" }
             exp_annotations:
-              summary: "The archive has a gap or a damaged object: make a new base backup"
+              summary: "The archive has a gap or a damaged object: the cluster makes a new backup, prove it with skerry backup verify"
   - interval: 1m
     input_series:
       - series: 'skerry_plugin_divergence_total{instance="core-1"}'

@@ -191,17 +191,39 @@ fn objects(cluster: &Cluster, pattern: &str) -> Vec<String> {
     paths
 }
 
-/// Somebody tries a restore without `--copy`, so the result continues the archive. The real cluster is idle meanwhile.
-#[test]
-fn pruning_keeps_the_timeline_of_the_running_cluster() {
-    let (cluster, url) = archived_node();
+/// Somebody tries a restore without `--copy`, so the result continues the archive. Returns that node and its URL.
+fn drill(cluster: &Cluster, url: &str) -> (Process, String) {
     let (data, http_address) = (cluster.folder().join("drill"), format!("127.0.0.1:{}", free_port()));
     let node_address = format!("127.0.0.1:{}", free_port());
     let places = ["--data", data.to_str().unwrap(), "--http", &http_address, "--node-addr", &node_address];
     let drill = format!("http://{http_address}");
-    cluster.cli_through(&drill, &[&["restore", "--from", &url, "--at", "end"][..], &places].concat()).unwrap();
-    let _node = serve(&data, &http_address, &node_address);
-    cluster.cli_through(&drill, &["backup", "archive", &url]).unwrap();
+    cluster.cli_through(&drill, &[&["restore", "--from", url, "--at", "end"][..], &places].concat()).unwrap();
+    let node = serve(&data, &http_address, &node_address);
+    cluster.cli_through(&drill, &["backup", "archive", url]).unwrap();
+    (node, drill)
+}
+
+#[test]
+fn a_restore_asks_for_the_timeline_if_two_clusters_wrote_at_once() {
+    let (cluster, url) = archived_node();
+    let (_node, drill) = drill(&cluster, &url);
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "real", &json!({})), 201);
+    let point = cluster.cli(&["restore-point", "create", "real", "--json"]).unwrap();
+    assert_eq!(write(&drill, "PUT", "items", "practice", &json!({})), 201);
+    cluster.cli_through(&drill, &["restore-point", "create", "practice"]).unwrap();
+    let refused = cluster.cli(&["backup", "verify", "--from", &url]).unwrap_err();
+    assert!(refused.contains("choose one with --timeline"), "{refused}");
+    // This SCN has its timeline in front.
+    let point: Value = serde_json::from_str(&point).unwrap();
+    let (_node, copy) = restored(&cluster, &url, point["scn"].as_str().unwrap(), &["--copy"]);
+    assert_eq!(read(&copy, "items", "real"), Some(json!({})));
+}
+
+/// The real cluster is idle during the drill.
+#[test]
+fn pruning_keeps_the_timeline_of_the_running_cluster() {
+    let (cluster, url) = archived_node();
+    let _drill = drill(&cluster, &url);
     for from in [&[][..], &["--from", &url]] {
         cluster.cli(&[&["backup", "prune", "--keep", "0s"][..], from].concat()).unwrap();
         cluster.cli(&["backup", "verify"]).unwrap();
@@ -233,6 +255,42 @@ fn a_lost_segment_is_reported_to_the_cluster() {
     lost.for_each(|object| std::fs::remove_file(object).unwrap());
     cluster.cli(&["backup", "verify"]).unwrap_err();
     assert_eq!(objects(&cluster, "*/refused").len(), 1);
+}
+
+/// The store is put back to an older copy of itself.
+#[test]
+fn lost_newest_segments_are_noticed_and_replaced_by_a_backup() {
+    let (mut cluster, url) = archived_node();
+    let before = objects(&cluster, "*/log/00000/*");
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "b", &json!({})), 201);
+    cluster.cli(&["restore-point", "create", "one"]).unwrap();
+    let lost = objects(&cluster, "*/log/00000/*").into_iter().filter(|object| !before.contains(object));
+    lost.for_each(|object| std::fs::remove_file(object).unwrap());
+    let listed = cluster.cli(&["backup", "list"]).unwrap();
+    assert!(listed.contains("has lost objects"), "{listed}");
+    // A node that begins to lead looks at the store at once.
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.ready();
+    cluster.cli(&["backup", "archive", &url]).unwrap();
+    let (_node, copy) = restored(&cluster, &url, "end", &["--copy"]);
+    assert_eq!(read(&copy, "items", "b"), Some(json!({})));
+}
+
+#[test]
+fn a_restore_uses_an_older_backup_if_the_newest_is_damaged() {
+    let (mut cluster, url) = archived_node();
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "b", &json!({})), 201);
+    cluster.cli(&["restore-point", "create", "one"]).unwrap();
+    cluster.cli(&["backup", "create", "--to", &url]).unwrap();
+    cluster.cli(&["restore-point", "create", "two"]).unwrap();
+    cluster.kill(0);
+    std::fs::write(objects(&cluster, "*/base/*/00000/*").pop().unwrap(), "damaged").unwrap();
+    cluster.cli(&["backup", "verify", "--from", &url]).unwrap_err();
+    cluster.cli(&["backup", "verify", "--from", &url, "--at", "one"]).unwrap();
+    assert_eq!(objects(&cluster, "*/refused").len(), 1, "an earlier moment does not prove the end");
+    let (_node, copy) = restored(&cluster, &url, "end", &["--copy"]);
+    assert_eq!(read(&copy, "items", "b"), Some(json!({})));
 }
 
 /// A volume cannot be replaced by another folder, and neither can the link that stands for it here.

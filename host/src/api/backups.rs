@@ -14,6 +14,7 @@ use skerry_model::{RestorePointName, Scn, Timeline};
 
 use super::milliseconds;
 use crate::archive::base::Manifest;
+use crate::archive::inventory::Restorable;
 use crate::archive::{self, ArchiveService};
 
 pub(super) fn routes(archive: ArchiveService) -> Router {
@@ -40,8 +41,9 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 
 async fn list(State(archive): State<ArchiveService>) -> Result<Json<Backups>, ProblemResponse> {
     let url = archive.url().await?;
-    let bases = if url.is_some() { archive.backups().await? } else { Vec::new() };
-    let since = archive.unbroken_since(&bases)?.map(|base| milliseconds(base.scn.millis()));
+    let Restorable { bases, since, .. } =
+        if url.is_some() { archive.restorable().await? } else { Restorable::default() };
+    let since = since.map(|since| milliseconds(since.millis()));
     let archived_to = archive.archived_to()?.map(|scn| position(archive.line().timeline, scn));
     let proof = if url.is_some() { archive.proof().await? } else { None };
     let proven = proof.map(|proof| milliseconds(proof.made_ms));

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use skerry_model::Scn;
 use skerry_model::problem::Problem;
 use tokio::time::Instant;
@@ -10,8 +11,10 @@ use tokio::time::Instant;
 use super::base::{self, Manifest, ShardRows};
 use super::names::Line;
 use super::store::Store;
-use super::{ArchiveService, Error, Proof, is_refused};
-use crate::limits::{ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, PROOF_LOOK_EVERY};
+use super::{ArchiveService, Error, Proof, refusal};
+use crate::limits::{
+    ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, INVENTORY_EVERY, PROOF_LOOK_EVERY,
+};
 use crate::shard::keys::archived::{ArchivedLog, EntryChain};
 
 /// The base backups in one store.
@@ -22,9 +25,12 @@ struct Bases {
     /// One that has all rows, but no manifest yet.
     unfinished: Option<Manifest>,
     proof: Option<Proof>,
-    is_refused: bool,
-    /// When `proof` and `is_refused` were read.
-    looked: Instant,
+    /// The note about a damaged or lost object.
+    refusal: Option<Bytes>,
+    /// When `proof` and `refusal` are read again.
+    next_look: Instant,
+    /// When the store is listed again, to find lost objects.
+    next_inventory: Instant,
 }
 
 impl ArchiveService {
@@ -61,31 +67,19 @@ impl ArchiveService {
             let newest = known.as_ref().and_then(|known| known.newest.as_ref());
             *self.0.last_base.lock() = newest.map(|newest| newest.made_ms);
             *self.0.last_proof.lock() = known.as_ref().and_then(|known| known.proof).map(|proof| proof.made_ms);
-            self.0.is_refused.store(known.as_ref().is_some_and(|known| known.is_refused), Ordering::Relaxed);
+            self.0.is_refused.store(known.as_ref().is_some_and(|known| known.refusal.is_some()), Ordering::Relaxed);
         }
     }
 
     async fn make_base_if_due(&self, url: String, known: &mut Option<Bases>) -> Result<(), Error> {
         let store = self.open(&url).await?;
         if known.is_none() {
-            let proof = Proof::read(&store, self.line()).await?;
-            let is_refused = is_refused(&store, self.line()).await?;
-            // An earlier leader may have stopped before it made a new backup for the damage.
-            let newest = base::all(&store, self.line()).await?.pop().filter(|_| !is_refused);
-            *known = Some(Bases { url, newest, unfinished: None, proof, is_refused, looked: Instant::now() });
+            let (newest, now) = (base::all(&store, self.line()).await?.pop(), Instant::now());
+            let (unfinished, proof, refusal) = (None, None, None);
+            *known = Some(Bases { url, newest, unfinished, proof, refusal, next_look: now, next_inventory: now });
         }
         let Some(known) = known else { return Ok(()) };
-        if known.looked.elapsed() >= PROOF_LOOK_EVERY {
-            known.proof = Proof::read(&store, self.line()).await?;
-            let was_refused = std::mem::replace(&mut known.is_refused, is_refused(&store, self.line()).await?);
-            if known.is_refused && !was_refused {
-                tracing::error!(
-                    "a restore or a verification has found damage in the archive: making a new base backup"
-                );
-                known.newest = None;
-            }
-            known.looked = Instant::now();
-        }
+        self.look_for_damage(&store, known).await?;
         // A base backup needs the log after it.
         let Some(archived) = self.archived()? else { return Ok(()) };
         known.unfinished = known.unfinished.take().filter(|made| made.is_continued(&archived));
@@ -105,6 +99,25 @@ impl ArchiveService {
             base::store_manifest(&store, made).await?;
             tracing::info!(job = made.job, bytes = made.bytes(), "the base backup is complete");
             known.newest = known.unfinished.take();
+        }
+        Ok(())
+    }
+
+    /// Reads the notes in the store when that is due. After a new note about damage, the newest backup no longer counts. A new
+    /// leader takes every note for new, because the last one may have stopped before it made the backup.
+    async fn look_for_damage(&self, store: &Store, known: &mut Bases) -> Result<(), Error> {
+        if known.next_inventory <= Instant::now() {
+            self.note_loss(store).await?;
+            known.next_inventory = Instant::now() + INVENTORY_EVERY;
+        }
+        if known.next_look <= Instant::now() {
+            known.proof = Proof::read(store, self.line()).await?;
+            let note = refusal(store, self.line()).await?;
+            if let Some(new) = note.as_ref().filter(|note| known.refusal.as_ref() != Some(note)) {
+                tracing::error!(why = ?new, "the archive is damaged: making a new base backup");
+                known.newest = None;
+            }
+            (known.refusal, known.next_look) = (note, Instant::now() + PROOF_LOOK_EVERY);
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! so a backup without a manifest is incomplete and is ignored.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use super::names::Line;
 use super::store::{self, Store};
 use crate::consensus::snapshot::{self, Outgoing, SnapshotHandle};
 use crate::env::executor::{Executor, compute};
-use crate::limits::BASE_CHUNK_BYTES;
+use crate::limits::{ARCHIVE_OBJECT_BYTES_MAX, BASE_CHUNK_BYTES};
 use crate::node::Shard;
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::{self, header};
@@ -103,6 +104,14 @@ impl Manifest {
     ) -> Self {
         let scn = shards.iter().map(|shard| shard.scn).max().unwrap_or(Scn::ZERO);
         Self { format: FORMAT, cluster, timeline, job, scn, made_ms, members, shards }
+    }
+
+    /// Whether this manifest belongs into the folder `job` of a timeline, and has each shard once, in their order.
+    fn fits(&self, line: Line, job: &str) -> bool {
+        let is_in_order = |(at, base): (usize, &ShardBase)| usize::from(base.shard.get()) == at;
+        (self.cluster, self.timeline, self.job.as_str()) == (line.cluster, line.timeline, job)
+            && (1..=usize::from(crate::limits::SHARDS_MAX)).contains(&self.shards.len())
+            && self.shards.iter().enumerate().all(is_in_order)
     }
 
     /// Whether the archive has the log after this backup without a gap.
@@ -220,7 +229,7 @@ pub async fn all(store: &Store, line: Line) -> Result<Vec<Manifest>, Error> {
         let object = manifest_name(line, &job);
         let content = match store.get(&object).await {
             Err(store::Error::Missing { .. }) => continue,
-            Err(error @ store::Error::Encryption(_)) => {
+            Err(error @ (store::Error::Encryption(_) | store::Error::TooLarge { .. })) => {
                 unreadable = Some(error);
                 continue;
             }
@@ -235,6 +244,10 @@ pub async fn all(store: &Store, line: Line) -> Result<Vec<Manifest>, Error> {
         };
         if manifest.format != FORMAT {
             return Err(Error::Format { object, format: manifest.format });
+        }
+        if !manifest.fits(line, &job) {
+            tracing::warn!(object, "a base backup is left out, since its manifest describes another one");
+            continue;
         }
         found.push(manifest);
     }
@@ -260,8 +273,11 @@ pub(super) async fn read_chunk(
 ) -> Result<Bytes, Error> {
     let object = base.chunk(shard, number);
     let compressed = store.get(&object).await?;
-    let rows =
-        zstd::decode_all(&compressed[..]).map_err(|source| Error::Compression { object: object.clone(), source })?;
+    let mut rows = Vec::new();
+    // A longer chunk is cut, and then has another digest.
+    zstd::Decoder::with_buffer(&compressed[..])
+        .and_then(|decoder| decoder.take(ARCHIVE_OBJECT_BYTES_MAX as u64).read_to_end(&mut rows))
+        .map_err(|source| Error::Compression { object: object.clone(), source })?;
     if *blake3::hash(&rows).as_bytes() != shard.chunks[number].digest {
         return Err(Error::Changed { object });
     }

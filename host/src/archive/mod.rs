@@ -10,7 +10,7 @@
 //! CLUSTER/TIMELINE/base/JOB/manifest                               written last
 //! CLUSTER/TIMELINE/restore-points/NAME                             a name for a moment
 //! CLUSTER/TIMELINE/proven                                          when the archive was last restored for a test
-//! CLUSTER/TIMELINE/refused                                         why the last restore refused an object; else missing
+//! CLUSTER/TIMELINE/refused                                         which object is damaged or lost; else missing
 //! ```
 //!
 //! # How the log gets there
@@ -28,12 +28,14 @@
 //! - A leader whose log begins later asks the other nodes to store the segment. If no node has the entries, there is a
 //!   gap: the archive begins anew, with another base backup.
 //!
-//! `log.rs` does this. `backups.rs` makes the base backups, `encryption.rs` encrypts the objects, and `restore.rs` reads the
-//! archive.
+//! `log.rs` does this. `backups.rs` makes the base backups, `inventory.rs` notices lost objects, `encryption.rs` encrypts the
+//! objects, and `restore.rs` reads the archive.
 
 pub mod backups;
 pub mod base;
 pub mod encryption;
+pub mod folder;
+pub(crate) mod inventory;
 mod log;
 pub mod names;
 pub mod prune;
@@ -46,6 +48,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use skerry_model::archive::WhenFull;
@@ -66,7 +69,6 @@ use crate::node::{Node, Shard};
 use crate::shard::catalog::CatalogStep;
 use crate::shard::keys::archived::{self, ArchivedLog};
 use crate::shard::read;
-use base::Manifest;
 use log::ShardArchive;
 use names::{Line, SegmentName};
 use store::{Listed, Store, Stores, SystemStores};
@@ -148,11 +150,12 @@ pub struct Proof {
     pub made_ms: u64,
 }
 
-/// Whether the last restore refused an object of this timeline.
-async fn is_refused(store: &Store, line: Line) -> Result<bool, store::Error> {
-    match store.check(&line.refusal()).await {
-        Ok(()) => Ok(true),
-        Err(store::Error::Lost { .. }) => Ok(false),
+/// The note that an object of this timeline is damaged or lost. `None` if there is no such note.
+async fn refusal(store: &Store, line: Line) -> Result<Option<Bytes>, store::Error> {
+    match store.get(&line.refusal()).await {
+        Ok(note) => Ok(Some(note)),
+        Err(store::Error::Missing { .. }) => Ok(None),
+        Err(store::Error::Encryption(_)) => Ok(Some(Bytes::new())),
         Err(error) => Err(error),
     }
 }
@@ -162,7 +165,7 @@ impl Proof {
     pub(crate) async fn read(store: &Store, line: Line) -> Result<Option<Self>, store::Error> {
         match store.get(&line.proof()).await {
             Ok(content) => Ok(serde_json::from_slice(&content).ok()),
-            Err(store::Error::Missing { .. }) => Ok(None),
+            Err(store::Error::Missing { .. } | store::Error::Encryption(_) | store::Error::TooLarge { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -192,7 +195,7 @@ struct Inner {
     last_base: Mutex<Option<u64>>,
     /// When the archive was last proven, in milliseconds since 1970. Only known at the leader of shard 0.
     last_proof: Mutex<Option<u64>>,
-    /// Whether the last restore refused an object. Only known at the leader of shard 0.
+    /// Whether the archive has a note about a damaged or lost object. Only known at the leader of shard 0.
     is_refused: AtomicBool,
     /// Gaps that this node has logged.
     gaps: AtomicU64,
@@ -213,7 +216,8 @@ impl ArchiveService {
         }))
     }
 
-    /// Archives the cluster in a store from now on. Checks first that this node can use the store.
+    /// Archives the cluster in a store from now on. Checks first that this node can use the store. If the archive is there
+    /// already, checks that the store has lost nothing.
     ///
     /// # Errors
     /// A problem that says why the store cannot be used, or why the cluster did not change.
@@ -221,10 +225,10 @@ impl ArchiveService {
         if let Some(when_full) = when_full {
             self.0.node.change_catalog(CatalogStep::SetWhenFull(when_full)).await?;
         }
+        let store = self.claim(&url).await?;
         if self.url().await?.as_ref() == Some(&url) {
-            return Ok(());
+            return Ok(self.note_loss(&store).await?);
         }
-        self.claim(&url).await?;
         self.set(Some(url)).await
     }
 
@@ -238,7 +242,7 @@ impl ArchiveService {
 
     async fn set(&self, url: Option<String>) -> Result<(), Problem> {
         if self.url().await?.is_some_and(|known| url.as_ref() != Some(&known)) {
-            self.finish().await;
+            self.finish(self.0.node.present_scn()).await;
         }
         self.0.node.change_catalog(CatalogStep::SetArchive(url)).await
     }
@@ -277,9 +281,9 @@ impl ArchiveService {
         Ok(Some(format!("the archive of this cluster at {url} is {is}: {todo}, or begin a new one in another folder")))
     }
 
-    /// Archives what is waiting, if that is possible soon.
-    async fn finish(&self) {
-        let finish = async { self.archive_all(self.0.node.present_scn().await?).await };
+    /// Archives all shards up to an SCN, if that is possible soon.
+    async fn finish(&self, scn: impl Future<Output = Result<Scn, Problem>>) {
+        let finish = async { self.archive_all(scn.await?).await };
         let finished = timeout(ARCHIVE_FINISH_TIMEOUT, finish).await;
         if let Err(problem) =
             finished.unwrap_or_else(|_| Err(Problem::new(ProblemKind::Unavailable, "the store is slow")))
@@ -288,11 +292,13 @@ impl ArchiveService {
         }
     }
 
-    /// Archives what is waiting before a node stops that has no others beside it.
-    pub(crate) async fn finish_alone(&self) {
-        let is_archived = self.0.node.catalog_shard().state.catalog().archive.is_some();
-        if is_archived && self.0.node.members_now().len() == 1 {
-            self.finish().await;
+    /// Archives the writes that this node has applied, before it stops. The other nodes may be stopping too. They all
+    /// wait for the same SCN, so no node needs a quorum after the first one has finished.
+    pub(crate) async fn finish_before_stop(&self) {
+        let has_archive = self.0.node.catalog_shard().state.catalog().archive.is_some();
+        let written = self.0.node.shards().iter().map(|shard| shard.state.progress().content).fold(Scn::ZERO, Scn::max);
+        if has_archive && self.archived_to().ok().flatten().is_none_or(|archived| archived < written) {
+            self.finish(std::future::ready(Ok(written))).await;
         }
     }
 
@@ -301,19 +307,13 @@ impl ArchiveService {
         Ok(self.0.node.newest_catalog().await?.archive.clone())
     }
 
-    /// All complete base backups of this timeline, oldest first.
-    pub(crate) async fn backups(&self) -> Result<Vec<Manifest>, Problem> {
-        let store = self.store().await?;
-        Ok(base::all(&store, self.line()).await.map_err(Error::from)?)
-    }
-
     /// When the archive was last proven. `None` if it never was.
     pub(crate) async fn proof(&self) -> Result<Option<Proof>, Problem> {
         let store = self.store().await?;
         Ok(Proof::read(&store, self.line()).await.map_err(Error::from)?)
     }
 
-    /// Whether the last restore refused an object of the archive as damaged. `false` at nodes that make no base backups.
+    /// Whether the archive has a note about a damaged or lost object. `false` at nodes that make no base backups.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         self.0.is_refused.load(Ordering::Relaxed)
@@ -323,12 +323,6 @@ impl ArchiveService {
     #[must_use]
     pub fn gaps(&self) -> u64 {
         self.0.gaps.load(Ordering::Relaxed)
-    }
-
-    /// The first of these base backups since which the archive has no gap. `None` if that is still to be made.
-    pub(crate) fn unbroken_since<'a>(&self, bases: &'a [Manifest]) -> Result<Option<&'a Manifest>, Problem> {
-        let archived = self.archived().map_err(|error| storage_problem(&error))?;
-        Ok(archived.and_then(|archived| bases.iter().find(|base| base.is_continued(&archived))))
     }
 
     /// Everything up to this SCN is archived, in every shard. `None` if the archive of a shard has not begun.
@@ -383,14 +377,12 @@ impl ArchiveService {
 
     /// Checks that a base backup and the segments after it lead to this SCN.
     async fn prove(&self, store: &Store, scn: Scn) -> Result<(), Problem> {
-        let line = self.line();
-        let bases = base::all(store, line).await.map_err(Error::from)?;
-        let mut logs = Vec::new();
-        for shard in self.0.node.shards() {
-            logs.push(segments(store, line, shard.id).await.map_err(Error::from)?.0);
+        let inventory = self.inventory(store).await?;
+        route::find(&inventory.bases, &inventory.logs, Some(scn)).map_err(refused)?;
+        if inventory.bases.iter().any(|base| base.scn <= scn && inventory.leads_to(base, scn)) {
+            return Ok(());
         }
-        route::find(&bases, &logs, Some(scn)).map_err(refused)?;
-        Ok(())
+        Err(refused("the store has lost a part of the last backup: make a new one with skerry backup archive URL"))
     }
 
     /// Waits until all shards are archived up to an SCN.
@@ -515,7 +507,13 @@ pub async fn restore_points(store: &Store, line: Line) -> Result<Vec<RestorePoin
         if object.name.rsplit('/').next().is_none_or(|name| name.parse::<RestorePointName>().is_err()) {
             continue;
         }
-        let content = store.get(&object.name).await?;
+        let content = match store.get(&object.name).await {
+            Err(error @ (store::Error::Encryption(_) | store::Error::TooLarge { .. })) => {
+                tracing::warn!(%error, "a restore point is left out, since it is damaged");
+                continue;
+            }
+            content => content?,
+        };
         match serde_json::from_slice(&content) {
             Ok(point) => points.push(point),
             Err(error) => tracing::warn!(object = object.name, %error, "this is no restore point"),

@@ -38,7 +38,7 @@ impl Line {
         format!("{self}/proven")
     }
 
-    /// The note that the last restore refused an object.
+    /// The note that an object is damaged or lost. A successful `skerry backup verify` deletes it.
     #[must_use]
     pub fn refusal(&self) -> String {
         format!("{self}/refused")
@@ -96,8 +96,8 @@ impl FromStr for SegmentName {
             let (first, last, scn) = (number(10)?, number(10)?, Scn::from_bits(number(10)?));
             let (before, after, bytes) = (number(16)?, number(16)?, number(10)?);
             let name = Self { first, last, scn, before, after, bytes };
-            // Only the name that this program would write.
-            (name.to_string() == text && first <= last).then_some(name)
+            // Only the name that this program would write. Readers compute the index after the last entry.
+            (name.to_string() == text && first <= last && last < u64::MAX).then_some(name)
         };
         parse().ok_or_else(|| NoSegment(text.to_owned()))
     }

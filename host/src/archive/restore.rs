@@ -6,12 +6,11 @@
 //!    be the same as in the cluster that wrote the archive.
 //! 3. [`StoppedNode::make_sole_member`] makes the folder a cluster of one node, on a new timeline.
 //!
-//! All this happens in a folder with another name, and the data is moved to its place at the end. So an interrupted restore
-//! leaves nothing that could start, and the same command begins anew.
+//! All this happens in an [`UnfinishedFolder`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -23,10 +22,11 @@ use skerry_store::{LogDb, LogWriter, Mode, StateDb, StateWriter};
 use tokio::sync::watch;
 
 use super::base::{self, Manifest, ShardBase};
+use super::folder::{self, UnfinishedFolder};
 use super::names::{Line, SegmentName};
 use super::route::{self, Route};
 use super::store::{self, Store};
-use super::{Proof, RestorePoint, is_refused, prune, restore_points, segment, segments};
+use super::{Proof, RestorePoint, prune, refusal, restore_points, segment, segments};
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::network::hello::Founding;
 use crate::consensus::snapshot::{self, Generations};
@@ -38,9 +38,6 @@ use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
 
-/// The subfolder for an unfinished restore, if the data folder exists already.
-const UNFINISHED: &str = "restore.unfinished";
-
 /// Why nothing was restored. The data folder is empty or does not exist.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -48,7 +45,10 @@ pub enum Error {
     Empty,
     #[error("the archive has several clusters, choose one with --cluster: {}", ids(.0))]
     Clusters(Vec<ClusterId>),
-    #[error("the cluster was on several timelines at that moment, choose one with --timeline: {}", ids(.0))]
+    #[error(
+        "the cluster was on several timelines at once: see skerry backup list --from, and choose one with --timeline: {}",
+        ids(.0)
+    )]
     Timelines(Vec<Timeline>),
     #[error(
         "timeline {0} is damaged and was not pruned, since its older backups may be needed: run skerry backup verify"
@@ -62,10 +62,8 @@ pub enum Error {
     NoPoint(RestorePointName),
     #[error(transparent)]
     Route(#[from] route::Error),
-    #[error("the data folder {} is not empty: name a new one with --data", .0.display())]
-    Exists(PathBuf),
-    #[error("cannot write to the folder {}: {source}", path.display())]
-    Folder { path: PathBuf, source: std::io::Error },
+    #[error(transparent)]
+    Folder(#[from] folder::Error),
     #[error("node {0} was removed from the cluster before that moment: choose another --node-id")]
     NodeGone(NodeId),
     #[error(transparent)]
@@ -101,7 +99,10 @@ impl Error {
         match self {
             Self::Segment(_) | Self::Differs { .. } | Self::Apply { .. } => true,
             Self::Store(store) | Self::Base(base::Error::Store(store)) => {
-                matches!(store, store::Error::Missing { .. } | store::Error::Encryption(_))
+                matches!(
+                    store,
+                    store::Error::Missing { .. } | store::Error::TooLarge { .. } | store::Error::Encryption(_)
+                )
             }
             Self::Base(base) => matches!(base, base::Error::Changed { .. } | base::Error::Compression { .. }),
             _ => false,
@@ -248,8 +249,8 @@ impl Archive {
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub async fn note_refusal(&self, why: &Error) -> Result<(), Error> {
-        Ok(self.store.put(&self.line.refusal(), why.to_string().into()).await?)
+    pub async fn note_refusal(&self, why: String) -> Result<(), Error> {
+        Ok(self.store.put(&self.line.refusal(), why.into()).await?)
     }
 
     /// Deletes everything that is not needed to restore a moment since `since` or a restore point. `all` are the
@@ -268,7 +269,7 @@ impl Archive {
             let next = all.get(at + 1).and_then(|next| next.bases.first()).map(|base| base.scn);
             let next = next.filter(|next| archive.last().is_some_and(|last| last < *next));
             let next = next.filter(|_| running.is_some_and(|running| running != archive.timeline()));
-            if next.is_none_or(|next| next > since) && is_refused(&archive.store, archive.line).await? {
+            if next.is_none_or(|next| next > since) && refusal(&archive.store, archive.line).await?.is_some() {
                 damaged = Some(archive.timeline());
                 continue;
             }
@@ -323,6 +324,12 @@ impl Archive {
         let Some(to) = scn else {
             // A cluster that was restored for a test, and forgotten, ends before the real one.
             let at = (0..begun.len()).max_by_key(last).unwrap_or(0);
+            // If an older timeline went on after this one began, this one may be such a test.
+            let goes_on = |older: &usize| first(&begun[*older]) < first(&begun[at]) && first(&begun[at]) < last(older);
+            let rivals: Vec<usize> = (0..begun.len()).filter(goes_on).collect();
+            if !rivals.is_empty() {
+                return Err(Error::Timelines(rivals.into_iter().chain([at]).map(|at| begun[at].timeline()).collect()));
+            }
             return Ok((begun.swap_remove(at), None));
         };
         let begins_before = |at: &usize| first(&begun[*at]).is_some_and(|first| first <= to);
@@ -353,52 +360,25 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Recovered, Error> {
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| Error::Folder { path, source }
-        };
-        // An earlier restore was interrupted between moving its two databases.
-        let has = |name: &str| folder.join(name).exists();
-        if has(&format!("{UNFINISHED}/log")) && !has(&format!("{UNFINISHED}/state")) && has("state") && !has("log") {
-            std::fs::remove_dir_all(folder.join("state")).map_err(failed(folder))?;
-        }
-        let is_data = |entry: std::fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != UNFINISHED;
-        if folder.read_dir().is_ok_and(|entries| entries.flatten().any(is_data)) {
-            return Err(Error::Exists(folder.to_owned()));
-        }
-        // A folder that exists may be a volume: it cannot be replaced, and its parent may be small or read-only.
-        let exists = folder.is_dir();
-        let unfinished = if exists { folder.join(UNFINISHED) } else { folder.with_added_extension("unfinished") };
-        if unfinished.exists() {
-            std::fs::remove_dir_all(&unfinished).map_err(failed(&unfinished))?;
-        }
-        let (log, state) = (unfinished.join("log"), unfinished.join("state"));
-        for folder in [&log, &state] {
-            skerry_store::folder::create(folder).map_err(failed(folder))?;
-        }
+        let folder = UnfinishedFolder::begin(folder)?;
         let databases = Databases {
-            log: Arc::new(FjallLog::open(&log)?),
-            state: Arc::new(FjallState::open(&state)?),
+            log: Arc::new(FjallLog::open(&folder.log())?),
+            state: Arc::new(FjallState::open(&folder.state())?),
             executor: Arc::new(Threads::new(1)),
             mode: Mode::Thread,
         };
-        let recovered = match self.restore_into(to, target, databases, environment, tell).await {
-            Ok(recovered) => recovered,
-            Err(error) => {
-                // What stays after another error is deleted by the next restore.
-                std::fs::remove_dir_all(&unfinished).unwrap_or_default();
-                return Err(error);
-            }
-        };
-        if exists {
-            // The log has the identity of the node, so it comes last.
-            std::fs::rename(&state, folder.join("state")).map_err(failed(folder))?;
-            std::fs::rename(&log, folder.join("log")).map_err(failed(folder))?;
-            std::fs::remove_dir(&unfinished).map_err(failed(&unfinished))?;
-        } else {
-            std::fs::rename(&unfinished, folder).map_err(failed(folder))?;
-        }
+        let recovered = self.restore_into(to, target, databases, environment, tell).await?;
+        folder.finish()?;
         Ok(recovered)
+    }
+
+    /// This archive without the base backup that a restore of `to` begins with. `None` unless an older backup and the log
+    /// after it lead at least as far as that one.
+    #[must_use]
+    pub fn without_base_for(&self, to: Option<Scn>) -> Option<Self> {
+        let at = self.bases.iter().rposition(|base| to.is_none_or(|to| base.scn <= to))?;
+        let older = Self { bases: self.bases[..at].to_vec(), ..self.clone() };
+        route::find(&older.bases, &older.logs, Some(self.bases[at].scn)).is_ok().then_some(older)
     }
 
     /// The same, into empty databases.

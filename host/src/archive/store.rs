@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::encryption::{self, Key};
-use crate::limits::{STORE_REQUESTS_MAX, STORE_RETRIES, STORE_TIMEOUT};
+use crate::limits::{ARCHIVE_OBJECT_BYTES_MAX, STORE_REQUESTS_MAX, STORE_RETRIES, STORE_TIMEOUT};
 
 /// Why a store cannot be used. Nothing is lost: the cluster keeps what it has not archived yet.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +43,8 @@ pub enum Error {
     /// The upload was confirmed, but a part of the object is missing.
     #[error("the store has only {found} of {expected} bytes of {object}")]
     Incomplete { object: String, expected: u64, found: u64 },
+    #[error("{object} has more than {ARCHIVE_OBJECT_BYTES_MAX} bytes, so Skerry has not written it")]
+    TooLarge { object: String },
     #[error(transparent)]
     Encryption(#[from] encryption::Error),
 }
@@ -163,9 +165,16 @@ impl Store {
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let get = || {
             let path = self.path(name);
-            self.ask(name, async move |objects| objects.get(&path).await?.bytes().await)
+            self.ask(name, async move |objects| {
+                let found = objects.get(&path).await?;
+                if found.meta.size > ARCHIVE_OBJECT_BYTES_MAX as u64 {
+                    return Ok(None);
+                }
+                found.bytes().await.map(Some)
+            })
         };
-        Ok(encryption::decrypt(self.key.as_deref(), name, retried(get).await?)?)
+        let content = retried(get).await?.ok_or_else(|| Error::TooLarge { object: name.to_owned() })?;
+        Ok(encryption::decrypt(self.key.as_deref(), name, content)?)
     }
 
     /// Deletes an object. Succeeds also if there is none.
@@ -192,9 +201,14 @@ impl Store {
         let root = self.root.as_ref();
         let relative = |path: &str| path.strip_prefix(root).unwrap_or(path).trim_start_matches('/').to_owned();
         let added = self.key.as_ref().map_or(0, |_| encryption::ADDED_BYTES);
-        let (mut listing, mut listed) = (self.objects.list(Some(&self.path(below))), Vec::new());
+        let folder = self.path(below);
+        let (mut listing, mut listed) = (self.objects.list(Some(&folder)), Vec::new());
         // A long list comes in pages, each of which may take a while.
         while let Some(meta) = within(below, async { listing.next().await.transpose() }).await? {
+            // Some tools that copy a bucket add an empty object for each folder.
+            if meta.location == folder {
+                continue;
+            }
             listed.push(Listed { name: relative(meta.location.as_ref()), bytes: meta.size.saturating_sub(added) });
         }
         listed.sort_unstable_by(|one, other| one.name.cmp(&other.name));
@@ -232,7 +246,10 @@ impl Store {
     }
 
     fn path(&self, name: &str) -> Path {
-        Path::from(format!("{}/{name}", self.root))
+        // The root is not converted again: that would percent-encode characters such as `~` and `ü` in it.
+        let mut path = self.root.clone();
+        path.extend(name.split('/'));
+        path
     }
 }
 

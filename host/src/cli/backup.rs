@@ -13,17 +13,19 @@ use skerry_model::env::{Clock, SystemClock};
 use skerry_model::{ClusterId, RestorePointName, Scn, Timeline};
 
 use super::restore::copy::{self, Scratch};
-use super::restore::{self, Source};
-use crate::archive::restore::{self as restored, Moment, Target};
+use super::restore::moment::MomentText;
+use super::restore::{self, OnDamage, Source};
+use crate::archive::restore::{self as restored, Target};
 
 /// Time between two questions whether the first backup is complete.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Backup {
     /// Archive everything that is written to the cluster, so that any moment from now on can be restored
     ///
-    /// Returns once the first backup of the whole cluster is complete.
+    /// Returns once the first backup of the whole cluster is complete. Run it again to replace a backup of which the store
+    /// has lost objects.
     #[command(after_help = "Example:\n  skerry backup archive file:///var/backups/skerry")]
     Archive(Archive),
     /// Store a backup of the whole cluster as it is now, without archiving anything later
@@ -76,6 +78,9 @@ impl From<WhenFullArgument> for WhenFull {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Verify {
+    /// Prove an earlier moment, such as a restore point; as for skerry restore [default: the end of the archive]
+    #[arg(long, value_name = "MOMENT")]
+    at: Option<String>,
     #[command(flatten)]
     source: Source,
     #[command(flatten)]
@@ -139,7 +144,7 @@ impl Backup {
                 client
                     .set_archive(Some(ArchiveSpec { url: url.clone(), when_full: when_full.map(WhenFull::from) }))
                     .await?;
-                let backups = patiently("making the first backup", first_backup(client)).await?;
+                let backups = patiently("making a backup", first_backup(client)).await?;
                 Ok(output.show(&backups, since)?)
             }
             Self::Create { to } => {
@@ -217,7 +222,8 @@ async fn first_backup(client: &Client) -> Result<Backups, Error> {
 fn since(backups: &Backups) -> String {
     match backups.since {
         Some(since) => format!("every moment since {} can be restored", utc(since)),
-        None => "the first backup is not complete yet".to_owned(),
+        None if backups.backups.is_empty() => "the first backup is not complete yet".to_owned(),
+        None => "it has a gap or has lost objects: run skerry backup archive again to get a new backup".to_owned(),
     }
 }
 
@@ -240,21 +246,26 @@ impl Verify {
     async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let folder = self.scratch.folder()?;
         let target = Target::copy(copy::free_addresses().await?);
-        let expected = match self.source.from {
-            Some(_) => None,
-            None => client.backups().await?.archived_to,
+        let moment = restore::parse_moment(self.at.as_deref())?;
+        let expected = match (&self.source.from, &moment) {
+            (None, MomentText::End) => client.backups().await?.archived_to,
+            _ => None,
         };
         let began = Instant::now();
         let data = folder.data();
-        let restoring = restore::restore(&self.source, client, &Moment::End, (&data, target), output);
+        let restoring = restore::restore(&self.source, client, &moment, (&data, target), OnDamage::Fail, output);
         let (archive, restored) = folder.during(Box::pin(restoring)).await??;
         let took = began.elapsed();
         let expected = expected.and_then(|expected| expected.rsplit('.').next()?.parse().ok());
         let until = restore::utc_of(restored.scn);
         if expected.is_some_and(|expected: Scn| restored.scn < expected) {
-            return Err(Error::Short { until });
+            let short = Error::Short { until };
+            restore::note_damage(&archive, &short, output).await;
+            return Err(short);
         }
-        if let Err(error) = archive.prove(restored.scn, SystemClock.now_ms()).await {
+        if moment == MomentText::End
+            && let Err(error) = archive.prove(restored.scn, SystemClock.now_ms()).await
+        {
             output.warn(&format!("the archive does not remember this proof: {error}"));
         }
         let report = serde_json::json!({ "restored_to": restored.scn.to_string(), "seconds": took.as_secs_f64() });

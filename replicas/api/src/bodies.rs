@@ -736,7 +736,8 @@ pub struct NewBackup {
 pub struct Backups {
     /// The URL of the archive's store; `None` if there is no archive.
     pub archive: Option<String>,
-    /// Every moment since this one can be restored, in milliseconds since 1970; `None` while the first backup is being made.
+    /// Every moment since this one can be restored, in milliseconds since 1970; `None` while the archive waits for a
+    /// backup: the first one, or a new one after a gap or a lost object.
     pub since: Option<i64>,
     /// Everything up to this moment is archived, as `TIMELINE.SCN`.
     pub archived_to: Option<String>,

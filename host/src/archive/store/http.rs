@@ -1,7 +1,7 @@
 //! The HTTP client for S3 servers.
 
 use async_trait::async_trait;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
@@ -11,6 +11,8 @@ use object_store::client::{
     HttpService,
 };
 use skerry_tls::Trust;
+
+use crate::limits::ARCHIVE_OBJECT_BYTES_MAX;
 
 /// Connects with HTTP/1.1, with or without TLS. Trusts the authorities that the operating system trusts.
 #[derive(Debug)]
@@ -42,8 +44,11 @@ impl HttpService for Service {
             let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
             HttpError::new(kind, error)
         };
-        let interrupted = |error: hyper::Error| HttpError::new(HttpErrorKind::Interrupted, error);
+        let interrupted =
+            |error: axum::BoxError| HttpError::new(HttpErrorKind::Interrupted, std::io::Error::other(error));
         let response = self.0.request(request).await.map_err(failed)?;
+        // Listings and error pages are read whole too, and a server can send more than it has announced.
+        let response = response.map(|body| Limited::new(body, ARCHIVE_OBJECT_BYTES_MAX));
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))
     }
 }

@@ -2,7 +2,7 @@
 
 mod collection;
 pub(super) mod copy;
-mod moment;
+pub(super) mod moment;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -119,7 +119,7 @@ pub(super) enum Error {
     Restore(Box<restore::Error>),
     #[error(transparent)]
     Moment(#[from] moment::Error),
-    #[error("{0:?} is not the ETag of a version: see skerry history")]
+    #[error("{0:?} is not the ETag of a version: see skerry history --json, or name an SCN with --at")]
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
     Running,
@@ -128,8 +128,8 @@ pub(super) enum Error {
     #[error("there is no archive: name one with --from")]
     NoArchive,
     #[error(
-        "there is no restore point {0}: see skerry restore-point list, or name the archive with --from if the whole cluster was \
-         restored since"
+        "there is no restore point {0}: see skerry restore-point list, or use a time such as 14:03 or \"1d ago\". If the \
+         whole cluster was restored since, name the archive with --from"
     )]
     NoPoint(RestorePointName),
     #[error("end is the end of an archive: name the archive with --from, or another moment with --at")]
@@ -175,20 +175,14 @@ fn sentence(error: &restore::Error) -> String {
 impl Restore {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let moment = match &self.before {
-            Some(etag) => MomentText::Scn(before(etag).ok_or_else(|| Error::ETag(etag.clone()))?),
-            None => moment::parse(self.at.as_deref().unwrap_or("end"), &now())?,
+            Some(etag) => before(etag).ok_or_else(|| Error::ETag(etag.clone()))?,
+            None => parse_moment(self.at.as_deref())?,
         };
         match (&self.collection, &self.data) {
             (Some(name), _) => self.collection(client, name, &moment, output).await,
             (None, Some(folder)) => self.cluster(client, folder, &moment, output).await,
             (None, None) => unreachable!("the command line requires one of the two"),
         }
-    }
-
-    /// The timeline in front of the SCN or in the ETag that names the moment.
-    fn named_timeline(&self) -> Option<Timeline> {
-        let (timeline, _) = self.before.as_ref().or(self.at.as_ref())?.trim_matches('"').split_once('.')?;
-        timeline.parse().ok()
     }
 
     /// Restores a collection with the old versions that the running cluster still has, or from an archive.
@@ -201,7 +195,7 @@ impl Restore {
     ) -> Result<(), Error> {
         let wanted = Wanted { name: name.clone(), into: self.into.clone(), is_preview: self.preview };
         if self.source.from.is_none() {
-            let past = Past { client, moment: Some(in_cluster(client, moment, self.named_timeline()).await?) };
+            let past = Past { client, moment: Some(in_cluster(client, moment).await?) };
             output.note(&format!("comparing {name} with its documents of {}", described(moment)));
             return Ok(Box::pin(collection::restore(client, &wanted, past, output)).await?);
         }
@@ -209,7 +203,7 @@ impl Restore {
         let data = folder.data();
         let addresses = copy::free_addresses().await?;
         let work = async {
-            restore(&self.source, client, &in_archive(moment), (&data, Target::copy(addresses)), output).await?;
+            restore(&self.source, client, moment, (&data, Target::copy(addresses)), OnDamage::UseOlder, output).await?;
             let copy = RunningCopy::start(&data, addresses).await?;
             let past = Past { client: &copy.client, moment: None };
             let done = collection::restore(client, &wanted, past, output).await;
@@ -230,7 +224,7 @@ impl Restore {
             replay_edges: edges == Edges::Replay,
             only_admins: self.only_admins,
         };
-        let (_, restored) = restore(&self.source, client, &in_archive(moment), (folder, target), output).await?;
+        let (_, restored) = restore(&self.source, client, moment, (folder, target), OnDamage::UseOlder, output).await?;
         let text = |restored: &Recovered| {
             let mut serve = format!("skerry serve --data {} --http {}", folder.display(), self.http);
             if self.node_id != 1 {
@@ -252,6 +246,11 @@ impl Restore {
     }
 }
 
+/// Parses the value of `--at`. Without one, the moment is the end of the archive.
+pub(super) fn parse_moment(text: Option<&str>) -> Result<MomentText, Error> {
+    Ok(text.map_or(Ok(MomentText::End), |text| moment::parse(text, &now()))?)
+}
+
 /// The time of an SCN, for people.
 pub(super) fn utc_of(scn: Scn) -> String {
     utc(i64::try_from(scn.millis()).unwrap_or(i64::MAX))
@@ -261,7 +260,7 @@ pub(super) fn utc_of(scn: Scn) -> String {
 fn described(moment: &MomentText) -> String {
     match moment {
         MomentText::End => "the end of the archive".to_owned(),
-        MomentText::Scn(scn) => utc_of(*scn),
+        MomentText::Scn(_, scn) => utc_of(*scn),
         MomentText::Time(time) => utc(time.as_millisecond()),
         MomentText::Point(name) => format!("restore point {name}"),
     }
@@ -272,12 +271,12 @@ fn now() -> ZonedDateTime {
     Timestamp::from_millisecond(now).unwrap_or_default().to_zoned_datetime(TimeZone::system())
 }
 
-/// The SCN before the one of a version.
-fn before(etag: &str) -> Option<Scn> {
+/// The moment before a version was written.
+fn before(etag: &str) -> Option<MomentText> {
     // An ETag is TIMELINE.VERSION.PLUGIN, and a version has dots too.
-    let (_timeline, rest) = etag.trim_matches('"').split_once('.')?;
+    let (timeline, rest) = etag.trim_matches('"').split_once('.')?;
     let version: VersionId = rest.rsplit_once('.')?.0.parse().ok()?;
-    Some(Scn::from_bits(version.scn.bits().checked_sub(1)?))
+    Some(MomentText::Scn(Some(timeline.parse().ok()?), Scn::from_bits(version.scn.bits().checked_sub(1)?)))
 }
 
 /// Milliseconds since 1970.
@@ -289,21 +288,18 @@ fn millis(time: Timestamp) -> u64 {
 fn in_archive(moment: &MomentText) -> Moment {
     match moment {
         MomentText::End => Moment::End,
-        MomentText::Scn(scn) => Moment::Scn(*scn),
+        MomentText::Scn(_, scn) => Moment::Scn(*scn),
         MomentText::Time(time) => Moment::Time(millis(*time)),
         MomentText::Point(name) => Moment::Point(name.clone()),
     }
 }
 
 /// The moment as the running cluster understands it. The cluster refuses an SCN of a timeline that it has left.
-async fn in_cluster(
-    client: &Client,
-    moment: &MomentText,
-    timeline: Option<Timeline>,
-) -> Result<request::Moment, Error> {
+async fn in_cluster(client: &Client, moment: &MomentText) -> Result<request::Moment, Error> {
     Ok(request::Moment(match moment {
         MomentText::End => return Err(Error::End),
-        MomentText::Scn(scn) => timeline.map_or_else(|| scn.to_string(), |timeline| format!("{timeline}.{scn}")),
+        MomentText::Scn(None, scn) => scn.to_string(),
+        MomentText::Scn(Some(timeline), scn) => format!("{timeline}.{scn}"),
         MomentText::Time(time) => time.to_string(),
         MomentText::Point(name) => {
             let points = client.restore_points().await?.restore_points;
@@ -316,11 +312,8 @@ async fn in_cluster(
 /// Deletes everything from an archive that is needed only for moments before this time. Returns how many objects there were.
 pub(super) async fn prune(source: &Source, client: &Client, keep: Span) -> Result<u64, Error> {
     let since = now().checked_sub(keep.abs()).map_err(|_| Error::Keep)?.timestamp();
-    let running = if source.from.is_none() { Some(client.cluster().await?) } else { None };
-    let cluster = source.cluster.or(running.as_ref().map(|running| running.cluster));
-    let timeline = running.filter(|running| Some(running.cluster) == cluster).map(|running| running.timeline);
-    let all = Archive::all(&source.open(client).await?, cluster).await?;
-    Ok(Archive::prune(&all, Scn::end_of_millis(millis(since)), timeline).await?)
+    let (all, running) = source.timelines(client).await?;
+    Ok(Archive::prune(&all, Scn::end_of_millis(millis(since)), running).await?)
 }
 
 impl Source {
@@ -334,15 +327,18 @@ impl Source {
         Ok(SystemStores { key }.open(&url, false)?)
     }
 
-    /// All timelines of the archive. Without a URL only that of the running cluster.
+    /// All timelines of the archive. Without a URL, also says which of them the running cluster is on.
+    async fn timelines(&self, client: &Client) -> Result<(Vec<Archive>, Option<Timeline>), Error> {
+        let running = if self.from.is_none() { Some(client.cluster().await?) } else { None };
+        let cluster = self.cluster.or(running.as_ref().map(|running| running.cluster));
+        let timeline = running.filter(|running| Some(running.cluster) == cluster).map(|running| running.timeline);
+        Ok((Archive::all(&self.open(client).await?, cluster).await?, timeline))
+    }
+
+    /// The timeline that `--timeline` names, or else that of the running cluster, or else all.
     pub(super) async fn archives(&self, client: &Client) -> Result<Vec<Archive>, Error> {
-        let (mut cluster, mut timeline) = (self.cluster, self.timeline);
-        if self.from.is_none() {
-            let running = client.cluster().await?;
-            (cluster, timeline) = (cluster.or(Some(running.cluster)), timeline.or(Some(running.timeline)));
-        }
-        let mut all = Archive::all(&self.open(client).await?, cluster).await?;
-        if let Some(timeline) = timeline {
+        let (mut all, running) = self.timelines(client).await?;
+        if let Some(timeline) = self.timeline.or(running) {
             all.retain(|archive| archive.timeline() == timeline);
             if all.is_empty() {
                 return Err(restore::Error::NoTimeline(timeline).into());
@@ -352,25 +348,79 @@ impl Source {
     }
 }
 
+/// What a restore does if its base backup is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnDamage {
+    Fail,
+    /// It begins again with the backup before, and applies more of the log.
+    UseOlder,
+}
+
 /// Restores an archive, with a progress bar.
 pub(super) async fn restore(
     source: &Source,
     client: &Client,
-    moment: &Moment,
-    target: (&Path, Target),
+    moment: &MomentText,
+    (folder, target): (&Path, Target),
+    on_damage: OnDamage,
     output: Output,
 ) -> Result<(Archive, Recovered), Error> {
-    let all = source.archives(client).await?;
-    let (archive, to) = Archive::at(all, moment)?;
-    if let Some(to) = to {
-        output.note(&format!("restoring {} (SCN {to})", utc_of(to)));
-    }
-    if !target.1.is_copy
+    let (mut archive, to) = choose(source.archives(client).await?, moment, output)?;
+    if !target.is_copy
         && let Ok(running) = client.clone().with_timeout(ANSWER_TIMEOUT).cluster().await
         && running.cluster == archive.cluster()
     {
         return Err(Error::Running);
     }
+    let restored = loop {
+        let error = match with_progress(&archive, to, (folder, target.clone())).await {
+            Ok(restored) => break restored,
+            Err(error) => error,
+        };
+        // A gap after the newest backup is damage. Earlier gaps may be known to the nodes already.
+        let is_cut_off = to.is_none() && matches!(error, restore::Error::Route(route::Error::Gap { .. }));
+        if error.is_damage() || is_cut_off {
+            note_damage(&archive, &error, output).await;
+        }
+        let may_go_back =
+            on_damage == OnDamage::UseOlder && error.is_damage() && matches!(error, restore::Error::Base(_));
+        match archive.without_base_for(to).filter(|_| may_go_back) {
+            Some(older) => archive = older,
+            None => return Err(error.into()),
+        }
+        output.warn(&format!("a backup is damaged, so the one before it is used: {error}"));
+    };
+    // Nothing was written between the last record and the wanted moment.
+    Ok((archive, Recovered { scn: to.unwrap_or(restored.scn), ..restored }))
+}
+
+/// Finds the timeline and the SCN of a moment, and tells them to the operator.
+fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<(Archive, Option<Scn>), Error> {
+    if let MomentText::Scn(Some(timeline), scn) = *moment {
+        let named = all.iter().position(|archive| archive.timeline() == timeline);
+        let named = named.ok_or(restore::Error::NoTimeline(timeline))?;
+        // Versions from before a restore are shown with the new timeline too, but only an older one has their moment.
+        if all[named].bases().first().is_some_and(|first| first.scn <= scn) {
+            all = vec![all.swap_remove(named)];
+        }
+    }
+    let timelines = all.len();
+    let (archive, to) = Archive::at(all, &in_archive(moment))?;
+    if timelines > 1 {
+        let timeline = archive.timeline();
+        output.note(&format!("using timeline {timeline}, one of {timelines}: --timeline chooses another"));
+    }
+    if let Some(to) = to {
+        output.note(&format!("restoring {} (SCN {to})", utc_of(to)));
+    }
+    Ok((archive, to))
+}
+
+async fn with_progress(
+    archive: &Archive,
+    to: Option<Scn>,
+    target: (&Path, Target),
+) -> Result<Recovered, restore::Error> {
     let style = ProgressStyle::with_template("{bar:30} {bytes} of {total_bytes}, {eta}").expect("it parses");
     let bar = ProgressBar::new(0).with_style(style);
     let restored = archive.restore(to, target, (&SystemClock, &SystemRandom), |progress| {
@@ -379,15 +429,12 @@ pub(super) async fn restore(
     });
     let restored = Box::pin(restored).await;
     bar.finish_and_clear();
-    // A gap after the newest backup is damage. Earlier gaps may be known to the nodes already.
-    let is_cut_off = to.is_none() && matches!(restored, Err(restore::Error::Route(route::Error::Gap { .. })));
-    if let Err(error) = &restored
-        && (error.is_damage() || is_cut_off)
-        && let Err(unwritten) = archive.note_refusal(error).await
-    {
+    restored
+}
+
+/// Leaves a note in the archive, so that the running cluster makes a new backup.
+pub(super) async fn note_damage(archive: &Archive, why: &(impl std::error::Error + Sync), output: Output) {
+    if let Err(unwritten) = archive.note_refusal(why.to_string()).await {
         output.warn(&format!("the archive does not remember that it is damaged: {unwritten}"));
     }
-    let restored = restored?;
-    // Nothing was written between the last record and the wanted moment.
-    Ok((archive, Recovered { scn: to.unwrap_or(restored.scn), ..restored }))
 }

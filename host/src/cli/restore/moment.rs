@@ -6,10 +6,11 @@ use jiff::{Span, Timestamp, ZonedDateTime};
 use skerry_model::{RestorePointName, Scn, Timeline};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum MomentText {
+pub(in crate::cli) enum MomentText {
     /// Everything that is archived.
     End,
-    Scn(Scn),
+    /// Programs get an SCN together with its timeline.
+    Scn(Option<Timeline>, Scn),
     Time(Timestamp),
     Point(RestorePointName),
 }
@@ -35,10 +36,10 @@ pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<MomentText, Error
     if text == "end" {
         return Ok(MomentText::End);
     }
-    // Programs get an SCN together with its timeline.
-    let parts = text.split_once('.').filter(|(timeline, _)| timeline.parse::<Timeline>().is_ok());
-    if let Ok(scn) = parts.map_or(text, |(_timeline, scn)| scn).parse() {
-        return Ok(MomentText::Scn(scn));
+    let parts = text.split_once('.').and_then(|(timeline, scn)| Some((Some(timeline.parse().ok()?), scn)));
+    let (timeline, scn) = parts.unwrap_or((None, text));
+    if let Ok(scn) = scn.parse() {
+        return Ok(MomentText::Scn(timeline, scn));
     }
     // Names come before times, because a name such as t10 is also a time in ISO 8601.
     if let Ok(name) = text.parse() {
@@ -105,9 +106,9 @@ mod tests {
     #[test]
     fn other_moments_are_numbers_and_names() {
         assert_eq!(parse("end", &now()), Ok(MomentText::End));
-        for scn in ["77", "000102030405060708090a0b0c0d0e0f.77"] {
-            assert_eq!(parse(scn, &now()), Ok(MomentText::Scn(Scn::from_bits(77))));
-        }
+        let (timeline, scn) = (Timeline::from_bytes([7; 16]), Scn::from_bits(77));
+        assert_eq!(parse("77", &now()), Ok(MomentText::Scn(None, scn)));
+        assert_eq!(parse(&format!("{timeline}.77"), &now()), Ok(MomentText::Scn(Some(timeline), scn)));
         for name in ["before-import", "v1.2", "t120300"] {
             assert_eq!(parse(name, &now()), Ok(MomentText::Point(name.parse().unwrap())));
         }

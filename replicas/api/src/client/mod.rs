@@ -473,7 +473,7 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn backups(&self) -> Result<Backups, Error> {
-        self.send(Request::get("/v1/backups".to_owned())).await?.json()
+        self.send(Request::get("/v1/backups".to_owned()).timeout(ARCHIVE_TIMEOUT)).await?.json()
     }
 
     /// Stores a backup of the whole cluster as it is now, apart from its archive. Returns once the backup is complete.

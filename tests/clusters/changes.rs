@@ -126,3 +126,29 @@ fn the_feed_ends_at_a_node_that_has_lost_its_cluster() {
     let end = Instant::now() + skerry_tests::processes::PATIENCE;
     runtime.block_on(async { while let Ok(Some(_)) = timeout_at(end, feed.chunk()).await.expect("it ends") {} });
 }
+
+#[test]
+fn a_deleted_collection_keeps_its_changes_history_and_settings() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let (url, items) = (cluster.url(0), format!("{}/v1/collections/items", cluster.url(0)));
+    create(&url, "items", "lww");
+    let first = until("a cursor", || lines(&format!("{url}/v1/changes"), 1).pop());
+    let cursor = serde_json::from_str::<Value>(&first).unwrap()["cursor"].as_str().map(str::to_owned);
+    assert_eq!(write(&url, "PUT", "items", "late", &json!({ "n": 1 })), 201);
+    let history = |query: &str| http(&format!("{items}/documents/late/history{query}"), "GET", None).unwrap();
+    let (_, versions) = history("");
+    let then = format!("?as_of={}", versions["versions"][0]["scn"].as_str().unwrap());
+    let settings = || http(&format!("{items}{then}"), "GET", None).unwrap().1;
+    let old = settings();
+    assert_eq!(http(&items, "PUT", Some(&json!({ "policy": "json" }))).unwrap().0, 200);
+    assert_eq!(settings(), old);
+
+    cluster.cli(&["collection", "delete", "items", "--yes"]).unwrap();
+    assert_eq!(history(&then), (200, versions));
+    let mut copy = Copy { cursor, ..Copy::default() };
+    until("the feed to be read", || {
+        copy.follow(&url, 200);
+        (copy.resolved > 0).then_some(())
+    });
+    assert_eq!(copy.documents.get("late"), Some(&json!({ "n": 1 })));
+}

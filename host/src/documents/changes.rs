@@ -21,7 +21,7 @@ use crate::evaluate::{etag, storage_problem};
 use crate::limits::FEED_STEP;
 use crate::node::Shard;
 use crate::shard::catalog::Catalog;
-use crate::shard::keys::{feed, horizon};
+use crate::shard::keys::{catalog, feed, horizon};
 use crate::shard::read::{self, Error};
 
 /// The documents whose changes a client wants.
@@ -130,6 +130,10 @@ impl DocumentService {
         resolved_every: Option<Duration>,
     ) -> Result<Changes, Problem> {
         self.node.be_in_touch().await?;
+        // A cursor stays valid after its collection is deleted.
+        if let (Some(name), None | Some("start")) = (&filter.collection, since) {
+            crate::node::steps::known(&*self.node.newest_catalog().await?, name)?;
+        }
         let now = || Scn::at_millis(self.node.clock().now_ms());
         let place = match since {
             Some("start") => Place::Copy { scn: now(), at: None },
@@ -359,15 +363,16 @@ impl Reader {
             }
             found.to = id;
             let feed::Entry { collection, key, .. } = feed::decode(&row)?;
-            // The documents of a deleted collection have no name any more.
-            let Some((name, _)) = self.catalog.collection_by_id(collection) else { continue };
-            if !self.filter.covers(name, &key) {
-                continue;
-            }
+            let name = match self.catalog.collection_by_id(collection) {
+                Some((name, _)) => Some(name.clone()),
+                // The versions of a deleted collection are kept as long as all others.
+                None => catalog::name_of::<Error>(&self.rows, collection)?,
+            };
+            let Some(name) = name.filter(|name| self.filter.covers(name, &key)) else { continue };
             let read::VersionedView { version, view, .. } = read::version(&self.rows, collection, &key, id)?;
             found.bytes += LINE_BYTES + view.as_ref().map_or(0, |view| view.bytes().len());
             found.lines.push(Line::Change(Box::new(Change {
-                collection: name.clone(),
+                collection: name,
                 key,
                 etag: etag(self.timeline, id, version.plugin),
                 scn: Some(id.scn.to_string()),

@@ -9,6 +9,7 @@ use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
 use skerry_store::{Direction, Limit, ShardStore};
 
 use super::DocumentService;
+use super::requests::{collection_at, not_found};
 use crate::env::executor::compute;
 use crate::evaluate::{etag, storage_problem};
 use crate::node::steps::known;
@@ -35,12 +36,16 @@ impl DocumentService {
     pub(crate) async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<History, Problem> {
         let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
         self.node.read_index(&shard).await?;
-        let collection = known(&shard.state.catalog(), &at.collection)?.id;
         let malformed = |_| Problem::new(ProblemKind::Malformed, "the cursor is invalid: use the last page's cursor");
         let from = wanted.cursor.as_deref().map_or(Ok(NEWEST), |cursor| cursor.parse().map_err(malformed))?;
-        let from = match &wanted.as_of {
-            Some(moment) => from.min(self.node.version_of(moment, "as_of", "an SCN or an ETag")?),
-            None => from,
+        let catalog = shard.state.catalog();
+        let (collection, from) = match &wanted.as_of {
+            Some(moment) => {
+                let last = self.node.version_of(moment, "as_of", "an SCN or an ETag")?;
+                // The name may belong to another collection by now.
+                (collection_at(&shard.state.store(), &catalog, &at.collection, last)?.id, from.min(last))
+            }
+            None => (known(&catalog, &at.collection)?.id, from),
         };
         let reader =
             Reader { timeline: self.node.timeline(), rows: shard.state.store(), collection, key: at.key.clone() };
@@ -48,7 +53,7 @@ impl DocumentService {
         let failed = || Problem::new(ProblemKind::Internal, "the history could not be read; the log has the details");
         let history = read.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
         if history.versions.is_empty() && from == NEWEST {
-            return Err(super::requests::not_found(&at));
+            return Err(not_found(&at));
         }
         Ok(history)
     }

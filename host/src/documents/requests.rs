@@ -146,7 +146,7 @@ impl DocumentService {
         let version = self.node.newest_at(moment)?;
         let shard = self.node.catalog_shard();
         self.node.await_scn(shard, version.scn).await?;
-        collection_at(&shard.state.store(), &shard.state.catalog(), name, version)
+        existing(name, catalog_rows::settings_at(&shard.state.store(), name, version.scn))
     }
 
     /// The answer to a read of a version. `None` if the version deleted the document.
@@ -221,7 +221,10 @@ pub(super) fn collection_at(
     name: &CollectionName,
     version: VersionId,
 ) -> Result<Collection, Problem> {
-    let found = catalog_rows::collection_at::<read::Error>(rows, catalog, name, version.scn);
+    existing(name, catalog_rows::collection_at(rows, catalog, name, version.scn))
+}
+
+fn existing(name: &CollectionName, found: Result<Option<Collection>, read::Error>) -> Result<Collection, Problem> {
     found.map_err(|error| storage_problem(&error))?.ok_or_else(|| {
         let detail = format!("there was no collection {name} at that moment");
         Problem::new(ProblemKind::CollectionNotFound, detail)

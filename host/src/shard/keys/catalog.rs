@@ -107,6 +107,21 @@ where
             return Ok(Some(known.clone()));
         }
     }
+    settings_at(rows, name, scn)
+}
+
+/// Like [`collection_at`], but always with the settings of that moment. This reads all steps up to the SCN.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn settings_at<E>(
+    rows: &(impl OrderedStore + ?Sized),
+    name: &CollectionName,
+    scn: Scn,
+) -> Result<Option<Collection>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
     // Follows only the steps of this collection, since a whole catalog takes long to change.
     let mut catalog = Catalog::default();
     loop {
@@ -126,6 +141,18 @@ where
             return Ok(catalog.collection(name).cloned());
         }
     }
+}
+
+/// The name of a collection, also of a deleted one. `None` if the shard has not created it.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn name_of<E>(rows: &(impl OrderedStore + ?Sized), collection: CollectionId) -> Result<Option<CollectionName>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let Some(row) = rows.get(&step_key(CatalogVersion::new(collection.get().into())))? else { return Ok(None) };
+    Ok(decode_step(&row)?.1.collection().cloned())
 }
 
 /// When a collection was deleted. `None` if it was not.

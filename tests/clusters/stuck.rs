@@ -77,6 +77,7 @@ fn options(node: NodeId, members: &[(NodeId, NodeAddress)], disk: &Disk) -> Opti
         members: members.to_vec(),
         listen,
         bootstrap: node == members[0].0,
+        serves_caches: true,
         shards: 1,
         thresholds: Thresholds::default(),
         audit: AuditOptions::default(),

@@ -20,6 +20,7 @@ use crate::evaluate::storage_problem;
 use crate::fusion::ReaderId;
 use crate::limits::READY_STALENESS;
 use crate::membership::MembershipService;
+use crate::node::members::answer_of_removed;
 use crate::node::{self, Node};
 use crate::shard::catalog::MemberStep;
 use crate::shard::keys::feed;
@@ -60,6 +61,10 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse> {
     let founding = node.peers().founding();
     let (reachable, reports) = tokio::join!(node.reachable(), node.health_of_all());
+    // All peers refuse a removed node, so it would report them as down.
+    if node.is_removed() {
+        return Err(Problem::unavailable(Outcome::NotProposed, answer_of_removed(node.id())).into());
+    }
     let drained = node.shards()[0].state.catalog().members.drained.clone();
     let members = node.members_now();
     let silent: BTreeSet<NodeId> = members.keys().copied().filter(|id| !reachable.contains(id)).collect();
@@ -189,6 +194,9 @@ async fn transfer(
 async fn ready(State(node): State<Node>) -> Result<StatusCode, ProblemResponse> {
     if node.is_leaving() {
         return Err(Problem::unavailable(Outcome::NotProposed, "this node is stopping: ask another one").into());
+    }
+    if node.is_removed() {
+        return Err(Problem::unavailable(Outcome::NotProposed, answer_of_removed(node.id())).into());
     }
     for shard in node.shards() {
         if shard.leader().is_none() {

@@ -12,6 +12,7 @@ use skerry_api::client::{self, Client};
 use skerry_model::{NodeId, ShardId};
 
 use super::certificates::{self, Certificates};
+use crate::node::members::answer_of_removed;
 
 /// Time between two requests for the state of the cluster while a change is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -125,16 +126,22 @@ impl Cluster {
             }
             Self::Remove { id } => {
                 let id = NodeId::new(*id);
-                client.remove_member(id).await?;
-                follow(client, output, |cluster, shard| is_out(cluster, shard, id)).await?;
+                let removing = async {
+                    client.remove_member(id).await?;
+                    follow(client, output, |cluster, shard| is_out(cluster, shard, id)).await
+                };
+                done_if_removed(id, removing.await)?;
                 Ok(output.line(&format!("node {id} was removed from every shard and can be stopped"))?)
             }
             Self::Replace { id, by, address } => {
                 let (id, by, Address { http, node }) = (NodeId::new(*id), NodeId::new(*by), address.clone());
                 client.replace_member(id, &Replacement { id: by, http, node }).await?;
-                follow(client, output, |cluster, shard| has_vote(cluster, shard, by)).await?;
-                follow(client, output, |cluster, shard| is_out(cluster, shard, id)).await?;
-                client.remove_member(id).await?;
+                let replacing = async {
+                    follow(client, output, |cluster, shard| has_vote(cluster, shard, by)).await?;
+                    follow(client, output, |cluster, shard| is_out(cluster, shard, id)).await?;
+                    client.remove_member(id).await.map_err(Error::from)
+                };
+                done_if_removed(id, replacing.await)?;
                 Ok(output.line(&format!("node {by} has replaced node {id}, which can be stopped"))?)
             }
             Self::Drain { id, undo } => {
@@ -153,6 +160,15 @@ impl Cluster {
                 Ok(output.line(&format!("node {to} leads shard {shard}"))?)
             }
         }
+    }
+}
+
+/// A command may ask the very node that it removes. The command has succeeded when this node answers that it has left.
+fn done_if_removed(node: NodeId, outcome: Result<(), Error>) -> Result<(), Error> {
+    let has_left = |error: &client::Error| error.problem().is_some_and(|it| it.detail == answer_of_removed(node));
+    match outcome {
+        Err(Error::Client(error)) if has_left(&error) => Ok(()),
+        outcome => outcome,
     }
 }
 

@@ -163,6 +163,12 @@ impl Promises {
         Introduction { run: self.run, address: self.address.clone(), own: self.own(), remembered: self.of(to) }
     }
 
+    /// Whether a peer has sent its promises to this node.
+    #[must_use]
+    pub fn knows(&self, peer: NodeId) -> bool {
+        self.peers.lock().contains_key(&peer)
+    }
+
     /// The remembered promises of a peer, with the last entries that this node knows to be committed.
     fn of(&self, peer: NodeId) -> Vec<Promise> {
         let promises = self.peers.lock().get(&peer).cloned().unwrap_or_default();

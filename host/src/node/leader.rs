@@ -8,6 +8,7 @@ use skerry_model::problem::{Outcome, Problem};
 use tokio::time::{Instant, timeout_at};
 
 use super::Node;
+use super::members::answer_of_removed;
 use super::refused::{Refused, unknown_outcome};
 use super::shard::Shard;
 use crate::consensus::network::message::{Lane, Request, Response};
@@ -109,8 +110,8 @@ impl Node {
     }
 
     fn no_leader(&self, shard: &Shard) -> Problem {
-        let detail = match self.has_left(self.0.id) {
-            true => format!("node {} is no longer part of the cluster: ask another node", self.0.id),
+        let detail = match self.is_removed() {
+            true => answer_of_removed(self.0.id),
             false => format!("shard {} has no leader that this node can reach: {HOW_TO_A_QUORUM}", shard.id),
         };
         shard.service.down(shard.id, &detail);

@@ -34,6 +34,11 @@ impl WantedNode {
     }
 }
 
+/// The detail of the problem with which a removed node answers requests.
+pub(crate) fn answer_of_removed(node: NodeId) -> String {
+    format!("node {node} is no longer part of the cluster: ask another node")
+}
+
 impl Node {
     /// The nodes that the catalog wants.
     pub(crate) fn wanted(&self, catalog: &Catalog) -> BTreeMap<NodeId, WantedNode> {
@@ -80,6 +85,12 @@ impl Node {
     /// while this node was offline, and may lead a shard that this node has to learn from.
     pub(crate) fn has_left(&self, node: NodeId) -> bool {
         self.catalog_shard().state.catalog().members.is_leaving(node) && !self.is_in_a_group(node)
+    }
+
+    /// Whether this node has left for good. A leader does not send the entry that removes a node to that node. So the node
+    /// usually learns of it only when its peers refuse it.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.has_left(self.0.id) || self.0.peers.refuse_as_removed()
     }
 
     fn is_in_a_group(&self, node: NodeId) -> bool {

@@ -38,7 +38,10 @@ use crate::env::executor::Threads;
 use crate::env::network::{Network, Tcp};
 use crate::env::tls::{Tls, TlsFiles};
 use crate::env::uptime::SystemUptime;
-use crate::limits::{EVALUATION_THREADS, HAND_OVER_TIMEOUT, READER_THREADS, REQUESTS_FINISHED_WITHIN, STOP_TIMEOUT};
+use crate::limits::{
+    ARCHIVE_FINISH_TIMEOUT, EVALUATION_THREADS, HAND_OVER_TIMEOUT, READER_THREADS, REQUESTS_FINISHED_WITHIN,
+    STOP_TIMEOUT,
+};
 use crate::node::Reads;
 use crate::plugins::audit::AuditOptions;
 use crate::shard::raft::NodeAddress;
@@ -207,11 +210,12 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
         let mut server = pin!(async { tokio::join!(serve(listener, guarded, ends.cancelled_owned()), socket) });
         let told = async {
             stop.cancelled().await;
-            let needed = options.drain + REQUESTS_FINISHED_WITHIN + STOP_TIMEOUT + HAND_OVER_TIMEOUT;
+            let needed =
+                options.drain + ARCHIVE_FINISH_TIMEOUT + REQUESTS_FINISHED_WITHIN + STOP_TIMEOUT + HAND_OVER_TIMEOUT;
             tell_systemd(&[NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(micros(needed))]);
             services.node.leave();
             tokio::time::sleep(options.drain).await;
-            services.archive.finish_alone().await;
+            services.archive.finish_before_stop().await;
             services.membership.hand_over_all().await;
             services.node.leave_grants().await;
             services.node.ending().cancel();
@@ -287,6 +291,7 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
         members: options.members.clone(),
         listen: options.node_address.clone(),
         bootstrap: options.bootstrap,
+        serves_caches: options.tls.is_some() || options.http.exposure == Exposure::Local,
         shards: options.shards.unwrap_or_else(default_shards),
         thresholds: Thresholds::default(),
         reads: options.reads,

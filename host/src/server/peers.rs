@@ -16,7 +16,9 @@ use tokio::sync::Semaphore;
 
 use crate::api::Services;
 use crate::consensus::identity::{self, Identities};
-use crate::consensus::network::hello::{Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove};
+use crate::consensus::network::hello::{
+    Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
+};
 use crate::consensus::network::message::{Request, Response};
 use crate::consensus::network::refusals::{Reason, Refusal, Refusals};
 use crate::consensus::network::server::Handler;
@@ -109,6 +111,8 @@ impl Handler for PeerServer {
 /// The HTTP servers for cache nodes. Each has its own connections, so that streams of clients never stand in the way of
 /// grants.
 pub(super) struct HttpServers {
+    /// `false` if the node asks for tokens, and its node port does not ask for certificates.
+    pub(super) are_open: bool,
     pub(super) clients: Server,
     pub(super) copies: Server,
 }
@@ -149,15 +153,26 @@ impl PeerServer {
             return refused(Reason::Address, detail);
         }
         if self.node().has_left(hello.node) {
-            return refused(Reason::Member, format!("node {} is not part of this cluster any longer", hello.node));
+            return refused(Reason::Member, refusal_of_removed(hello.node));
         }
         match &hello.purpose {
+            // This node is a member, and has stored no folder for itself. So the caller would get the secret.
+            Purpose::Join if hello.node == self.node().id() => {
+                refused(Reason::Member, format!("this is node {} itself: start the caller with another id", hello.node))
+            }
             Purpose::Join if !self.node().is_member(hello.node) => Ok(Welcome::NotYet),
             Purpose::Join => {
-                let known_by_another_folder = !self.remember(hello).await?;
+                // A node that has sent promises has the secret. Its folder id proves nothing, since each Hello names it.
+                let has_joined = self.node().peers().promises().knows(hello.node);
+                let known_by_another_folder = has_joined || !self.remember(hello).await?;
                 let secret = founding.secret.filter(|_| !known_by_another_folder);
                 let (founding, members) = (Founding { secret, ..founding.clone() }, self.node().members_heard_of());
                 Ok(Welcome::Cluster { founding, members, known_by_another_folder })
+            }
+            Purpose::Http(_) if !self.http.are_open => {
+                let detail = "this node asks for tokens, so it serves only cache nodes with a certificate: start both \
+                              with --node-ca, --node-cert and --node-key";
+                refused(Reason::Certificate, detail.to_owned())
             }
             Purpose::Http(routes) => {
                 if !self.http.of(*routes).has_room() {

@@ -71,6 +71,8 @@ pub struct Options {
     pub listen: String,
     /// Whether this node creates the cluster if its folder belongs to none.
     pub bootstrap: bool,
+    /// Whether cache nodes may connect. They have all rights without a token.
+    pub serves_caches: bool,
     /// Number of shards of a new cluster.
     pub shards: u16,
     pub thresholds: Thresholds,
@@ -240,6 +242,7 @@ pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running
     // Cache nodes listen on loopback only.
     let clients = api::router(&services, &metrics, CoreOptions::default(), Allowed::default(), Access::Open);
     let http = HttpServers {
+        are_open: options.serves_caches,
         clients: Server::of_share(clients, CACHE_CONNECTIONS_SHARE),
         copies: Server::of_share(api::caches::routes(services.documents.clone()), CACHE_CONNECTIONS_SHARE),
     };

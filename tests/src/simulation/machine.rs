@@ -243,6 +243,7 @@ impl Machine {
             members: members.clone(),
             listen: own.node,
             bootstrap: self.id == plan.founders[0].0,
+            serves_caches: true,
             shards: plan.shards,
             thresholds: plan.thresholds,
             reads: plan.reads,

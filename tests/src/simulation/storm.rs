@@ -201,7 +201,8 @@ impl Storm {
     /// Copies a machine's disk, or restarts the machine on that copy. The restart needs all other machines running, so
     /// that they can tell the node how far it had come.
     fn put_back(&mut self, world: &mut World, at: usize) {
-        let is_member = self.members.contains(&world.machines[at].id) && world.machines[at].is_up();
+        // A folder from before the node joined counts as emptied.
+        let is_member = self.members.contains(&world.machines[at].id) && world.machines[at].node().is_some();
         let is_calm =
             self.until.is_empty() && world.machines.iter().all(|machine| machine.is_up() && !machine.is_paused());
         match std::mem::replace(&mut self.older, Older::None) {

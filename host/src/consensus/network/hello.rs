@@ -59,6 +59,13 @@ pub enum HttpRoutes {
     Copies,
 }
 
+/// The text of [`Welcome::Refused`] for a caller that has left the cluster. The caller recognises it, so it must stay the
+/// same in all releases.
+#[must_use]
+pub fn refusal_of_removed(caller: NodeId) -> String {
+    format!("node {caller} is not part of this cluster any longer")
+}
+
 /// The caller's answer to a challenge, which proves that it knows the cluster's secret. The secret is in the data
 /// folder of each node. It is sent over a connection only to a node that joins.
 #[must_use]

@@ -13,7 +13,7 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, timeout, timeout_at};
 
-use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove};
+use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed};
 use super::message::{Call, Lane, Reply, Request, Response};
 use super::wire::{self, Outbox};
 use crate::consensus::promises::Promises;
@@ -177,6 +177,15 @@ impl Peers {
     #[must_use]
     pub fn address(&self, node: NodeId) -> Option<NodeAddress> {
         self.addresses.lock().get(&node).and_then(KnownAddresses::now).cloned()
+    }
+
+    /// Whether a peer has refused this node as removed, and no other peer is connected.
+    #[must_use]
+    pub fn refuse_as_removed(&self) -> bool {
+        let refusal = refusal_of_removed(self.caller.node);
+        let lines: Vec<_> = self.lines.lock().values().cloned().collect();
+        lines.iter().all(|line| line.open().is_none())
+            && lines.iter().any(|line| line.refused.lock().as_ref() == Some(&refusal))
     }
 
     /// Connects to a peer unless there is a connection already. The peer has then stored the id of this node's data

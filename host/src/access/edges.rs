@@ -65,6 +65,13 @@ impl AccessService {
     /// # Errors
     /// A problem if the edge has never been enrolled, or if the outcome is unknown.
     pub async fn block(&self, name: Origin, blocked: bool) -> Result<StoredEdge, Problem> {
+        let edges = self.edges().await?;
+        let is_enrolled = edges.iter().any(|(enrolled, _)| *enrolled == name);
+        if let Some((original, _)) = edges.iter().find(|(enrolled, _)| !is_enrolled && name.is_copy_of(enrolled)) {
+            let verb = if blocked { "block" } else { "unblock" };
+            let detail = format!("the edge {name} was enrolled as {original}: use `skerry replica {verb} {original}`");
+            return Err(refused(detail));
+        }
         self.change_edge(EdgeChange { name, action: EdgeAction::Block(blocked) }).await
     }
 

@@ -12,7 +12,7 @@ use skerry_model::engine::json::JsonEngine;
 use skerry_model::engine::{Delta, Engine as _, Version, state};
 use skerry_model::policy::EngineKind;
 use skerry_model::{CollectionId, DocumentKey, Ordinal, Scn, VersionId};
-use skerry_store::{Direction, Limit, OrderedStore};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use crate::consensus::state_machine::Progress;
 use crate::evaluate::{json_engine, load_merge};
@@ -141,12 +141,11 @@ impl Feed<'_> {
         let mut last = after.cloned();
         let mut batch = BatchBuilder::to(self.bytes_target);
         let mut held = ManifestCursor::of(manifest);
+        // The cursor names the last document that was read. So only documents of the subscription are read: the
+        // receiver may have no right to know the keys of others.
+        let ranges = self.ranges(subscription);
         for _ in 0..PULL_STEPS_MAX {
-            let mut range = head::all();
-            if let Some((collection, key)) = &last {
-                range = range.behind(head::key(*collection, key), Direction::Forward);
-            }
-            let heads = read::heads(self.rows, &range, SCAN_STEP)?;
+            let heads = self.heads_after(&ranges, last.as_ref())?;
             let more = heads.len() == SCAN_STEP;
             for (collection, key, head) in heads {
                 let place = (collection, key);
@@ -176,6 +175,37 @@ impl Feed<'_> {
         }
         let after = last.expect("every full step has read documents");
         Ok(batch.finish_copy(from, Position::Copy { feed_after, after }, held))
+    }
+
+    /// The ranges of heads that a subscription covers, in the order of their first keys. They can overlap.
+    fn ranges(&self, subscription: &Subscription) -> Vec<KeyRange> {
+        let Subscription::Only(entries) = subscription else { return vec![head::all()] };
+        let parts: BTreeSet<(CollectionId, &str)> = entries
+            .iter()
+            .filter_map(|entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.as_str())))
+            .collect();
+        parts.into_iter().map(|(collection, prefix)| head::range(collection, prefix)).collect()
+    }
+
+    /// The next [`SCAN_STEP`] heads in these ranges, or all that are left.
+    fn heads_after(
+        &self,
+        ranges: &[KeyRange],
+        after: Option<&(CollectionId, DocumentKey)>,
+    ) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
+        let mut heads: Vec<(CollectionId, DocumentKey, Head)> = Vec::new();
+        for range in ranges {
+            let last = heads.last().map(|(collection, key, _)| head::key(*collection, key));
+            let range = match last.or_else(|| after.map(|(collection, key)| head::key(*collection, key))) {
+                Some(last) => range.clone().behind(last, Direction::Forward),
+                None => range.clone(),
+            };
+            if !range.is_empty() && heads.len() < SCAN_STEP {
+                let found = read::heads(self.rows, &range, SCAN_STEP - heads.len())?;
+                heads.extend(found);
+            }
+        }
+        Ok(heads)
     }
 
     fn changes(&self, from: &Cursor, after: VersionId, subscription: &Subscription) -> Result<Option<Batch>, Error> {

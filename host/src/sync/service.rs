@@ -83,13 +83,17 @@ impl SyncService {
             Proof::Token(_) | Proof::Session { token: Some(_), .. } => None,
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => return Ok(()),
         };
-        let is_enrolled = self.node.catalog_shard().state.store().get(&edge::key(replica)).map_err(read::Error::from);
-        let is_enrolled = is_enrolled.map_err(|error| storage_problem(&error))?.is_some();
-        let is_copy = |name: &Origin| {
-            let digits = replica.as_str().strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('.'));
-            digits.is_some_and(|digits| digits.len() == 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+        let is_enrolled = |name: &Origin| {
+            let row = self.node.catalog_shard().state.store().get(&edge::key(name)).map_err(read::Error::from);
+            row.map(|row| row.is_some()).map_err(|error| storage_problem(&error))
         };
-        if !is_enrolled && signer.is_none_or(is_copy) {
+        let may_use = match (signer, replica.copied_from()) {
+            (Some(signer), _) => replica.is_copy_of(signer),
+            // The copies of an enrolled edge need its key too.
+            (None, Some(original)) => !is_enrolled(&original)?,
+            (None, None) => true,
+        };
+        if may_use && !is_enrolled(replica)? {
             return Ok(());
         }
         let detail = format!("{sender} cannot send requests for {replica}: enrol the edge as {replica}");
@@ -164,7 +168,7 @@ impl SyncService {
         };
         let rights = &*sender.rights;
         // Even refused changes leave a watermark. A token that may only read must not create one for any name it likes.
-        if matches!(sender.proof, Proof::Token(_)) && !rights.allow_some_writes() {
+        if !matches!(sender.proof, Proof::Edge(_)) && !rights.allow_some_writes() {
             let known =
                 read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
             known.ok_or_else(|| sender.lacks(&"write"))?;

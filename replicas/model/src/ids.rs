@@ -545,6 +545,21 @@ impl Origin {
     pub fn core() -> Self {
         Self("core".to_owned())
     }
+
+    /// This name without the dot and the four hexadecimal digits that the copy of an edge adds. `None` if it has none.
+    #[must_use]
+    pub fn copied_from(&self) -> Option<Self> {
+        let (base, digits) = self.0.rsplit_once('.')?;
+        let is_suffix = digits.len() == 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+        base.parse().ok().filter(|_| is_suffix)
+    }
+
+    /// Whether a copy of the edge `original` can have taken this name. A copy shortens the name if its digits would not fit.
+    #[must_use]
+    pub fn is_copy_of(&self, original: &Self) -> bool {
+        let is_full = self.0.len() == limits::ORIGIN_CHARS_MAX;
+        self.copied_from().is_some_and(|base| base == *original || (is_full && original.0.starts_with(&base.0)))
+    }
 }
 
 fn check_writer(text: &str) -> Result<(), Error> {

@@ -45,7 +45,7 @@ impl Process {
     fn start_as(program: &str, arguments: &[String], access: &Access) -> Self {
         let mut command = Command::new(program);
         // For the tests, SKERRY_DATA names a folder with test data.
-        command.env_remove("SKERRY_DATA").args(arguments);
+        command.env_remove("SKERRY_DATA").env("NO_PROXY", "*").args(arguments);
         command.envs(access.variables()).env("SKERRY_LOG", "info,openraft=error");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary under test was built");

@@ -430,7 +430,7 @@ impl Replica {
         if let Some(stored) = stored.as_ref().filter(|stored| !stored.is_of(&replica) && !anew) {
             return Err(Error::OtherReplica { stored: stored.replica.clone(), given: replica });
         }
-        if let Some(stored) = stored.as_ref().filter(|stored| stored.replica == replica && anew) {
+        if let Some(stored) = stored.as_ref().filter(|stored| stored.is_of(&replica) && anew) {
             return Err(Error::SameReplica { stored: stored.replica.clone() });
         }
         let new_incarnation = |number| Incarnation { number, nonce: Nonce::from_bytes(random.id()) };

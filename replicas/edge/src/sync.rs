@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use skerry_channel::message::{Answer, Document, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request};
+use skerry_channel::message::{Answer, Catalog, Document, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request};
 use skerry_model::env::Clock;
 use skerry_model::{ClusterId, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::time::Instant;
@@ -41,7 +41,8 @@ pub enum Error {
     /// The core belongs to another cluster.
     #[error(
         "this edge belongs to cluster {own}, but the core to cluster {found}: name a core node of cluster {own}. \
-         If that cluster is lost for good, save the output of `skerry-edge scan` and start with an empty folder"
+         If that cluster is lost, restore it from its archive, without --copy, and keep this edge's folder. Only if \
+         there is no archive, save the output of `skerry-edge scan` and start with an empty folder"
     )]
     OtherCluster {
         /// The cluster of the edge.
@@ -281,6 +282,9 @@ impl Exchange {
         let (timeline, catalog, too_old) = (pulled.timeline, pulled.catalog, pulled.too_old);
         let news = catalog.is_some() || !too_old.is_empty() || !pulled.batches.is_empty();
         let mut taken = if news { PullOutcome::All } else { PullOutcome::Nothing };
+        if let Some(catalog) = &catalog {
+            self.fetch_replacements(catalog.clone()).await?;
+        }
         let taking = self.owner.run(move |replica| {
             let taken = replica.pulled(timeline, catalog, &too_old)?;
             Ok((taken, replica.missing_components()))
@@ -311,6 +315,21 @@ impl Exchange {
         self.fetch(missing).await
     }
 
+    /// Fetches the new versions of plugins in a catalog that is not taken yet. If the connection breaks, the edge stays
+    /// with its catalog and its old versions.
+    async fn fetch_replacements(&self, next: Catalog) -> Result<(), Error> {
+        let missing = self.owner.run(move |replica| Ok(replica.missing_replacements(&next))).await?;
+        for (name, digest) in missing {
+            // After any other failure the catalog is taken. `fetch` then tries again and logs the reason.
+            match self.core.component(&name, &digest).await {
+                Ok(component) => drop(self.store_component(digest, component).await?),
+                Err(error @ core_client::Error::Unreachable { .. }) => return Err(error.into()),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
     async fn fetch(&self, missing: Vec<(PluginName, PluginDigest)>) -> Result<(), Error> {
         for (name, digest) in missing {
             if let Err(reason) = self.fetch_component(&name, digest).await? {
@@ -322,10 +341,13 @@ impl Exchange {
 
     /// The inner error says why the plugin is not available for now.
     async fn fetch_component(&self, name: &PluginName, digest: PluginDigest) -> Result<Result<(), String>, Error> {
-        let component = match self.core.component(name, &digest).await {
-            Ok(component) => component,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
+        match self.core.component(name, &digest).await {
+            Ok(component) => self.store_component(digest, component).await,
+            Err(error) => Ok(Err(error.to_string())),
+        }
+    }
+
+    async fn store_component(&self, digest: PluginDigest, component: Bytes) -> Result<Result<(), String>, Error> {
         // Compiled here, so that the owner of the replica does not wait for it.
         let (resolvers, bytes) = (Arc::clone(&self.resolvers), component.clone());
         let compiling = tokio::task::spawn_blocking(move || {

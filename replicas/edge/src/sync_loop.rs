@@ -53,6 +53,16 @@ pub(crate) struct SyncLoop {
     pub(crate) retry: watch::Receiver<u64>,
 }
 
+impl Drop for SyncLoop {
+    /// Without this, the status would say "connected" for ever after a panic.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let error = Some("syncing has stopped because of a bug: see the log, and restart the edge".to_owned());
+            self.link.send_replace(LinkState { connected: false, error });
+        }
+    }
+}
+
 impl SyncLoop {
     /// Runs until the edge stops.
     pub(crate) async fn run(mut self) {

@@ -1,6 +1,7 @@
 //! Sends one request to one node of the core. Real edges use HTTP; simulations have a network of their own.
 
 use std::fmt::Debug;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -65,9 +66,9 @@ impl Http {
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(skerry_tls::client_at(authorities, time.heard_ms())?)
             .connect_timeout(limits::CONNECT_TIMEOUT)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
-            .build();
+            .redirect(reqwest::redirect::Policy::none());
+        // Without `no_proxy`, the client uses the proxy that HTTPS_PROXY or HTTP_PROXY names.
+        let client = if cores.iter().all(|url| is_loopback(url)) { client.no_proxy() } else { client }.build();
         let parts = Pace::new(channel_limits::FRAME_BYTES_MAX);
         Ok(Self { client: client.map_err(Error::Client)?, parts, credential, time })
     }
@@ -255,6 +256,12 @@ impl Wire for Http {
             self.read(url, response, limits::COMPONENT_BYTES_MAX, |at| Some(from(at))).await
         })
     }
+}
+
+fn is_loopback(url: &str) -> bool {
+    let url = reqwest::Url::parse(url).ok();
+    let host = url.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default();
+    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// The pauses between attempts that transfer nothing new. After the last one the transfer fails.

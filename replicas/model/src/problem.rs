@@ -170,6 +170,7 @@ impl From<engine::Error> for Problem {
             engine::Error::Unavailable { .. } => return Self::unavailable(Outcome::NotProposed, error.to_string()),
             engine::Error::MissingDependency { .. }
             | engine::Error::WrongActor { .. }
+            | engine::Error::CreatedAgain
             | engine::Error::Refused { .. }
             | engine::Error::PluginFailed { .. }
             | engine::Error::SequenceReused { .. } => ProblemKind::Refused,

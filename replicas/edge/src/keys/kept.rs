@@ -1,6 +1,6 @@
 //! Changes that the core has acknowledged and published. They are kept for a while in case the core is restored from
 //! older data. Keys begin with the time of the acknowledgement, so the oldest changes come first. The value is the same
-//! as in the outbox, but without the delta: reapplying a change needs only its operation.
+//! as in the outbox, but without the delta if the document is of the state engine.
 
 use super::outbox::OutboxEntry;
 use super::{OutboxSlot, RowKind, Rows};

@@ -60,8 +60,8 @@ pub(crate) struct OutboxEntry {
     pub(crate) operation: Operation,
     /// Whether the published state contains the change already.
     pub(crate) covered: bool,
-    /// Whether a core had acknowledged the change before it was restored. Then the frame has no delta, only the
-    /// operation can be reapplied.
+    /// Whether a core had acknowledged the change before it was restored. Then the frame may have no delta, and only
+    /// the operation can be reapplied.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) replayed: bool,
     /// Whether the writer saw that the document was deleted, and the change belongs to a new one under the same key. If

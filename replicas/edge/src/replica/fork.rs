@@ -29,6 +29,7 @@ use skerry_store::Limit;
 use super::document::object;
 use super::outbox::PushOutcome;
 use super::restate::{Overlap, may_have_seen};
+use super::stranded::COLLECTION_GONE;
 use super::write::candidates;
 use super::{Answer, Error, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
@@ -247,6 +248,17 @@ impl Replica {
                         shard.next_sequence += 1;
                     }
                 }
+                // Another edge may still send the creation of the document again.
+                ReapplyResult::Moot
+                    if entry.replayed
+                        && entry.operation == Operation::Delete
+                        && !documents.contains_key(&place)
+                        && self.head(&place)?.is_none() =>
+                {
+                    stranded += 1;
+                    let detail = "the restored core does not have the document: retry if another edge brings it back";
+                    self.strand(slot, entry, Refusal { kind: "restored".to_owned(), detail: detail.to_owned() });
+                }
                 ReapplyResult::Moot => {
                     tracing::info!(shard = id.get(), key = %place.key, "a reapplied change has no effect");
                 }
@@ -340,7 +352,7 @@ impl Replica {
         let engine = self.engines.get(&place.collection);
         let (Some(collection), Some(engine)) = (known.by_id(place.collection), engine) else {
             let detail = "The collection was deleted, or no longer accepts writes of edges.".to_owned();
-            return Ok(ReapplyResult::Stranded(Refusal { kind: "collection-gone".to_owned(), detail }));
+            return Ok(ReapplyResult::Stranded(Refusal { kind: COLLECTION_GONE.to_owned(), detail }));
         };
         if let Some(reason) = self.withheld.get(place) {
             let (kind, detail) =

@@ -175,7 +175,10 @@ impl Replica {
             self.put_identity();
         }
         self.take_rights(welcome.may)?;
-        self.take_catalog(welcome.catalog)?;
+        // Otherwise the next pull brings the catalog again, and fetches its plugins first.
+        if self.missing_replacements(&welcome.catalog).is_empty() {
+            self.take_catalog(welcome.catalog)?;
+        }
         Ok(Welcomed::Home)
     }
 

@@ -38,8 +38,12 @@ impl Replica {
     /// Keeps the operation of an acknowledged change, so that it can be reapplied.
     pub(super) fn keep(&mut self, slot: OutboxSlot, entry: &OutboxEntry) {
         let now = self.running.at(self.clock.counted_ms());
+        // The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges
+        // with later changes instead of replacing them.
+        let engine = entry.place().ok().and_then(|place| self.engines.get(&place.collection));
+        let names_base = engine.is_some_and(|engine| !engine.delta_is_everything());
         let row = keys::kept::ROWS.encode(&OutboxEntry {
-            change: without_delta(entry),
+            change: if names_base { entry.change.clone() } else { without_delta(entry) },
             covered: true,
             replayed: false,
             ..entry.clone()

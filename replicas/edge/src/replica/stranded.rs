@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use skerry_channel::message::Refusal;
+use skerry_channel::message::{Collection, Refusal};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey, ShardId};
@@ -15,6 +16,9 @@ use crate::keys::outbox::Operation;
 use crate::keys::stranded::Stranded;
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits::STRANDED_PAGE_BYTES;
+
+/// The kind of the refusal of a change whose collection was deleted or lost.
+pub(super) const COLLECTION_GONE: &str = "collection-gone";
 
 /// The id of a stranded change: its shard and its position in the edge's order, as in `3.17`. It is never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,12 +117,13 @@ impl Replica {
     fn stranded_in(&self, range: &KeyRange, limit: usize) -> Result<Vec<StrandedChange>, Error> {
         let listed = self.table.scan(range, Limit { rows: limit, bytes: STRANDED_PAGE_BYTES })?.into_iter().map(
             |(key, value)| {
-                let (slot, Stranded { entry, refusal, collection }) =
-                    (keys::stranded::ROWS.decode_key(&key)?, keys::stranded::ROWS.decode(&value)?);
+                let (slot, stranded) = (keys::stranded::ROWS.decode_key(&key)?, keys::stranded::ROWS.decode(&value)?);
+                let present = self.collection_of(&stranded)?.map(|known| known.name.clone());
+                let Stranded { entry, refusal, collection } = stranded;
                 let change = entry.change()?;
                 Ok(StrandedChange {
                     id: slot.into(),
-                    collection: self.known.by_id(change.collection).map(|known| known.name.clone()).or(collection),
+                    collection: collection.or(present),
                     key: change.key,
                     time_ms: change.time_ms,
                     operation: entry.operation,
@@ -129,15 +134,26 @@ impl Replica {
         listed.collect()
     }
 
+    /// The collection of a stranded change, if it still exists. The id alone does not tell, because a restored core gives the
+    /// ids of lost collections to new ones.
+    fn collection_of(&self, stranded: &Stranded) -> Result<Option<Arc<Collection>>, Error> {
+        let is_same = |known: &&Arc<Collection>| match &stranded.collection {
+            Some(name) => *name == known.name,
+            None => stranded.refusal.kind != COLLECTION_GONE,
+        };
+        Ok(self.known.by_id(stranded.entry.place()?.collection).filter(is_same).cloned())
+    }
+
     /// Applies the operation of a stranded change to the document as readers see it now, and puts it into the outbox as
     /// a new change. If that fails, the change stays stranded.
     ///
     /// # Errors
     /// [`RequestError`].
     pub fn retry_stranded(&mut self, id: StrandedId) -> Result<Retried, RequestError> {
-        let Stranded { entry, .. } = self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
+        let stranded = self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
+        let (collection, entry) = (self.collection_of(&stranded)?, stranded.entry);
         let change = entry.change()?;
-        let Some(collection) = self.known.by_id(change.collection).cloned() else {
+        let Some(collection) = collection else {
             let detail = format!("the collection of change {id} was deleted: export the change and write it elsewhere");
             return Err(Problem::new(ProblemKind::CollectionNotFound, detail).into());
         };

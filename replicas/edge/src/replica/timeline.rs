@@ -16,6 +16,7 @@ use skerry_model::{CollectionId, ShardId};
 use skerry_store::Limit;
 
 use super::known::ClusterView;
+use super::stranded::COLLECTION_GONE;
 use super::{Error, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
@@ -76,7 +77,8 @@ impl Replica {
             let begins = FeedPosition::new(cursor, CopyMode::Compared);
             self.set_position(CursorRole::Main, id, FeedPosition { returning: true, ..begins });
         }
-        let lost = lost_collections(&before, &catalog);
+        let mut lost = lost_collections(&before, &catalog);
+        lost.extend(self.reused_ids(&catalog));
         self.strand_of_lost_collections(&lost)?;
         self.replace_catalog(&catalog)?;
         // The restored core may have collections that were deleted later.
@@ -208,6 +210,16 @@ impl Replica {
         Ok(())
     }
 
+    /// Ids of deleted collections with pending changes, which a restored core may have given to other collections. The
+    /// names of deleted collections are only known until the edge restarts.
+    fn reused_ids(&self, catalog: &Catalog) -> BTreeSet<CollectionId> {
+        let is_restored = |id: &CollectionId| {
+            catalog.collections.iter().any(|found| found.id == *id && self.former_names.get(id) == Some(&found.name))
+        };
+        let ids = self.pending.keys().map(|place| place.collection);
+        ids.filter(|id| self.known.by_id(*id).is_none() && !is_restored(id)).collect()
+    }
+
     /// Strands all unsent changes of these collections.
     fn strand_of_lost_collections(&mut self, lost: &BTreeSet<CollectionId>) -> Result<(), Error> {
         let of_lost = self.pending.iter().filter(|(place, _)| lost.contains(&place.collection));
@@ -220,7 +232,7 @@ impl Replica {
                 self.take_waiting(pending.slot, bytes);
                 self.forget_pending(&place, pending.slot);
                 let detail = "the restored core does not have the collection".to_owned();
-                self.strand(pending.slot, entry, Refusal { kind: "collection-gone".to_owned(), detail });
+                self.strand(pending.slot, entry, Refusal { kind: COLLECTION_GONE.to_owned(), detail });
             }
         }
         Ok(())

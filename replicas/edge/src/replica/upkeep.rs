@@ -7,6 +7,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skerry_channel::message::Catalog;
 use skerry_model::policy::Policy;
 use skerry_model::{CollectionId, PluginDigest, PluginName};
 use skerry_store::{KeyRange, Limit};
@@ -91,6 +92,21 @@ impl Replica {
         });
         let missing: BTreeSet<_> = named.filter(|(_, digest)| !self.components.contains(digest)).collect();
         missing.into_iter().collect()
+    }
+
+    /// The missing plugins with which a newer catalog replaces stored ones. They are fetched before that catalog is
+    /// taken, so that the edge can write with the old versions until it has the new ones.
+    #[must_use]
+    pub fn missing_replacements(&self, next: &Catalog) -> Vec<(PluginName, PluginDigest)> {
+        if next.version <= self.known.catalog {
+            return Vec::new();
+        }
+        let replacements = next.collections.iter().filter_map(|collection| {
+            let Policy::Plugin { name, .. } = &collection.policy else { return None };
+            let (old, new) = (self.known.by_id(collection.id)?.plugin?, collection.plugin?);
+            (self.components.contains(&old) && !self.components.contains(&new)).then(|| (name.clone(), new))
+        });
+        replacements.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Plugins whose components are stored.

@@ -102,7 +102,7 @@ impl Replica {
         })?;
         if !self.known.subscription.covers(&at.collection, &at.key) {
             return Err(not_here(format!(
-                "the subscription of this edge does not include {} in {}: write it at {}",
+                "the subscription or the rights of this edge do not include {} in {}: write it at {}",
                 at.key, at.collection, self.known.core
             )));
         }

@@ -76,6 +76,9 @@ pub enum Error {
     /// The document has never been at the version that the caller named.
     #[error("the base version does not belong to this document")]
     UnknownBase,
+    /// The delta belongs to a document that others have deleted, and the key has a new one.
+    #[error("the document was deleted and created again meanwhile")]
+    CreatedAgain,
     /// The policy refuses the write or the delta.
     #[error("{reason}")]
     Refused {
@@ -328,7 +331,7 @@ pub trait MergeDocument: Send {
     /// this document's epoch.
     ///
     /// # Errors
-    /// [`Error::Refused`] when others have deleted the document and created it again.
+    /// [`Error::CreatedAgain`] when others have deleted the document and created it again.
     fn repeat(
         &mut self,
         delta: &Delta,

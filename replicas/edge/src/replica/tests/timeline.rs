@@ -246,6 +246,8 @@ fn changes_to_a_lost_collection_are_stranded() {
     let found: Vec<_> = stranded.iter().map(|work| (work.key.as_str(), work.refusal.kind.as_str())).collect();
     assert_eq!(found, [("one", "collection-gone"), ("two", "collection-gone")]);
     assert_eq!(edge.replica().counts().documents, 0);
+    assert_eq!(stranded[0].collection.as_ref().unwrap().as_str(), "orders");
+    edge.replica().retry_stranded(stranded[0].id).expect_err("it would write to returns");
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub(super) const ANCHOR_CHARACTERS: usize = 16;
 pub(super) const WORD_CHARACTERS_MAX: usize = 32;
 /// Changed words with more inserted and removed characters are other words, not corrections of the old ones.
 pub(super) const CORRECTION_STEPS_MAX: usize = 8;
-/// Other words share fewer characters in a row with the old ones by chance.
+/// A replaced word keeps only runs of at least this many characters. The old and the new word share shorter runs by chance.
 pub(super) const KEPT_CHARACTERS_MIN: usize = 5;
 /// Characters that one change removes one by one. If there are more, the whole Text is replaced.
 pub(super) const CHARACTERS_REMOVED_MAX: usize = 1 << 16;

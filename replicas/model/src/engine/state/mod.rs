@@ -149,7 +149,7 @@ impl StateDocument {
         } else if other.seen.is_in(&behind) {
             Ok((self.state_or_empty()?, self.policy.empty()?))
         } else {
-            Err(created_again())
+            Err(Error::CreatedAgain)
         }
     }
 
@@ -175,7 +175,7 @@ impl StateDocument {
         }
         builds_on_what_is_here(made, &seen)?;
         if !self.behind().is_empty() {
-            return Err(created_again());
+            return Err(Error::CreatedAgain);
         }
         let (own, change) = (self.state_or_empty()?, self.migrated(*state_version, change)?);
         check(&own, &change)?;
@@ -363,7 +363,7 @@ impl MergeDocument for StateDocument {
             // folder has written to the document, or if a restored core has lost what the writer saw.
             match self.merge_from(&delta, author, context.time_ms) {
                 Ok(_) => return Ok(Repeated::Made(delta)),
-                Err(Error::Refused { reason }) if reason == CREATED_AGAIN => return Err(created_again()),
+                Err(Error::CreatedAgain) => return Err(Error::CreatedAgain),
                 Err(_) => {}
             }
         }
@@ -454,12 +454,6 @@ fn builds_on_what_is_here(made: &LastOperation, seen: &VersionVector) -> Result<
     Err(Error::Refused {
         reason: format!("it builds on {named} of {author}, which was refused or is not the last one here"),
     })
-}
-
-const CREATED_AGAIN: &str = "the document was deleted and created again meanwhile";
-
-fn created_again() -> Error {
-    Error::Refused { reason: CREATED_AGAIN.to_owned() }
 }
 
 impl From<PluginError> for Error {

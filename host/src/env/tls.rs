@@ -44,7 +44,7 @@ impl TlsFiles {
         let paths = [&self.authority, &self.own.certificate, &self.own.key];
         let files: Vec<_> = paths.into_iter().map(|path| PemFile::read(path)).collect::<Result<_, _>>()?;
         Ends::new(&files, address)?;
-        files[1].check_expiry()
+        files[1].check_chain_expiry()
     }
 }
 

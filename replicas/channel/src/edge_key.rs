@@ -1,6 +1,8 @@
 //! The keys of edges. Each request of an enrolled edge carries a JWT (RFC 7519) that its own key has signed (EdDSA, RFC
 //! 8037). The core only knows the public key, and a JWT that somebody copies is worthless after some minutes.
 
+use std::time::Duration;
+
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error as JwtError, ErrorKind};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, dangerous};
@@ -10,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use signature::{Signer, Verifier};
 use skerry_model::{ClusterId, Origin, PublicKey};
 
-use crate::limits::{JWT_CHARS_MAX, JWT_LIFETIME_MAX};
+use crate::limits::{JWT_CHARS_MAX, JWT_EARLY_MAX, JWT_LIFETIME_MAX};
 
 /// What a JWT says.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 struct Claims {
     /// The name of the edge.
     sub: Origin,
@@ -21,6 +23,14 @@ struct Claims {
     aud: ClusterId,
     /// When it expires, in seconds since 1970.
     exp: u64,
+}
+
+/// The claims as other libraries may write them: times can have fractions. jsonwebtoken checks `aud`, which can be a list.
+#[derive(Debug, Clone, Deserialize)]
+struct Received {
+    sub: Origin,
+    exp: f64,
+    nbf: Option<f64>,
 }
 
 /// Why a key cannot be used.
@@ -97,14 +107,15 @@ pub enum BadJwt {
         "it was signed with another key or for another cluster: if another device has taken the name, enrol this one again"
     )]
     Invalid,
-    #[error("it has expired, or expires in more than {} minutes: check the clock of the edge", JWT_LIFETIME_MAX.as_secs() / 60)]
+    #[error("it is not valid yet, has expired, or expires in more than {} minutes: check the clock of the edge", JWT_LIFETIME_MAX.as_secs() / 60)]
     Untimely,
 }
 
 /// The edge that a JWT names. Nothing is proved yet.
 #[must_use]
 pub fn claimed_name(jwt: &str) -> Option<Origin> {
-    let claims = Some(jwt).filter(|jwt| jwt.len() <= JWT_CHARS_MAX).map(dangerous::insecure_decode_claims::<Claims>)?;
+    let claims =
+        Some(jwt).filter(|jwt| jwt.len() <= JWT_CHARS_MAX).map(dangerous::insecure_decode_claims::<Received>)?;
     claims.ok().map(|claims| claims.sub)
 }
 
@@ -119,11 +130,13 @@ pub fn verify(jwt: &str, key: &PublicKey, cluster: ClusterId, now_ms: u64) -> Re
     rules.set_required_spec_claims(&["aud", "exp", "sub"]);
     // The core's clock decides, not the one of this process.
     rules.validate_exp = false;
-    let decoded = jsonwebtoken::decode::<Claims>(jwt, &DecodingKey::from_ed_der(key.as_bytes()), &rules);
-    let Claims { exp, .. } = decoded.map_err(|_| BadJwt::Invalid)?.claims;
+    let decoded = jsonwebtoken::decode::<Received>(jwt, &DecodingKey::from_ed_der(key.as_bytes()), &rules);
+    let Received { exp, nbf, .. } = decoded.map_err(|_| BadJwt::Invalid)?.claims;
+    let seconds = |time| Duration::try_from_secs_f64(time).map_or(u64::MAX, |time| time.as_secs());
+    let (exp, begins) = (seconds(exp), nbf.map_or(0, seconds).saturating_sub(JWT_EARLY_MAX.as_secs()));
     let now = now_ms / 1_000;
     // Rounding may add a second.
-    let is_timely = now < exp && exp <= now.saturating_add(JWT_LIFETIME_MAX.as_secs() + 1);
+    let is_timely = begins <= now && now < exp && exp <= now.saturating_add(JWT_LIFETIME_MAX.as_secs() + 1);
     if is_timely { Ok(exp.saturating_mul(1_000)) } else { Err(BadJwt::Untimely) }
 }
 
@@ -221,14 +234,29 @@ mod tests {
         assert!(!format!("{:?}", key()).contains("9d61"));
     }
 
-    #[track_caller]
-    fn check_refused(header: &str, claims: &str, signed: bool) {
+    fn verified(header: &str, claims: &str, signed: bool) -> Result<u64, BadJwt> {
         let message = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header), BASE64_URL_SAFE_NO_PAD.encode(claims));
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key().as_pkcs8()).unwrap();
         let signature =
             if signed { BASE64_URL_SAFE_NO_PAD.encode(pair.sign(message.as_bytes())) } else { String::new() };
-        let jwt = format!("{message}.{signature}");
-        assert_eq!(verify(&jwt, &key().public(), CLUSTER, NOW_MS), Err(BadJwt::Invalid), "{header} {claims}");
+        verify(&format!("{message}.{signature}"), &key().public(), CLUSTER, NOW_MS)
+    }
+
+    #[track_caller]
+    fn check_refused(header: &str, claims: &str, signed: bool) {
+        assert_eq!(verified(header, claims, signed), Err(BadJwt::Invalid), "{header} {claims}");
+    }
+
+    #[test]
+    fn claims_may_have_every_form_of_rfc_7519() {
+        let now = NOW_MS / 1_000;
+        let with = |claims: String| verified(r#"{"alg":"EdDSA"}"#, &format!(r#"{{"sub":"shop-1",{claims}}}"#), true);
+        let (audience, expiry) = (format!(r#""aud":"{CLUSTER}""#), format!(r#""exp":{}"#, now + 60));
+        assert_eq!(with(format!(r#""aud":["other","{CLUSTER}"],{expiry}"#)), Ok(NOW_MS + 60_000));
+        assert_eq!(with(format!(r#""aud":["other"],{expiry}"#)), Err(BadJwt::Invalid));
+        assert_eq!(with(format!("{audience},{expiry}.5")), Ok(NOW_MS + 60_000));
+        assert_eq!(with(format!(r#"{audience},{expiry},"nbf":{}"#, now + 5)), Ok(NOW_MS + 60_000));
+        assert_eq!(with(format!(r#"{audience},{expiry},"nbf":{}"#, now + 3_600)), Err(BadJwt::Untimely));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use skerry_model::limits::NAME_CHARS_MAX;
 use skerry_model::{Origin, TokenName, ids};
 
-use crate::limits::ENROLMENT_CHARS_MAX;
+use crate::limits::{ADDRESS_BYTES_MAX, ENROLMENT_CHARS_MAX};
 use crate::token::Token;
 
 const PREFIX: &str = "skerry_enrol_";
@@ -113,19 +113,19 @@ impl EnrolmentToken {
     }
 }
 
-/// Why a text cannot be the authority in an enrolment token.
+/// Why URLs and an authority cannot go into an enrolment token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadAuthority {
-    /// Every device would get the key.
+    /// The file has a private key too. Every device that gets the token would get that key.
     #[error("the authority must be a certificate in PEM format, without its private key")]
     NotPublic,
+    /// The edge would use up the token, and then refuse to start.
+    #[error("an edge needs URLs without a path, such as https://core.example:7400")]
+    Url,
     /// The token would be too long to be read.
     #[error("URLs and authority have {0} bytes, the limit is {ADDRESS_BYTES_MAX}")]
     TooLong(usize),
 }
-
-/// The room for URLs and authority in a token, in bytes.
-const ADDRESS_BYTES_MAX: usize = ENROLMENT_CHARS_MAX / 2;
 
 /// Checks the URLs of core nodes and their authority, before they go into a token.
 ///
@@ -134,6 +134,11 @@ const ADDRESS_BYTES_MAX: usize = ENROLMENT_CHARS_MAX / 2;
 pub fn check_cores(cores: &[String], authority: Option<&str>) -> Result<(), BadAuthority> {
     if authority.is_some_and(|pem| pem.contains("PRIVATE KEY") || !pem.contains("BEGIN CERTIFICATE")) {
         return Err(BadAuthority::NotPublic);
+    }
+    let has_path =
+        |url: &String| url.split_once("://").is_some_and(|(_, rest)| rest.trim_end_matches('/').contains('/'));
+    if cores.iter().any(has_path) {
+        return Err(BadAuthority::Url);
     }
     let bytes = cores.iter().map(String::as_str).chain(authority).map(str::len).sum();
     if bytes > ADDRESS_BYTES_MAX { Err(BadAuthority::TooLong(bytes)) } else { Ok(()) }

@@ -37,6 +37,10 @@ pub const SUBSCRIPTION_ENTRIES_MAX: usize = 256;
 pub const RIGHTS_MAX: usize = 64;
 /// A longer text is not decoded as an enrolment token.
 pub const ENROLMENT_CHARS_MAX: usize = 16 << 10;
+/// The room for the URLs and the authority in an enrolment token, in bytes.
+pub const ADDRESS_BYTES_MAX: usize = ENROLMENT_CHARS_MAX / 2;
+/// How long before its time (`nbf`) a JWT is accepted, because clocks differ.
+pub const JWT_EARLY_MAX: Duration = Duration::from_secs(60);
 /// A longer text is not decoded as a JWT of an edge.
 pub const JWT_CHARS_MAX: usize = 1 << 10;
 /// How far a JWT may expire in the future.

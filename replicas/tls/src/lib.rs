@@ -167,10 +167,24 @@ impl PemFile {
     }
 
     /// Like [`Self::check_expiry`], and also for the intermediate certificate.
-    fn check_chain_expiry(&self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// [`Error`] names the file.
+    pub fn check_chain_expiry(&self) -> Result<(), Error> {
         self.check_expiry()?;
         if self.chain_expires().is_some_and(|expires| expires < UnixTime::now().as_secs().cast_signed()) {
             return Err(self.unfit(&"its intermediate certificate has expired"));
+        }
+        Ok(())
+    }
+
+    /// Checks that the first certificate in the file is valid already. A file without certificates passes.
+    fn check_start(&self) -> Result<(), Error> {
+        let first = self.certificates().ok().and_then(|chain| chain.into_iter().next());
+        let decoded = first.as_ref().and_then(|first| x509_parser::parse_x509_certificate(first).ok());
+        let start = decoded.map(|(_, decoded)| decoded.validity().not_before.timestamp());
+        if start.is_some_and(|start| start > UnixTime::now().as_secs().cast_signed()) {
+            return Err(self.unfit(&"it is not valid yet"));
         }
         Ok(())
     }

@@ -96,6 +96,11 @@ fn check_expiry(files: &[PemFile]) -> Result<(), Error> {
     files.iter().try_for_each(PemFile::check_chain_expiry)
 }
 
+fn check_validity(files: &[PemFile]) -> Result<(), Error> {
+    check_expiry(files)?;
+    files.iter().try_for_each(PemFile::check_start)
+}
+
 async fn watch_files<T>(
     paths: Vec<PathBuf>,
     known: watch::Sender<Vec<PemFile>>,
@@ -123,9 +128,9 @@ async fn watch_files<T>(
         let made = match files {
             Ok(files) if files == *known.borrow() => continue,
             Ok(files) => {
-                // With a clock that is years ahead, the old certificate seems to have expired too.
-                let is_old_valid = check_expiry(&known.borrow()).is_ok();
-                let checked = if is_old_valid { check_expiry(&files) } else { Ok(()) };
+                // With a clock that is years off, the old certificate seems to be invalid too.
+                let is_old_valid = check_validity(&known.borrow()).is_ok();
+                let checked = if is_old_valid { check_validity(&files) } else { Ok(()) };
                 checked.and_then(|()| make(&files)).inspect(|_| drop(known.send_replace(files)))
             }
             Err(error) => Err(error),

@@ -116,7 +116,7 @@ impl Certificates {
                 return Err(Error::Exists(there));
             }
         }
-        let Authority { issuer, chain } = self.authority()?;
+        let Authority { issuer, chain } = self.authority(output)?;
         let mut nodes = Vec::with_capacity(self.nodes.len());
         for node in &self.nodes {
             let (certificate, key) = files(&self.out, &format!("node-{}", node.id));
@@ -131,7 +131,7 @@ impl Certificates {
     }
 
     /// The authority in the output folder; creates one if there is none.
-    fn authority(&self) -> Result<Authority, Error> {
+    fn authority(&self, output: Output) -> Result<Authority, Error> {
         let (certificate, key) = files(&self.out, AUTHORITY);
         if let Some(authority) = self.authority_in(&self.out)? {
             return if self.renew_authority.is_some() { Err(Error::Exists(certificate)) } else { Ok(authority) };
@@ -150,6 +150,7 @@ impl Certificates {
             write_new(&files(&self.out, CHAIN).0, &chain, PUBLIC)?;
         }
         write_new(&certificate, &trusted, PUBLIC)?;
+        output.note(&format!("created a new authority in {}", self.out.display()));
         Ok(Authority { issuer: Issuer::new(params, pair), chain })
     }
 

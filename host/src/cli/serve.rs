@@ -368,7 +368,12 @@ impl Serve {
             member.id == self.node_id && is_same(&member.http, &listens) && is_same(&member.node, &node_addr)
         };
         if !members.iter().any(is_named) {
-            let (http, node) = (listens.to_string(), node_addr.to_string());
+            // Others cannot connect to an address that stands for all interfaces.
+            let named = |own: &HostPort| match own.to_string().parse::<SocketAddr>() {
+                Ok(address) if address.ip().is_unspecified() => format!("HOST:{}", address.port()),
+                _ => own.to_string(),
+            };
+            let (http, node) = (named(&listens), named(&node_addr));
             return Err(Error::NotAMember { id: self.node_id, http, node });
         }
         let scheme = http.scheme();

@@ -29,8 +29,8 @@ pub fn check(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that a file, if it exists, belongs to the user of this process. Otherwise its owner could not read a
-/// new version of it.
+/// Checks that a file, if it exists, belongs to the user of this process. If another user, such as root, replaced the
+/// file, the server could no longer read it.
 ///
 /// # Errors
 /// [`io::ErrorKind::PermissionDenied`].

@@ -25,7 +25,7 @@ const SPINNER_TICK: Duration = Duration::from_millis(100);
 pub(in crate::cli) struct Export {
     /// Name of the collection
     collection: CollectionName,
-    /// File to write [default: standard output]
+    /// File to write, or - for standard output [default: standard output]
     file: Option<PathBuf>,
     /// Export only documents whose key begins with this
     #[arg(long, default_value = "")]
@@ -39,7 +39,7 @@ impl Export {
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} {pos} documents, {elapsed}").expect("it parses"));
         bar.enable_steady_tick(SPINNER_TICK);
-        let exported = match &self.file {
+        let exported = match self.file.as_deref().filter(|file| *file != Path::new("-")) {
             Some(file) => self.to_file(client, file, &bar).await,
             None => self.stream(client, &bar, |lines| output.bytes(lines).map_err(Error::Output)).await,
         };

@@ -14,6 +14,8 @@ pub fn begin(variable: &str, default: &str, json: bool) {
     let filter = chosen.unwrap_or_else(|| EnvFilter::new(filter(default)));
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let logs = logs.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));
+    // Otherwise a failed write is reported with `eprintln!`, which fails too and panics in the task that logged.
+    let logs = logs.log_internal_errors(false);
     // It fails when the process logs already, as in tests. The earlier settings then stay.
     let _ = if json { logs.json().try_init() } else { logs.fmt_fields(fields()).try_init() };
 }

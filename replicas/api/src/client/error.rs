@@ -26,7 +26,7 @@ pub enum Error {
         source: reqwest::Error,
     },
     /// The connection broke after the request was sent.
-    #[error("the connection to {url} broke before the answer was complete{effect}")]
+    #[error("the connection to {url} broke before the answer was complete{effect}{}", tls_hint(.url, .source))]
     Interrupted {
         /// The URL of the node.
         url: String,
@@ -115,6 +115,13 @@ fn outcome(problem: &Problem) -> &'static str {
     }
 }
 
+/// A node with TLS answers plain HTTP with bytes that are no HTTP.
+fn tls_hint(url: &str, error: &reqwest::Error) -> &'static str {
+    let mut causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+    let is_no_http = causes.any(|cause| cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse));
+    if is_no_http && url.starts_with("http://") { "; if the node has a certificate, use https://" } else { "" }
+}
+
 /// What to do about a connection that was not opened.
 fn advice(error: &reqwest::Error) -> String {
     let causes: Vec<_> = std::iter::successors(std::error::Error::source(error), |cause| cause.source()).collect();
@@ -127,7 +134,9 @@ fn advice(error: &reqwest::Error) -> String {
     let kind = causes.iter().find_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
     let advice = match kind {
         // Only sockets have a path.
-        Some(io::ErrorKind::NotFound) => "there is no socket with this path",
+        Some(io::ErrorKind::NotFound) => {
+            "there is no socket with this path: a node opens it once a majority of its cluster runs"
+        }
         Some(io::ErrorKind::PermissionDenied) => "only the user who runs the node can open this socket",
         _ => "start it, or name another node with --url",
     };

@@ -1,0 +1,119 @@
+"""Memory, disk, open files, threads and latency over the run, and whether they are flat at its end. Needs Linux.
+
+At this load, a memtable of fjall takes half an hour or more to fill (see replicas/store/src/limits.rs). So memory may
+grow with the bytes that the memtables have received, up to their size. Journals are measured apart from other files.
+"""
+
+import collections
+import os
+import time
+from contextlib import suppress
+from pathlib import Path
+from statistics import median
+
+from findings import check, fail
+
+SAMPLES = 200
+MIDDLE, END = (4, 5), (8, 9)
+MIB = 1 << 20
+
+# From the middle to the end, the median of a measure may grow by this share plus its slack. Sizes are in MiB.
+GROWTH_SHARE_MAX = 0.1
+# Tables are merged after two memtables. Each version of a plugin keeps a file open, until 32 versions are compiled.
+NODE_SLACK = {"memory": 16, "journals": 128, "tables": 128, "files": 12, "threads": 4}
+EDGE_SLACK = {"memory": 8, "journals": 64, "tables": 128, "files": 8, "threads": 3}
+# Documents keep up to 1 MiB of changes each, and the archive has several backups of them.
+ARCHIVE_SLACK = {"tables": 8}
+# fjall frees a flushed memtable only when the next one is full, so each counts twice.
+NODE_MEMTABLES, EDGE_MEMTABLES = 2 * (64 + 16 + 16), 2 * 64
+# The memory that a MiB of journal takes in a memtable.
+MEMTABLE_FACTOR = 1.5
+
+COLUMNS = ("memory", "journals", "tables", "files", "threads")
+REQUESTS = ("node read", "node write", "edge read", "edge write")
+
+
+def disk(folder):
+    """Counts used blocks, because a journal is a sparse file."""
+    sizes = {"journals": 0, "tables": 0}
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with suppress(FileNotFoundError):
+                size = os.stat(f"{parent}/{name}").st_blocks * 512 / MIB
+                sizes["journals" if name.endswith(".jnl") else "tables"] += size
+    return sizes
+
+
+def process(pid):
+    """The memory is the resident set without mapped files, such as the program."""
+    status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+    memory = int(status["RssAnon"].split()[0]) / 1_024
+    return {"memory": memory, "threads": int(status["Threads"]), "files": len(os.listdir(f"/proc/{pid}/fd"))}
+
+
+class Measures:
+    def __init__(self, cluster, timings, seconds):
+        self.cluster, self.timings, self.seconds = cluster, timings, seconds
+        self.began = time.monotonic()
+        # By the name of a server, or "archive". Each sample has the `COLUMNS`, its "tenth", and "journalled":
+        # all MiB that the journals have received so far.
+        self.samples = collections.defaultdict(list)
+
+    def tenth(self, moment):
+        return (moment - self.began) * 10 // self.seconds
+
+    def watch(self, ended):
+        while not ended.wait(self.seconds / SAMPLES):
+            self.add("archive", disk(self.cluster.archive))
+            for server in self.cluster.nodes + self.cluster.edges:
+                with server.lock:
+                    if server.is_serving and server.process.poll() is not None:
+                        server.is_serving = False
+                        fail(f"{server.name} has ended with the exit code {server.process.returncode}")
+                    if server.is_serving:
+                        self.add(server.name, process(server.process.pid) | disk(server.name))
+
+    def add(self, name, sample):
+        last = self.samples[name][-1] if self.samples[name] else {"journals": 0, "journalled": 0}
+        journalled = last["journalled"] + max(0, sample["journals"] - last["journals"])
+        self.samples[name].append(sample | {"journalled": journalled, "tenth": self.tenth(time.monotonic())})
+
+    def level(self, name, measure, tenths):
+        return median([sample[measure] for sample in self.samples[name] if sample["tenth"] in tenths] or [0])
+
+    def print_table(self):
+        print("\nThe highest median among nodes and among edges. Sizes in MiB, latency in ms as p50/p99.")
+        print(" " * 7, "nodes".ljust(44), "edges")
+        print("tenth", *(f"{name:>8}" for name in (*COLUMNS, *COLUMNS, "archive")), *(f"{r:>10}" for r in REQUESTS))
+        for tenth in range(10):
+            groups = self.cluster.nodes, self.cluster.edges
+            levels = [max(self.level(s.name, name, [tenth]) for s in group) for group in groups for name in COLUMNS]
+            levels.append(self.level("archive", "tables", [tenth]))
+            latencies = (f"{self.latency(label, tenth):>10}" for label in REQUESTS)
+            print(f"{tenth + 1:5}", *(f"{level:8.1f}" for level in levels), *latencies)
+        print(flush=True)
+
+    def latency(self, label, tenth):
+        times = sorted(seconds for began, kind, seconds in self.timings if (kind, self.tenth(began)) == (label, tenth))
+        return "/".join(f"{times[int(len(times) * share)] * 1_000:.0f}" for share in (0.5, 0.99)) if times else "-"
+
+    def check_flat(self):
+        problems = self.growth("archive", ARCHIVE_SLACK, 0)
+        for node in self.cluster.nodes:
+            problems += self.growth(node.name, NODE_SLACK, NODE_MEMTABLES)
+        for edge in self.cluster.edges:
+            problems += self.growth(edge.name, EDGE_SLACK, EDGE_MEMTABLES)
+        check("memory, disk, open files and threads are flat", problems)
+
+    def growth(self, name, slacks, memtables):
+        if not any(sample["tenth"] in MIDDLE for sample in self.samples[name]):
+            return [f"{name} did not run in the middle: the run is too short for this machine"]
+        journalled = self.level(name, "journalled", END) - self.level(name, "journalled", MIDDLE)
+        filled = {"memory": min(journalled, memtables) * MEMTABLE_FACTOR}
+        problems = []
+        for measure, slack in slacks.items():
+            middle, end = self.level(name, measure, MIDDLE), self.level(name, measure, END)
+            limit = middle * (1 + GROWTH_SHARE_MAX) + slack + filled.get(measure, 0)
+            if end > limit:
+                problems.append(f"{measure} of {name} rose from {middle:.1f} to {end:.1f}, the limit is {limit:.1f}")
+        return problems

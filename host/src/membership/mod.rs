@@ -126,6 +126,10 @@ impl MembershipService {
                     rest.len()
                 ));
             }
+        }
+        if let MemberStep::Remove(leaves) | MemberStep::Replace { old: leaves, .. } = step
+            && wanted.contains_key(&leaves)
+        {
             // Also removes the nodes that this one has replaced. Otherwise they would be wanted again once it is gone.
             let replaced = catalog.members.replaced.iter().filter(|(_, successor)| **successor == leaves);
             for (old, _) in replaced.filter(|(old, _)| self.0.shards().iter().all(|shard| !shard.nodes().contains(old)))

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::base::{self, Manifest, ShardRows};
 use super::names::Line;
-use super::store::Store;
+use super::store::{self, Store};
 use super::{ArchiveService, Error, Proof, refusal};
 use crate::limits::{
     ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, INVENTORY_EVERY, PROOF_LOOK_EVERY,
@@ -107,11 +107,20 @@ impl ArchiveService {
     /// leader takes every note for new, because the last one may have stopped before it made the backup.
     async fn look_for_damage(&self, store: &Store, known: &mut Bases) -> Result<(), Error> {
         if known.next_inventory <= Instant::now() {
-            self.note_loss(store).await?;
+            // A store that cannot be listed may need a new backup all the more.
+            if let Err(error) = self.note_loss(store).await {
+                tracing::warn!(%error, "cannot look for lost objects in the archive");
+            }
             known.next_inventory = Instant::now() + INVENTORY_EVERY;
         }
         if known.next_look <= Instant::now() {
             known.proof = Proof::read(store, self.line()).await?;
+            if let Some(newest) = &known.newest
+                && let Err(store::Error::Lost { object }) = store.check(&newest.object()).await
+            {
+                tracing::error!(object, "the archive has lost a manifest: making a new base backup");
+                known.newest = None;
+            }
             let note = refusal(store, self.line()).await?;
             if let Some(new) = note.as_ref().filter(|note| known.refusal.as_ref() != Some(note)) {
                 tracing::error!(why = ?new, "the archive is damaged: making a new base backup");

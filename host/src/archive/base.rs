@@ -126,6 +126,11 @@ impl Manifest {
         self.shards.iter().flat_map(|shard| &shard.chunks).map(|chunk| chunk.bytes).sum()
     }
 
+    /// The name of this manifest in the store.
+    pub(super) fn object(&self) -> String {
+        manifest_name(Line { cluster: self.cluster, timeline: self.timeline }, &self.job)
+    }
+
     /// The name of a chunk.
     #[must_use]
     pub fn chunk(&self, shard: &ShardBase, number: usize) -> String {
@@ -210,9 +215,8 @@ fn next_object(rows: &mut Outgoing) -> Result<Option<([u8; 32], Bytes)>, Error> 
 /// # Errors
 /// [`Error::Store`].
 pub(super) async fn store_manifest(store: &Store, manifest: &Manifest) -> Result<(), Error> {
-    let line = Line { cluster: manifest.cluster, timeline: manifest.timeline };
     let object = serde_json::to_vec(manifest).expect("the keys of its maps are numbers");
-    Ok(store.put(&manifest_name(line, &manifest.job), object.into()).await?)
+    Ok(store.put(&manifest.object(), object.into()).await?)
 }
 
 fn manifest_name(line: Line, job: &str) -> String {

@@ -155,7 +155,7 @@ async fn refusal(store: &Store, line: Line) -> Result<Option<Bytes>, store::Erro
     match store.get(&line.refusal()).await {
         Ok(note) => Ok(Some(note)),
         Err(store::Error::Missing { .. }) => Ok(None),
-        Err(store::Error::Encryption(_)) => Ok(Some(Bytes::new())),
+        Err(store::Error::Encryption(_) | store::Error::TooLarge { .. }) => Ok(Some(Bytes::new())),
         Err(error) => Err(error),
     }
 }

@@ -168,7 +168,12 @@ fn sentence(error: &restore::Error) -> String {
         restore::Error::Route(gap @ route::Error::Gap { last, .. }) => {
             format!("{gap}; the last moment before the gap is --at {last} ({})", time(last))
         }
-        other => other.to_string(),
+        // Errors of the databases do not repeat their causes, such as a full disk.
+        other => {
+            let causes = std::iter::successors(std::error::Error::source(other), |cause| cause.source());
+            let (text, root) = (other.to_string(), causes.last().map(ToString::to_string).unwrap_or_default());
+            if text.contains(&root) { text } else { format!("{text}: {root}") }
+        }
     }
 }
 

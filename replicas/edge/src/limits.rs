@@ -96,6 +96,8 @@ pub const KEPT_BYTES_MAX: u64 = 256 << 20;
 pub const LEFT_TIMELINES_MAX: usize = 64;
 /// How many former names of an edge its folder remembers.
 pub const FORMER_NAMES_MAX: usize = 8;
+/// How many names of deleted collections an edge remembers, unless more were deleted at once.
+pub const DELETED_NAMES_MAX: usize = 256;
 /// A second fork within this time means that two copies of a folder are running, in milliseconds: an hour.
 pub const FORKS_WITHIN_MS: u64 = 60 * 60 * 1000;
 /// How many changed documents are queued for a slow application. Beyond that, it is told how many it has missed.

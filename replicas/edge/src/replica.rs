@@ -87,8 +87,7 @@ use skerry_model::policy::{MergePolicy, Resolver};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_model::{
-    CatalogVersion, CollectionId, CollectionName, DocumentKey, Incarnation, Nonce, Origin, PluginDigest, Secret,
-    ShardId, Timeline,
+    CatalogVersion, CollectionId, DocumentKey, Incarnation, Nonce, Origin, PluginDigest, Secret, ShardId, Timeline,
 };
 use skerry_store::LogDb;
 use skerry_store::fjall::FjallLog;
@@ -286,8 +285,6 @@ pub struct Replica {
     unsettled: BTreeSet<DocumentId>,
     /// Deleted collections that still have rows.
     vanished: BTreeSet<CollectionId>,
-    /// Names of deleted collections, to show with stranded changes.
-    former_names: BTreeMap<CollectionId, CollectionName>,
     /// Documents that can be read but not written here, with the reason.
     withheld: BTreeMap<DocumentId, String>,
     /// Plugins whose components are stored.
@@ -447,6 +444,7 @@ impl Replica {
                 secret: None,
                 may: None,
                 asked: None,
+                deleted: BTreeMap::new(),
             },
             Some(stored) if anew => {
                 let incarnation = new_incarnation(stored.incarnation.number.saturating_add(1));
@@ -489,7 +487,6 @@ impl Replica {
             stale: BTreeSet::new(),
             unsettled: BTreeSet::new(),
             vanished: BTreeSet::new(),
-            former_names: BTreeMap::new(),
             withheld: BTreeMap::new(),
             components: BTreeSet::new(),
             audit: Audit::default(),
@@ -743,7 +740,7 @@ impl Replica {
         let place = entry.place().ok();
         let collection = place.and_then(|place| {
             let known = self.known.by_id(place.collection).map(|collection| collection.name.clone());
-            known.or_else(|| self.former_names.get(&place.collection).cloned())
+            known.or_else(|| self.identity.deleted.get(&place.collection).cloned())
         });
         let stranded = keys::stranded::Stranded { entry, refusal, collection };
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));

@@ -315,7 +315,7 @@ impl Exchange {
         self.fetch(missing).await
     }
 
-    /// Fetches the new versions of plugins in a catalog that is not taken yet. If the connection breaks, the edge stays
+    /// Fetches the new versions of plugins in a catalog that is not taken yet. If the core is unavailable, the edge stays
     /// with its catalog and its old versions.
     async fn fetch_replacements(&self, next: Catalog) -> Result<(), Error> {
         let missing = self.owner.run(move |replica| Ok(replica.missing_replacements(&next))).await?;
@@ -323,7 +323,10 @@ impl Exchange {
             // After any other failure the catalog is taken. `fetch` then tries again and logs the reason.
             match self.core.component(&name, &digest).await {
                 Ok(component) => drop(self.store_component(digest, component).await?),
-                Err(error @ core_client::Error::Unreachable { .. }) => return Err(error.into()),
+                Err(
+                    error @ (core_client::Error::Unreachable { .. }
+                    | core_client::Error::Status { status: 429 | 500.., .. }),
+                ) => return Err(error.into()),
                 Err(_) => {}
             }
         }

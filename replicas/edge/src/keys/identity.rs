@@ -1,10 +1,12 @@
 //! The identity of this edge, and the cluster that it belongs to. One row.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use skerry_channel::rights::Rights;
 use skerry_channel::subscription::Subscription;
 use skerry_model::limits::ORIGIN_CHARS_MAX;
-use skerry_model::{ClusterId, Incarnation, Origin, Secret, Timeline, Writer};
+use skerry_model::{ClusterId, CollectionId, CollectionName, Incarnation, Origin, Secret, Timeline, Writer};
 
 use super::{RowKind, Rows};
 use crate::limits::FORMER_NAMES_MAX;
@@ -40,6 +42,9 @@ pub(crate) struct Identity {
     /// What the application wants to hold, if the edge may not read all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked: Option<Subscription>,
+    /// The names of the last deleted collections. Changes to them may still be stranded, or be sent again after a restore.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) deleted: BTreeMap<CollectionId, CollectionName>,
 }
 
 /// An earlier name of the folder.
@@ -123,6 +128,7 @@ mod tests {
             secret: None,
             may: None,
             asked: None,
+            deleted: BTreeMap::new(),
         };
         check_golden(&ROWS.key(()), "01");
         check_golden(

@@ -310,7 +310,14 @@ impl Replica {
         self.known = Arc::new((*before).clone().with_catalog(catalog));
         let known = self.known.clone();
         let gone = before.collections().filter(|collection| known.by_id(collection.id).is_none());
-        self.former_names.extend(gone.map(|collection| (collection.id, collection.name.clone())));
+        let gone: Vec<_> = gone.map(|collection| (collection.id, collection.name.clone())).collect();
+        if !gone.is_empty() {
+            while self.identity.deleted.len() + gone.len() > limits::DELETED_NAMES_MAX
+                && self.identity.deleted.pop_first().is_some()
+            {}
+            self.identity.deleted.extend(gone);
+            self.put_identity();
+        }
         self.make_engines();
         self.catalog_changed(&before)
     }

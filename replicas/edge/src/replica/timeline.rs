@@ -210,11 +210,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Ids of deleted collections with pending changes, which a restored core may have given to other collections. The
-    /// names of deleted collections are only known until the edge restarts.
+    /// Ids of deleted collections with pending changes, which a restored core may have given to other collections.
     fn reused_ids(&self, catalog: &Catalog) -> BTreeSet<CollectionId> {
         let is_restored = |id: &CollectionId| {
-            catalog.collections.iter().any(|found| found.id == *id && self.former_names.get(id) == Some(&found.name))
+            catalog
+                .collections
+                .iter()
+                .any(|found| found.id == *id && self.identity.deleted.get(id) == Some(&found.name))
         };
         let ids = self.pending.keys().map(|place| place.collection);
         ids.filter(|id| self.known.by_id(*id).is_none() && !is_restored(id)).collect()

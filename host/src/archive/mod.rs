@@ -225,10 +225,13 @@ impl ArchiveService {
         if let Some(when_full) = when_full {
             self.0.node.change_catalog(CatalogStep::SetWhenFull(when_full)).await?;
         }
-        let store = self.claim(&url).await?;
         if self.url().await?.as_ref() == Some(&url) {
+            // The store is not claimed again: an empty folder may be the mount point of a disk that is missing.
+            let store = self.open(&url).await?;
+            store.check(&self.line().about(store.is_encrypted())).await.map_err(Error::from)?;
             return Ok(self.note_loss(&store).await?);
         }
+        self.claim(&url).await?;
         self.set(Some(url)).await
     }
 

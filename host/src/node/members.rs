@@ -90,7 +90,9 @@ impl Node {
     /// Whether this node has left for good. A leader does not send the entry that removes a node to that node. So the node
     /// usually learns of it only when its peers refuse it.
     pub(crate) fn is_removed(&self) -> bool {
-        self.has_left(self.0.id) || self.0.peers.refuse_as_removed()
+        // Nodes that were removed earlier may still run, and accept this one.
+        let members: Vec<NodeId> = self.members_now().into_keys().collect();
+        self.has_left(self.0.id) || self.0.peers.refuse_as_removed(&members)
     }
 
     fn is_in_a_group(&self, node: NodeId) -> bool {

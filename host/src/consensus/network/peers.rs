@@ -179,11 +179,17 @@ impl Peers {
         self.addresses.lock().get(&node).and_then(KnownAddresses::now).cloned()
     }
 
-    /// Whether a peer has refused this node as removed, and no other peer is connected.
+    /// Whether one of these peers has refused this node as removed, and none of them is connected.
     #[must_use]
-    pub fn refuse_as_removed(&self) -> bool {
+    pub fn refuse_as_removed(&self, peers: &[NodeId]) -> bool {
         let refusal = refusal_of_removed(self.caller.node);
-        let lines: Vec<_> = self.lines.lock().values().cloned().collect();
+        let lines: Vec<_> = self
+            .lines
+            .lock()
+            .iter()
+            .filter(|((peer, _), _)| peers.contains(peer))
+            .map(|(_, line)| Arc::clone(line))
+            .collect();
         lines.iter().all(|line| line.open().is_none())
             && lines.iter().any(|line| line.refused.lock().as_ref() == Some(&refusal))
     }

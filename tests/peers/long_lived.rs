@@ -18,8 +18,9 @@ use super::figures::{create, paper, stored};
 /// The number of writes, unless `SKERRY_WRITES` says another.
 const WRITES: usize = 3_000_000;
 const PARTS: usize = 10;
-/// By the end of this part, an edge has filled the space in which it keeps acknowledged changes (256 MiB), all caches are
-/// full, and the core has deleted old versions for some minutes.
+/// The space in which an edge keeps acknowledged changes. The default of 256 MiB would fill only near the end.
+const KEPT_BYTES: u64 = 8 << 20;
+/// By the end of this part, all caches are full, and the core has deleted old versions for some minutes.
 const FULL_PART: usize = 6;
 /// Each writer waits for an answer before it writes again. So many write at each place.
 const WRITERS: usize = 32;
@@ -60,14 +61,15 @@ async fn write_all(places: &[String], numbers: std::ops::Range<usize>) {
 }
 
 #[test]
-#[ignore = "takes half an hour"]
+#[ignore = "takes half an hour or more"]
 fn long_lived_documents_stay_small() {
     let writes = std::env::var("SKERRY_WRITES").map_or(WRITES, |writes| writes.parse().unwrap());
     let mut cluster = Cluster::start_with(binaries(), 1, 1, &["--history", "5"]);
     let core = cluster.url(0);
     create(&core, "boards", &json!({ "policy": "lww" }));
     assert_eq!(http(&document(&core), "PUT", Some(&json!({}))).unwrap().0, 201);
-    let mut edges = ["one", "two"].map(|name| Edge::start(&cluster, name));
+    let options = ["--kept-bytes", &KEPT_BYTES.to_string()];
+    let mut edges = ["one", "two"].map(|name| Edge::start_with(&cluster, name, &options));
     edges.iter().for_each(Edge::synced);
     let places: Vec<_> = edges.iter().map(Edge::url).chain([core.clone()]).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -398,8 +398,8 @@ pub struct Edge {
     cores: Vec<String>,
     process: Option<Process>,
     access: Access,
-    /// The collections to hold; all if it is empty.
-    holds: Vec<String>,
+    /// More options for `skerry-edge serve`.
+    options: Vec<String>,
     /// Whether the folder says which edge this is.
     is_enrolled: bool,
 }
@@ -415,7 +415,7 @@ impl Edge {
             cores: cluster.urls(),
             process: None,
             access: cluster.access.clone(),
-            holds: Vec::new(),
+            options: Vec::new(),
             is_enrolled: false,
         }
     }
@@ -429,6 +429,15 @@ impl Edge {
     #[must_use]
     pub fn start_as(cluster: &Cluster, name: &str, folder: &str) -> Self {
         let mut edge = Self::new(cluster, name, folder);
+        edge.restart();
+        edge
+    }
+
+    /// Like [`Self::start`], with more options for `skerry-edge serve`.
+    #[must_use]
+    pub fn start_with(cluster: &Cluster, name: &str, options: &[&str]) -> Self {
+        let options = options.iter().map(ToString::to_string).collect();
+        let mut edge = Self { options, ..Self::new(cluster, name, name) };
         edge.restart();
         edge
     }
@@ -447,7 +456,7 @@ impl Edge {
     pub fn start_guarded(cluster: &Cluster, name: &str, holds: &[&str], token: Option<&str>) -> Self {
         let mut edge = Self::new(cluster, name, name);
         edge.access.token = token.map(str::to_owned);
-        edge.holds = holds.iter().map(|&collection| collection.to_owned()).collect();
+        edge.options = holds.iter().map(|collection| format!("--subscribe={collection}")).collect();
         edge.launch(&edge.cores.clone());
         edge
     }
@@ -533,7 +542,7 @@ impl Edge {
         arguments.extend(["--data".to_owned(), self.data.display().to_string()]);
         arguments.extend(["--http".to_owned(), format!("127.0.0.1:{}", self.port)]);
         arguments.extend(cores.iter().flat_map(|core| ["--core".to_owned(), core.clone()]));
-        arguments.extend(self.holds.iter().flat_map(|part| ["--subscribe".to_owned(), part.clone()]));
+        arguments.extend(self.options.iter().cloned());
         self.process = Some(Process::start_as(self.binaries.edge, &arguments, &self.access));
     }
 

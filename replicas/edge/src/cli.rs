@@ -132,6 +132,11 @@ struct Serve {
     /// what the folder held before [default: no change; a new folder holds everything]
     #[arg(long, value_name = "COLLECTION[/PREFIX]")]
     subscribe: Vec<Entry>,
+    /// Disk space for changes that the core has accepted, in bytes. The edge keeps them for a day in case the core is
+    /// restored. Beyond this limit, the oldest are deleted earlier
+    #[arg(long, default_value_t = limits::KEPT_BYTES_MAX, value_name = "BYTES")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=limits::KEPT_BYTES_MAX))]
+    kept_bytes: u64,
     /// TOML file with options under their long names, such as `data = "shop-1"`. Environment variables such as
     /// SKERRY_EDGE_DATA override it, and the command line overrides both
     #[arg(long, value_name = "FILE")]
@@ -370,6 +375,7 @@ impl Serve {
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
         })
         .await?;
+        edge.limit_kept(self.kept_bytes).await?;
         output.note(&format!("replica {} listens on {}://{address}", edge.status().replica, options.scheme()));
         let access = options.access(Arc::new(tokens.clone()));
         let asked = async {

@@ -377,6 +377,20 @@ impl Edge {
         self.owner.run(move |replica| replica.subscribe(wanted)).await
     }
 
+    /// Lowers the disk space for acknowledged changes, in bytes, until the edge is opened again. The edge keeps them for a
+    /// day in case the core is restored. The default, [`limits::KEPT_BYTES_MAX`], is also the most.
+    ///
+    /// # Errors
+    /// [`Stopped`].
+    pub async fn limit_kept(&self, bytes: u64) -> Result<(), Stopped> {
+        self.owner
+            .run(move |replica| {
+                replica.limit_kept(bytes);
+                Ok(())
+            })
+            .await
+    }
+
     /// Sends all unsent changes to the core and pulls until nothing is new. The background sync continues at the
     /// same time.
     ///

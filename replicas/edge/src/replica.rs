@@ -300,6 +300,7 @@ pub struct Replica {
     /// The running time at which the oldest kept change was acknowledged, in milliseconds; 0 if unknown, `None` if no
     /// change is kept.
     oldest_kept_ms: Option<u64>,
+    kept_bytes_max: u64,
     stranded: u64,
 }
 
@@ -496,6 +497,7 @@ impl Replica {
             latest,
             running,
             oldest_kept_ms: Some(0),
+            kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
         };
         opened.make_engines();

@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use skerry_channel::change::Change;
+use skerry_model::ShardId;
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
-use skerry_store::{Direction, Limit};
+use skerry_store::{Direction, KeyRange, Limit};
 
 use super::{Error, Replica};
 use crate::keys::outbox::OutboxEntry;
@@ -35,6 +36,11 @@ impl RunningTime {
 }
 
 impl Replica {
+    /// Lowers the limit for kept changes, until the replica is opened again. It is at most [`limits::KEPT_BYTES_MAX`].
+    pub fn limit_kept(&mut self, bytes: u64) {
+        self.kept_bytes_max = bytes.min(limits::KEPT_BYTES_MAX);
+    }
+
     /// Keeps the operation of an acknowledged change, so that it can be reapplied.
     pub(super) fn keep(&mut self, slot: OutboxSlot, entry: &OutboxEntry) {
         let now = self.running.at(self.clock.counted_ms());
@@ -59,14 +65,14 @@ impl Replica {
     pub(super) fn delete_old_kept(&mut self) -> Result<bool, Error> {
         let now = self.running.at(self.clock.counted_ms());
         let is_old = |at: u64| now.saturating_sub(at) >= limits::KEPT_MS;
-        let too_many = |tally: &keys::tally::RowCounts| tally.kept_bytes > limits::KEPT_BYTES_MAX;
+        let bytes_max = self.kept_bytes_max;
+        let too_many = |tally: &keys::tally::RowCounts| tally.kept_bytes > bytes_max;
         if !self.oldest_kept_ms.is_some_and(is_old) && !too_many(&self.tally) {
             return Ok(false);
         }
         let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
-        let rows = self.table.scan(&keys::kept::ROWS.all(), limit)?;
-        let mut left = None;
-        let mut went = false;
+        let rows = self.table.scan(&kept_since(self.oldest_kept_ms.unwrap_or(0)), limit)?;
+        let (mut left, mut went) = (None, None);
         for (key, row) in &rows {
             let (at, _) = keys::kept::ROWS.decode_key(key)?;
             if !is_old(at) && !too_many(&self.tally) {
@@ -74,16 +80,26 @@ impl Replica {
                 break;
             }
             self.forget_kept(key.clone(), row);
-            went = true;
+            went = Some(at);
         }
-        self.oldest_kept_ms = left.or_else(|| rows.last().filter(|_| went).map(|_| 0));
-        Ok(went && left.is_none())
+        self.oldest_kept_ms = left.or(went);
+        Ok(went.is_some() && left.is_none())
     }
 
     pub(super) fn forget_kept(&mut self, key: Bytes, row: &Bytes) {
         self.table.delete(key);
         self.tally.kept_bytes = self.tally.kept_bytes.saturating_sub(row.len() as u64);
         self.put_tally();
+    }
+}
+
+/// The keys of the changes that were kept at this running time or later. A scan from the first key would pass all rows that
+/// were deleted lately.
+fn kept_since(ms: u64) -> KeyRange {
+    let last = OutboxSlot { shard: ShardId::new(u16::MAX), position: u64::MAX };
+    match ms.checked_sub(1) {
+        Some(before) => keys::kept::ROWS.all().behind(keys::kept::ROWS.key((before, last)), Direction::Forward),
+        None => keys::kept::ROWS.all(),
     }
 }
 

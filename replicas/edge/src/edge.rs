@@ -452,7 +452,7 @@ impl Edge {
         read: impl FnOnce(&Reader) -> Result<T, RequestError> + Send + 'static,
     ) -> Answer<T> {
         let reader = self.reader.clone();
-        match tokio::task::spawn_blocking(move || read(&reader)).await {
+        match self.owner.blocking(move || read(&reader)).await {
             Ok(Ok(read)) => Ok(read),
             Ok(Err(error)) => {
                 Err(error.refusal().unwrap_or_else(|error| Problem::new(ProblemKind::Internal, error.to_string())))
@@ -502,7 +502,7 @@ async fn watch_disk(disk: Arc<DiskMonitor>, owner: Owner) {
         loop {
             tokio::time::sleep(DISK_LOOK_INTERVAL).await;
             let looking = Arc::clone(&disk);
-            if tokio::task::spawn_blocking(move || looking.look()).await.is_err() {
+            if owner.blocking(move || looking.look()).await.is_err() {
                 return;
             }
         }

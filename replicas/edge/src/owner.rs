@@ -54,6 +54,7 @@ pub(crate) struct Owner {
 }
 
 struct Shared {
+    runs: RunsOn,
     counts: watch::Sender<Counts>,
     changes: broadcast::Sender<Address>,
     stopped: CancellationToken,
@@ -70,6 +71,7 @@ impl Owner {
     pub(crate) fn start(replica: Replica, runs: RunsOn) -> std::io::Result<Self> {
         let (queue, queued) = mpsc::channel(limits::QUEUE_COMMANDS_MAX);
         let shared = Arc::new(Shared {
+            runs,
             counts: watch::Sender::new(replica.counts()),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
             stopped: CancellationToken::new(),
@@ -86,6 +88,18 @@ impl Owner {
             RunsOn::InTask => drop(tokio::spawn(work)),
         }
         Ok(Self { queue, shared })
+    }
+
+    /// Runs work that blocks on the disk and needs no replica. In a simulation it runs at once, because a thread would
+    /// finish at a moment that the seed does not determine.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, tokio::task::JoinError> {
+        match self.shared.runs {
+            RunsOn::InThread => tokio::task::spawn_blocking(work).await,
+            RunsOn::InTask => Ok(work()),
+        }
     }
 
     /// Runs `work`, and returns when the rows that it staged are on the disk. Waits while the queue is full.

@@ -8,15 +8,15 @@ address s3
 export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test AWS_REGION=us-east-1 AWS_ALLOW_HTTP=true
 export AWS_ENDPOINT=${URL[s3]}
 start s3 moto_server -p "${PORT[s3]}"
-PATIENCE=300 eventually curl -sf -X PUT "${URL[s3]}/root" || give_up "the S3 server does not start"
+PATIENCE=300 eventually curl -sf -X PUT "${URL[s3]}/whole" || give_up "the S3 server does not start"
 objects() { curl -s "${URL[s3]}/$1?list-type=2" | grep -oP '(?<=<Key>)[^<]*'; }
 
 core core
 must at core collection create items --policy lww
 must send core PUT items/lantern '{}'
 
-succeeds "the root of a bucket takes a backup" at core backup create --to s3://root
-succeeds "the root of a bucket is restored" skerry backup verify --from s3://root/
+succeeds "the root of a bucket takes a backup" at core backup create --to s3://whole
+succeeds "the root of a bucket is restored" skerry backup verify --from s3://whole/
 
 number=0
 for folder in 'my shop (old)' 'zürich' 'shop[1]' '~ann'; do

@@ -381,10 +381,11 @@ impl ArchiveService {
     /// Checks that a base backup and the segments after it lead to this SCN.
     async fn prove(&self, store: &Store, scn: Scn) -> Result<(), Problem> {
         let inventory = self.inventory(store).await?;
-        route::find(&inventory.bases, &inventory.logs, Some(scn)).map_err(refused)?;
         if inventory.bases.iter().any(|base| base.scn <= scn && inventory.leads_to(base, scn)) {
             return Ok(());
         }
+        // If a segment is missing, this error names the gap.
+        route::find(&inventory.bases, &inventory.logs, Some(scn)).map_err(refused)?;
         Err(refused("the store has lost a part of the last backup: make a new one with skerry backup archive URL"))
     }
 

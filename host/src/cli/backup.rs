@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::Span;
 use serde::Serialize;
@@ -17,8 +18,10 @@ use super::restore::moment::MomentText;
 use super::restore::{self, OnDamage, Source};
 use crate::archive::restore::{self as restored, Target};
 
-/// Time between two questions whether the first backup is complete.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The first and the longest pause between two questions whether the first backup is complete. The pauses grow, because the
+/// node lists the whole store for each answer.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Backup {
@@ -210,12 +213,14 @@ fn lines_of(lines: &[Line]) -> String {
 
 /// Waits until the archive has a backup.
 async fn first_backup(client: &Client) -> Result<Backups, Error> {
+    let mut pauses =
+        ExponentialBuilder::default().with_min_delay(PAUSE_MIN).with_max_delay(PAUSE_MAX).without_max_times().build();
     loop {
         let backups = client.backups().await?;
         if backups.since.is_some() {
             return Ok(backups);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(pauses.next().unwrap_or(PAUSE_MAX)).await;
     }
 }
 

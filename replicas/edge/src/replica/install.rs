@@ -175,7 +175,7 @@ impl Replica {
             self.put_identity();
         }
         self.take_rights(welcome.may)?;
-        // Otherwise the next pull brings the catalog again, and fetches its plugins first.
+        // A catalog whose plugins are missing is not taken yet. The next pull sends it again, and fetches the plugins first.
         if self.missing_replacements(&welcome.catalog).is_empty() {
             self.take_catalog(welcome.catalog)?;
         }

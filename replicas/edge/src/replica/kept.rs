@@ -72,18 +72,18 @@ impl Replica {
         }
         let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
         let rows = self.table.scan(&kept_since(self.oldest_kept_ms.unwrap_or(0)), limit)?;
-        let (mut left, mut went) = (None, None);
+        let (mut first_remaining, mut last_deleted) = (None, None);
         for (key, row) in &rows {
             let (at, _) = keys::kept::ROWS.decode_key(key)?;
             if !is_old(at) && !too_many(&self.tally) {
-                left = Some(at);
+                first_remaining = Some(at);
                 break;
             }
             self.forget_kept(key.clone(), row);
-            went = Some(at);
+            last_deleted = Some(at);
         }
-        self.oldest_kept_ms = left.or(went);
-        Ok(went.is_some() && left.is_none())
+        self.oldest_kept_ms = first_remaining.or(last_deleted);
+        Ok(last_deleted.is_some() && first_remaining.is_none())
     }
 
     pub(super) fn forget_kept(&mut self, key: Bytes, row: &Bytes) {

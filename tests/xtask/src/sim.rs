@@ -14,6 +14,9 @@ pub(crate) struct Arguments {
     /// Stop after this many minutes
     #[arg(long, default_value_t = 600)]
     minutes: u64,
+    /// Use the release profile: the seeds run faster, but without debug assertions
+    #[arg(long)]
+    release: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -26,8 +29,8 @@ pub(crate) enum Error {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
     let mut cargo = crate::cargo();
-    cargo.args(["test", "--workspace", "--test", "simulation", "--"]);
-    cargo.args(["--exact", "--nocapture", "seeds::every_seed_holds"]);
+    cargo.args(["test", "--workspace", "--test", "simulation"]).args(arguments.release.then_some("--release"));
+    cargo.args(["--", "--exact", "--nocapture", "seeds::every_seed_holds"]);
     match arguments.seed {
         Some(seed) => cargo.env("SKERRY_SEED", seed.to_string()),
         None => cargo

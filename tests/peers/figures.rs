@@ -33,7 +33,8 @@ pub(super) fn paper() -> Value {
 
 /// The size of a folder on the disk, in bytes.
 pub(super) fn stored(folder: &Path) -> u64 {
-    let entries = std::fs::read_dir(folder).unwrap().filter_map(Result::ok);
+    // A running process may delete a file or a folder at any moment.
+    let entries = std::fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);
     let sizes = entries.map(|entry| match entry.metadata() {
         Ok(data) if data.is_dir() => stored(&entry.path()),
         Ok(data) => data.len(),

@@ -2,6 +2,8 @@
 //!
 //! `cargo test --release -p skerry-tests --test peers -- --ignored long_lived` runs these tests.
 
+use std::path::PathBuf;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use reqwest::Client;
@@ -26,12 +28,34 @@ const FULL_PART: usize = 6;
 const WRITERS: usize = 32;
 /// How much more a process may hold at one time than at another.
 const SPREAD_BYTES: u64 = 64 << 20;
+/// The databases rewrite their files now and then, so the sizes go up and down. The test measures this often, and compares
+/// the peaks.
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// What a process holds, in bytes.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Held {
     disk: u64,
     memory: u64,
+}
+
+impl Held {
+    fn max(self, other: Self) -> Self {
+        Self { disk: self.disk.max(other.disk), memory: self.memory.max(other.memory) }
+    }
+}
+
+/// Waits for the work. Returns the most that each of these processes held meanwhile, in memory and in its folder.
+async fn peaks_during(work: impl Future<Output = ()>, processes: &[(u32, PathBuf); 2]) -> [Held; 2] {
+    let (mut work, mut peaks) = (pin!(work), [Held::default(); 2]);
+    loop {
+        for (peak, (process, folder)) in peaks.iter_mut().zip(processes) {
+            *peak = peak.max(Held { disk: stored(folder), memory: memory(*process, "VmRSS") });
+        }
+        if tokio::time::timeout(MEASURE_EVERY, &mut work).await.is_ok() {
+            return peaks;
+        }
+    }
 }
 
 fn document(place: &str) -> String {
@@ -74,36 +98,28 @@ fn long_lived_documents_stay_small() {
     let places: Vec<_> = edges.iter().map(Edge::url).chain([core.clone()]).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let each = writes / PARTS / places.len() / WRITERS;
+    let processes = [(cluster.process_id(0), cluster.data(0)), (edges[0].process().id(), cluster.folder().join("one"))];
     let mut held = Vec::new();
     for part in 0..PARTS {
         let began = Instant::now();
-        runtime.block_on(write_all(&places, part * each..(part + 1) * each));
+        let peaks = runtime.block_on(peaks_during(write_all(&places, part * each..(part + 1) * each), &processes));
         let took = began.elapsed().as_secs_f64();
         edges.iter().for_each(Edge::synced);
-        let folder = cluster.folder().join("one");
-        let now = [
-            Held { disk: stored(&cluster.data(0)), memory: memory(cluster.node(0).id(), "VmRSS") },
-            Held { disk: stored(&folder), memory: memory(edges[0].process().id(), "VmRSS") },
-        ];
         let [core, edge] =
-            now.map(|held| format!("{} MiB stored, {} MiB of memory", held.disk >> 20, held.memory >> 20));
+            peaks.map(|held| format!("{} MiB stored, {} MiB of memory", held.disk >> 20, held.memory >> 20));
         println!("{} writes: the last part took {took:.1} s; core: {core}; edge: {edge}", (part + 1) * writes / PARTS);
-        held.push(now);
+        held.push(peaks);
     }
     let expected: Value =
         (0..places.len() * WRITERS).map(|writer| (format!("writer-{writer}"), json!(PARTS * each - 1))).collect();
     for place in &places {
         until("all writes", || (http(&document(place), "GET", None).ok()?.1 == expected).then_some(()));
     }
-    // The databases rewrite their files now and then, so the sizes go up and down.
     for at in [0, 1] {
-        let most = |parts: &[[Held; 2]]| {
-            let all = parts.iter().map(|part| part[at]);
-            (all.clone().map(|held| held.disk).max().unwrap(), all.map(|held| held.memory).max().unwrap())
-        };
+        let most = |parts: &[[Held; 2]]| parts.iter().map(|part| part[at]).fold(Held::default(), Held::max);
         let (before, after) = (most(&held[..=FULL_PART]), most(&held[FULL_PART + 1..]));
-        assert!(after.0 < before.0 + SPREAD_BYTES, "{after:?} after {before:?}");
-        assert!(after.1 < before.1 + SPREAD_BYTES, "{after:?} after {before:?}");
+        assert!(after.disk < before.disk + SPREAD_BYTES, "{after:?} after {before:?}");
+        assert!(after.memory < before.memory + SPREAD_BYTES, "{after:?} after {before:?}");
     }
     cluster.kill(0);
     cluster.start_node(0);

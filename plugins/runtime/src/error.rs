@@ -3,6 +3,8 @@
 use skerry_model::PluginDigest;
 use skerry_model::policy::PluginError;
 
+use crate::limits::FUNCTION_VALUES_MAX;
+
 /// Why a runtime cannot start, or why a component is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -20,17 +22,23 @@ pub enum Error {
     /// Not a component, or one with WebAssembly features that the profile does not allow.
     #[error("not a WebAssembly component that may run here: {reason}")]
     Invalid { reason: String },
-    #[error("the component holds more than {max} core modules")]
+    #[error("the component has more than {max} core modules or core instances")]
     Modules { max: usize },
-    /// Compiling the component would take too much memory and time.
     #[error(
-        "function {function} of the component makes it too costly to compile: at branches and joins, its functions \
-         pass on more than {max} locals and operands in total; split large functions, or use fewer locals"
+        "a nested component may have only one instance, in the component that defines it: compose the plugin that way"
+    )]
+    Reused,
+    /// Compiling the component would take too much time.
+    #[error("the component is too costly to compile: it has too many functions, or too many branches in them")]
+    Code,
+    /// Compiling a function would take too much memory.
+    #[error(
+        "function {function} of the component makes it too costly to compile: at branches and joins, it passes on more \
+         than {FUNCTION_VALUES_MAX} locals and operands in total; split the function, or use fewer locals"
     )]
     Function {
-        /// The function at which the limit was passed, by its index in its module.
+        /// The index of the function in its module.
         function: u32,
-        max: usize,
     },
     #[error("the component imports {import}: a plugin may import nothing but types")]
     Import { import: String },

@@ -100,11 +100,26 @@ fn a_binary_is_bounded() {
 fn a_component_that_is_too_costly_to_compile_is_refused() {
     let most = RuntimeProfile::newest().core_instances;
     let modules = text(&format!("(component {})", "(core module)".repeat(most + 1)));
-    assert_eq!(refused(&modules), format!("the component holds more than {most} core modules"));
-    let (locals, loops) = ("i64 ".repeat(40_000), "loop end ".repeat(10_000));
-    let function = text(&format!("(component (core module (func) (func (local {locals}) {loops})))"));
-    assert!(function.len() < 50_000);
-    assert!(refused(&function).starts_with("function 1 of the component makes it too costly to compile: "));
+    assert_eq!(refused(&modules), format!("the component has more than {most} core modules or core instances"));
+    for branch in ["loop end ", "i32.const 0 call_indirect "] {
+        let function = format!("(func (local {}) {})", "i64 ".repeat(40_000), branch.repeat(200));
+        let component = text(&format!("(component (core module (table 1 funcref) (func) {function}))"));
+        assert!(refused(&component).starts_with("function 1 of the component makes it too costly to compile: "));
+    }
+    let functions = text(&format!("(component (core module {}))", "(func)".repeat(100_000)));
+    assert!(refused(&functions).starts_with("the component is too costly to compile: "));
+}
+
+/// With 24 levels that each instantiate the one before twice, 1,600 bytes would take gigabytes to compile.
+#[test]
+fn a_nested_component_has_only_one_instance() {
+    let once = "(component $inner) (instance (instantiate $inner))";
+    let is_reused =
+        |more: &str| refused(&text(&format!("(component $top {once} {more})"))).contains("only one instance");
+    assert!(!is_reused("(component $other) (instance (instantiate $other))"));
+    assert!(is_reused("(instance (instantiate $inner))"));
+    assert!(is_reused("(component (alias outer $top $inner (component $alias)) (instance (instantiate $alias)))"));
+    assert!(is_reused(r#"(component (import "given" (component $given)) (instance (instantiate $given)))"#));
 }
 
 #[test]

@@ -113,8 +113,7 @@ fn core_instances_are_bounded() {
     };
     assert!(with(31).call(&RuntimeProfile::newest(), &one_conflict()).is_ok());
     let refused = with(32).compile(Backend::Native, &RuntimeProfile::newest()).unwrap_err().to_string();
-    let expected = "describe() gave no answer: it has more core instances, tables or memories than the limit of 32";
-    assert_eq!(refused, expected);
+    assert_eq!(refused, "the component has more than 32 core modules or core instances");
 }
 
 /// The possible depth depends on the host, so this test compares only the reason.

@@ -188,13 +188,19 @@ impl StateDocument {
     fn sent(&self, made: LastOperation, dot: Dot, before: Option<&Bytes>, held: &CausalState) -> Delta {
         // A receiver cannot tell from a single operation which deletes its author knew of.
         let before = before.filter(|_| held.covered.is_empty());
-        // If the policy fails, the whole state has the same effect.
-        let change = before.and_then(|before| self.policy.delta(before, &held.state).ok().flatten());
+        let change = before.and_then(|before| self.checked_delta(before, &held.state));
         let state_version = held.state_version;
         match change {
             Some(change) => OperationDelta { made, dot, state_version, change }.encode(),
             None => StateDelta { made: Some(made), held: held.clone() }.encode(),
         }
+    }
+
+    /// The policy's delta, unless the policy fails, or the delta is larger than `after` or does not lead to it. The law check
+    /// can miss a wrong delta, and the operation would then be lost.
+    fn checked_delta(&self, before: &Bytes, after: &Bytes) -> Option<Bytes> {
+        let delta = self.policy.delta(before, after).ok()??;
+        (delta.len() <= after.len() && self.policy.merge(before, &delta).ok()? == after).then_some(delta)
     }
 
     fn bounded(

@@ -194,6 +194,58 @@ fn compare_deltas_with_states(engine: &StateEngine, steps: &[(usize, bool, Value
     }
 }
 
+/// A counter with a `delta` that is computed from the states before and after an operation.
+struct WithDelta(fn(&Bytes, &Bytes) -> Bytes);
+
+impl MergePolicy for WithDelta {
+    fn digest(&self) -> Option<PluginDigest> {
+        None
+    }
+
+    fn state_version(&self) -> u32 {
+        Counter.state_version()
+    }
+
+    fn empty(&self) -> Result<Bytes, PluginError> {
+        Counter.empty()
+    }
+
+    fn apply(&self, state: &Bytes, operation: &Value, context: &OperationContext<'_>) -> Result<Bytes, PluginError> {
+        Counter.apply(state, operation, context)
+    }
+
+    fn merge(&self, a: &Bytes, b: &Bytes) -> Result<Bytes, PluginError> {
+        Counter.merge(a, b)
+    }
+
+    fn view(&self, state: &Bytes) -> Result<serde_json::Map<String, Value>, PluginError> {
+        Counter.view(state)
+    }
+
+    fn migrate(&self, from: u32, state: &Bytes) -> Result<Bytes, PluginError> {
+        Counter.migrate(from, state)
+    }
+
+    fn delta(&self, before: &Bytes, after: &Bytes) -> Result<Option<Bytes>, PluginError> {
+        Ok(Some(self.0(before, after)))
+    }
+}
+
+#[test]
+fn a_wrong_delta_of_a_policy_loses_no_operation() {
+    let lacks_the_operation = WithDelta(|before, _| before.clone());
+    let is_too_large = WithDelta(|_, after| [&after[..], &[b' '; 1_000]].concat().into());
+    for engine in [engine(lacks_the_operation), engine(is_too_large)] {
+        let (mut till, mut core, author) = (engine.empty(), engine.empty(), author("till-1", 1));
+        for _ in 0..2 {
+            let delta = operate(&mut till, &author, json!({ "inc": 5 }));
+            assert!(delta.0.len() < 1_000, "{} bytes", delta.0.len());
+            core.merge_from(&delta, &author, AT_MS).unwrap();
+        }
+        check(core.as_ref(), &json!({ "value": 10 }));
+    }
+}
+
 #[test]
 fn a_new_epoch_keeps_the_view_and_forgets_who_wrote() {
     for (policy, operation) in [(engine(Counter), json!({ "inc": -3 })), (engine(Set), json!({ "add": [1] }))] {

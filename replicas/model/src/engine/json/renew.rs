@@ -22,7 +22,7 @@ use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, REPLICA_ACTOR_BYTES, marks, tab
 use crate::document;
 use crate::engine::{Author, Delta, Error, MergeDocument as _, WriteContext};
 use crate::ids::Writer;
-use crate::limits::{HISTORY_BYTES_MIN, HISTORY_GROWTH};
+use crate::limits::{DOCUMENT_DEPTH_MAX, HISTORY_BYTES_MIN, HISTORY_GROWTH};
 use crate::policy::Chooser;
 
 /// One value of an open conflict.
@@ -227,6 +227,11 @@ impl Source<'_> {
         let source = self.reader.document;
         let kind = source.object_type(from)?;
         if kind == ObjType::Text {
+            // The view does not show what is inside a block of a Text, so nothing has limited its depth. Automerge copies
+            // blocks recursively, which could overflow the stack.
+            if nests_deeper(source, from, DOCUMENT_DEPTH_MAX) {
+                return target.update_text(into, source.text(from)?);
+            }
             return target.update_spans(into, UpdateSpansConfig::default(), source.spans(from)?);
         }
         let is_list = kind == ObjType::List;
@@ -259,6 +264,12 @@ impl Source<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether an object contains more than this many levels of other objects.
+fn nests_deeper(document: &Automerge, object: &ObjId, levels: usize) -> bool {
+    let mut inner = document.values(object).filter(|(value, _)| value.is_object());
+    inner.any(|(_, id)| levels == 0 || nests_deeper(document, &id, levels - 1))
 }
 
 fn has(document: &Automerge, object: &ObjId, name: &str) -> bool {

@@ -38,6 +38,20 @@ fn take(replica: &mut Replica, mut client: AutoCommit) {
 }
 
 #[test]
+fn a_very_deep_block_in_a_text_does_not_overflow_the_stack() {
+    let mut one = Replica::new(&templated(), "one");
+    one.put(json!({"title": "x"}));
+    let mut client = client_of(&one);
+    let text = client.put_object(ROOT, "rich", ObjType::Text).unwrap();
+    client.splice_text(&text, 0, 0, "two blocks").unwrap();
+    let block = client.split_block(&text, 3).unwrap();
+    (0..5_000).fold(block, |outer, _| client.put_object(&outer, "inner", ObjType::Map).unwrap());
+    take(&mut one, client);
+    let next = next_epoch(&one.document, Chooser::Lww);
+    assert_eq!(next.view(Chooser::Lww).unwrap(), one.view(Chooser::Lww));
+}
+
+#[test]
 fn a_document_that_is_written_for_years_keeps_a_short_history() {
     let mut one = Replica::new(&templated(), "one");
     let (core, mut renewals) = (author("core"), 0);

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::limits::{
     ACTOR_BYTES_MAX, CHANGE_NAME_BYTES_MAX, CHANGE_OPERATIONS_MAX, CLIENT_CHANGES_MAX, CLIENT_HASHES_MAX,
-    CLIENT_SUMMARIES_MAX, DEPENDENCIES_MAX, FREE_OPERATIONS_MAX,
+    CLIENT_SUMMARIES_MAX, DECODED_MAX, DEPENDENCIES_MAX, FREE_OPERATIONS_MAX,
 };
 use super::within;
 use crate::engine::Error;
@@ -36,17 +36,33 @@ const DELETE: u64 = 3;
 /// The action code of a mark, which starts or ends the formatting of a text.
 const MARK: u64 = 7;
 
-/// Decodes a change from an untrusted sender.
+/// Decodes the changes of one message or delta from an untrusted sender, and limits the work for all of them together.
+#[derive(Default)]
+pub(super) struct Decoder {
+    /// Operations and predecessors so far.
+    decoded: usize,
+}
+
+impl Decoder {
+    /// # Errors
+    /// [`Error::Malformed`] when the change is damaged or invalid. [`Error::Limit`] when it would become too large.
+    pub(super) fn decode(&mut self, chunk: &[u8]) -> Result<Change, Error> {
+        self.decoded = self.decoded.saturating_add(look_through(chunk)?);
+        within("the operations and predecessors of changes that arrive together", self.decoded, DECODED_MAX)?;
+        let change = read(chunk)?;
+        if has_marks(chunk)? {
+            check_marks(&change)?;
+        }
+        Ok(change)
+    }
+}
+
+/// Decodes a single change from an untrusted sender.
 ///
 /// # Errors
-/// [`Error::Malformed`] when the change is damaged or invalid. [`Error::Limit`] when it would become too large.
+/// The same as [`Decoder::decode`].
 pub(super) fn decode(chunk: &[u8]) -> Result<Change, Error> {
-    look_through(chunk)?;
-    let change = read(chunk)?;
-    if has_marks(chunk)? {
-        check_marks(&change)?;
-    }
-    Ok(change)
+    Decoder::default().decode(chunk)
 }
 
 /// Checks that each end of a text's formatting comes right after its beginning. Automerge relies on it.
@@ -230,24 +246,30 @@ fn columns(chunk: &[u8]) -> Result<Vec<(u64, Input<'_>)>, Error> {
     columns.into_iter().map(|(specification, length)| Ok((specification, Input(input.take(length)?)))).collect()
 }
 
-/// Checks everything that determines how much memory a change uses once it is decoded.
-fn look_through(chunk: &[u8]) -> Result<(), Error> {
-    let (mut names, mut operations, mut values) = (0_usize, 0_usize, 0_usize);
+/// Checks everything that determines how much memory a change uses once it is decoded. Returns the number of its
+/// operations and predecessors.
+fn look_through(chunk: &[u8]) -> Result<usize, Error> {
+    let (mut names, mut operations, mut values, mut entries) = (0_usize, 0_usize, 0_usize, 0_usize);
+    let mut count = |what, found| {
+        entries = entries.saturating_add(found);
+        within(what, found, CHANGE_OPERATIONS_MAX)
+    };
     for (specification, column) in columns(chunk)? {
         match specification {
             deflated if deflated & DEFLATED != 0 => return Err(malformed("it has a compressed column")),
             ACTION => {
-                within("a change's operations", column.total(Input::one)?, CHANGE_OPERATIONS_MAX)?;
+                count("a change's operations", column.total(Input::one)?)?;
                 operations = column.total(Input::addition)?;
             }
             VALUES => values = column.0.len(),
-            PREDECESSORS => within("a change's predecessors", column.total(Input::length)?, CHANGE_OPERATIONS_MAX)?,
+            PREDECESSORS => count("a change's predecessors", column.total(Input::length)?)?,
             KEY_STRING | MARK_NAME => names = names.saturating_add(column.total(Input::text)?),
             _ => {}
         }
     }
     within("a change's operations without a value", operations.saturating_sub(values), FREE_OPERATIONS_MAX)?;
-    within("the names of a change's fields", names, CHANGE_NAME_BYTES_MAX)
+    within("the names of a change's fields", names, CHANGE_NAME_BYTES_MAX)?;
+    Ok(entries)
 }
 
 /// The number of operations in a change.
@@ -401,6 +423,14 @@ pub(super) mod tests {
     #[test]
     fn changes_written_by_automerge_are_accepted() {
         assert_eq!(decode(&written()).unwrap().len(), 40);
+    }
+
+    #[test]
+    fn the_changes_of_one_message_share_a_limit() {
+        let mut decoder = Decoder { decoded: DECODED_MAX - 79 };
+        decoder.decode(&written()).unwrap();
+        let refused = decoder.decode(&written()).unwrap_err().to_string();
+        assert!(refused.contains("changes that arrive together"), "{refused}");
     }
 
     #[test]

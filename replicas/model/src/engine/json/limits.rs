@@ -16,6 +16,9 @@ pub(super) const ACTOR_BYTES_MAX: usize = 64;
 pub(super) const FREE_OPERATIONS_MAX: usize = DOCUMENT_BYTES_MAX / 3 + 1;
 /// Operations in the whole history of one document. Each uses about 40 bytes of memory.
 pub(super) const HISTORY_OPERATIONS_MAX: usize = 4 << 20;
+/// Operations and their predecessors in all changes of one sync message or delta, known changes included. A hundred bytes
+/// can stand for a million operations, and decoding them takes a fifth of a second.
+pub(super) const DECODED_MAX: usize = 2 * HISTORY_OPERATIONS_MAX;
 /// The largest number of bytes that one byte of DEFLATE data can inflate to.
 pub(super) const INFLATION_MAX: usize = 1_032;
 /// Size of a corrected time in a saved document, in bytes.

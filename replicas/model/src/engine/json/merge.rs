@@ -105,9 +105,9 @@ impl JsonDocument {
         }
         let mut admitted =
             Admitted { changes: Vec::new(), counters: BTreeMap::new(), actors: BTreeMap::new(), counter: self.counter };
-        let mut extent = self.extent();
+        let (mut extent, mut decoder) = (self.extent(), chunk::Decoder::default());
         for chunk in chunks {
-            let change = if sender.is_some() { chunk::decode(chunk)? } else { chunk::read(chunk)? };
+            let change = if sender.is_some() { decoder.decode(chunk)? } else { chunk::read(chunk)? };
             if admitted.counters.contains_key(&change.hash()) || self.knows(&change.hash()) {
                 continue;
             }

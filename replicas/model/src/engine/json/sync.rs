@@ -17,7 +17,7 @@ use automerge::{ActorId, Automerge, Change, ChangeHash, ROOT};
 use flate2::read::DeflateDecoder;
 
 use super::bytes::Changes;
-use super::chunk::{self, malformed};
+use super::chunk::{self, Decoder, malformed};
 use super::limits::{CLIENT_EARLY_BYTES_MAX, CLIENT_INFLATED_BYTES_MAX};
 use super::merge::guarded;
 use super::{JsonDocument, within};
@@ -69,11 +69,11 @@ impl ClientMessage {
             return Err(Error::Malformed { what: MESSAGE, reason });
         }
         let chunks = std::mem::replace(&mut message.changes, ChunkList::empty());
-        let mut room = CLIENT_INFLATED_BYTES_MAX;
+        let (mut decoder, mut room) = (Decoder::default(), CLIENT_INFLATED_BYTES_MAX);
         let decode = |chunk: &[u8]| {
             let chunk = inflated(chunk, room)?;
             room = room.saturating_sub(chunk.len());
-            chunk::decode(&chunk)
+            decoder.decode(&chunk)
         };
         let changes: Vec<_> = chunks.iter().map(decode).collect::<Result<_, Error>>()?;
         let brought_changes = !changes.is_empty();

@@ -1,10 +1,10 @@
 //! `GET /v1/audit`, and the middleware that records who has changed the cluster.
 
+use axum::Router;
 use axum::extract::{Extension, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use axum::routing::get;
-use axum::{Json, Router};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::access::Principal;
@@ -12,6 +12,7 @@ use skerry_api::bodies::{Audit, AuditEntry};
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_api::serve::Client;
 use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};

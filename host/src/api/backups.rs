@@ -1,14 +1,15 @@
 //! `/v1/backups` and `/v1/restore-points`.
 
+use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{delete, get, put};
-use axum::{Json, Router};
 use skerry_api::bodies::{ArchiveSpec, Backup, Backups, NewBackup, NewRestorePoint, RestorePoint, RestorePoints};
 use skerry_api::extract::Named;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{RestorePointName, Scn, Timeline};
 

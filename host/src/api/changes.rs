@@ -106,5 +106,6 @@ fn event(line: &Line) -> Result<Event, Problem> {
         Line::Change(_) => Event::default().event("change"),
         Line::Position { cursor, .. } => Event::default().event("position").id(cursor),
     };
-    event.json_data(line).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))
+    let data = serde_json::to_string(line).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
+    Ok(event.data(data))
 }

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use openraft::async_runtime::WatchReceiver;
 use skerry_api::bodies::{Cluster, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::NodeId;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 

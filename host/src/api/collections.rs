@@ -1,9 +1,9 @@
 //! `/v1/collections` and `/v1/collections/{c}`.
 
+use axum::Router;
 use axum::extract::{DefaultBodyLimit, Extension, State};
 use axum::http::StatusCode;
 use axum::routing::get;
-use axum::{Json, Router};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::bodies::{Collection, CollectionSpec, Collections};
@@ -11,6 +11,7 @@ use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::document::{self, View};
 use skerry_model::limits::{TEMPLATE_BYTES_MAX, TEXT_FIELDS_MAX};
 use skerry_model::problem::{Problem, ProblemKind};

@@ -1,14 +1,15 @@
 //! `GET /v1/conflicts`.
 
+use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use axum::{Json, Router};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::bodies::ConflictPage;
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX};

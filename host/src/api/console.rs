@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use axum::extract::{Extension, State};
 use axum::middleware::map_request;
 use axum::routing::post;
-use axum::{Json, Router};
 use futures::future::{FutureExt, select_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,7 @@ use skerry_api::bodies::ConsoleTicket;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_console::{Console, CoreOptions, Server};
 
 use super::replicas::with_whole_body;

@@ -83,7 +83,7 @@ impl Listener {
             let news = self.news();
             if self.said.as_ref() != Some(&news) {
                 self.next = Instant::now() + EVENT_INTERVAL;
-                let event = Event::default().event("news").json_data(&news).ok()?;
+                let event = Event::default().event("news").data(serde_json::to_string(&news).ok()?);
                 self.said = Some(news);
                 return Some((event, self));
             }

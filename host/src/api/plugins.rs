@@ -1,12 +1,12 @@
 //! `/v1/plugins` and `/v1/plugins/{name}`.
 
+use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use skerry_api::bodies::{Deployed, DryRun, Plugin, PluginVersion, Plugins, Rollback, RolledBack, Trial, TrialResult};
@@ -14,6 +14,7 @@ use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, OptionalJsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::problem::{Problem, ProblemKind};

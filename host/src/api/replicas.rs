@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::map_request;
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use skerry_api::bodies::{Enrol, Enrolled, Replica, Replicas};
 use skerry_api::extract::Named;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::Origin;
 use skerry_model::problem::{Problem, ProblemKind};
 

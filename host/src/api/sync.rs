@@ -1,12 +1,12 @@
 //! `POST /v1/sync`: one frame in, one frame out. A long frame may take several requests.
 
+use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, Extension, Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use futures::StreamExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -18,6 +18,7 @@ use skerry_api::memory::{REQUESTS, Reserved};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{RawBody, unreadable};
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
 use skerry_channel::message::{Answer, Request};

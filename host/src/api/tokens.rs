@@ -2,12 +2,13 @@
 
 use skerry_api::extract::Named;
 use skerry_api::openapi::OpenApi;
+use skerry_api::respond::Json;
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{delete, get};
-use axum::{Json, Router};
 use skerry_api::bodies::{NewToken, Token, TokenCreated, Tokens};
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;

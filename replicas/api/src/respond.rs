@@ -21,6 +21,18 @@ use crate::wire::{ListedBody, PageBody, WrittenBody, headers, media};
 /// The media type of `/metrics`.
 pub const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
+/// A response with a JSON body. It replaces `axum::Json`, whose feature is switched off: see the workspace's Cargo.toml.
+pub struct Json<T>(
+    /// The body.
+    pub T,
+);
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        plain(&self.0, Format::Json)
+    }
+}
+
 /// 200 with the document. Its version, open conflicts and fallback are in the headers.
 pub(crate) fn document(read: &Read, format: Format) -> Result<Response, ProblemResponse> {
     let mut headers = version_headers(&read.stamp)?;

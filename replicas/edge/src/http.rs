@@ -3,11 +3,11 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed, of_shared_routes, segments};
 use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
@@ -18,7 +18,7 @@ use skerry_api::metrics::ServerMetrics;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
-use skerry_api::respond::OPEN_METRICS;
+use skerry_api::respond::{Json, OPEN_METRICS};
 use skerry_api::{routes, serve};
 use skerry_channel::rights::Right;
 use skerry_channel::subscription::{BadEntry, Subscription};

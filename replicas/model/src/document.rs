@@ -11,6 +11,9 @@ use crate::limits;
 const PLAIN_DIGITS_BELOW: f64 = 1e21;
 /// How many characters of a rejected integer an error message shows.
 const INTEGER_CHARS_SHOWN: usize = 40;
+/// With some of its features, serde_json gives field names with this beginning a special meaning. A program that embeds an
+/// edge or uses the client may have these features, and such a field could overflow its stack.
+const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Why a document was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +50,12 @@ pub enum Error {
         path: String,
         /// The integer, shortened.
         number: String,
+    },
+    /// The name of a field is reserved.
+    #[error("field names that begin with {RESERVED_PREFIX} are reserved: rename the field {path}")]
+    ReservedName {
+        /// The JSON Pointer of the field.
+        path: String,
     },
 }
 
@@ -204,14 +213,17 @@ pub fn check(value: Value) -> Result<Map<String, Value>, Error> {
     }
 }
 
-/// Checks the depth and the numbers of any JSON value, such as a merge patch. `path` is the path of the value within
+/// Checks the depth, the numbers and the field names of any JSON value, such as a merge patch. `path` is the path of the value within
 /// its document.
 ///
 /// # Errors
-/// [`Error::TooDeep`] or [`Error::Integer`].
+/// [`Error::TooDeep`], [`Error::Integer`] or [`Error::ReservedName`].
 pub fn check_value<'v>(value: &'v Value, path: &mut Vec<std::borrow::Cow<'v, str>>) -> Result<(), Error> {
     if path.len() > limits::DOCUMENT_DEPTH_MAX {
         return Err(Error::TooDeep { path: pointer(path), max: limits::DOCUMENT_DEPTH_MAX });
+    }
+    if path.last().is_some_and(|name| is_reserved(name)) {
+        return Err(Error::ReservedName { path: pointer(path) });
     }
     match value {
         Value::Number(number) => {
@@ -239,6 +251,11 @@ pub fn check_value<'v>(value: &'v Value, path: &mut Vec<std::borrow::Cow<'v, str
         }),
         Value::Null | Value::Bool(_) | Value::String(_) => Ok(()),
     }
+}
+
+/// Whether no document may have a field with this name.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    name.starts_with(RESERVED_PREFIX)
 }
 
 /// The JSON Pointer (RFC 6901) for a list of field names and item indices.
@@ -328,6 +345,15 @@ mod tests {
     #[track_caller]
     fn check_refused(text: &str, expected: &str) {
         assert_eq!(parse(text.as_bytes()).unwrap_err().to_string(), expected);
+    }
+
+    /// The first case also fails if a dependency switches on the feature `raw_value` of serde_json.
+    #[test]
+    fn the_special_field_names_of_serde_json_are_refused() {
+        let expected = "field names that begin with $serde_json::private:: are reserved: \
+                        rename the field /a/$serde_json::private::RawValue";
+        check_refused(r#"{"a":{"$serde_json::private::RawValue":"[1]"}}"#, expected);
+        check_refused(r#"{"a":{"b":1,"\u0024serde_json::private::RawValue":"[1]"}}"#, expected);
     }
 
     #[test]

@@ -154,6 +154,7 @@ impl From<document::Error> for Problem {
             document::Error::Syntax(_)
             | document::Error::NotAnObject { .. }
             | document::Error::TooDeep { .. }
+            | document::Error::ReservedName { .. }
             | document::Error::Integer { .. } => ProblemKind::Malformed,
         };
         Self::new(kind, error.to_string())

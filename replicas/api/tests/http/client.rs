@@ -2,12 +2,14 @@
 
 use std::pin::pin;
 
+use axum::Router;
 use axum::routing::{get, put};
-use axum::{Json, Router};
 use futures::TryStreamExt;
 use serde_json::{Map, Value, json};
 use skerry_api::bodies::{Collection, CollectionSpec};
 use skerry_api::client::{Client, Error};
+use skerry_api::payload::JsonBody;
+use skerry_api::respond::Json;
 use skerry_api::routes;
 use skerry_model::policy::Policy;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -195,7 +197,7 @@ async fn answers_of_other_servers_are_reported_as_such() {
 
 #[tokio::test]
 async fn collections_are_put_and_the_token_is_sent() {
-    let echo = |headers: axum::http::HeaderMap, Json(spec): Json<CollectionSpec>| async move {
+    let echo = |headers: axum::http::HeaderMap, JsonBody(spec): JsonBody<CollectionSpec>| async move {
         assert_eq!(headers["authorization"], "Bearer moonlight");
         Json(Collection { name: "items".parse().unwrap(), spec, plugin: None, world: None })
     };

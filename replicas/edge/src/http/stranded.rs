@@ -1,7 +1,8 @@
 //! `/v1/stranded`: lists the changes that the core refused, and carries out what a person decides about them.
 
+use axum::Router;
 use axum::extract::{Path, State};
-use axum::{Json, Router, routing::get};
+use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -10,6 +11,7 @@ use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::edge::Edge;

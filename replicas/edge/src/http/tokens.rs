@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{delete, get};
-use axum::{Json, Router};
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use skerry_api::extract::Named;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_channel::rights::Rights;
 use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::TokenName;

@@ -301,6 +301,9 @@ impl<'a> Walk<'a> {
             let name = field.key.to_string();
             self.count(name.len() + 4)?;
             self.enter(PathStep::Field(field.key.clone()))?;
+            if document::is_reserved(&name) {
+                return Err(document::Error::ReservedName { path: self.pointer() }.into());
+            }
             let node = if field.conflict {
                 self.several(id, Prop::Map(name.clone()))?
             } else {

@@ -288,6 +288,18 @@ fn reading_a_document_that_is_too_deep_fails() {
 }
 
 #[test]
+fn reading_a_document_with_a_reserved_field_name_fails() {
+    let mut document = Automerge::new().with_actor(ActorId::from(author("one").actor));
+    let mut transaction = document.transaction();
+    transaction.put(ROOT, "$serde_json::private::RawValue", "[1]").unwrap();
+    transaction.commit_with(CommitOptions::default().with_message("one"));
+    let mut core = Replica::new(&engine(JsonSettings::default()), "core");
+    core.document.merge_from(&outside(&document.get_changes(&[])), &author("one"), START_MS).unwrap();
+    let refused = core.document.view(Chooser::Lww).unwrap_err();
+    assert!(matches!(refused, Error::Document(document::Error::ReservedName { .. })), "{refused}");
+}
+
+#[test]
 fn a_delta_with_too_many_changes_is_rejected() {
     let one = sender();
     let chunk = Changes::decode(&one.document.delta(&Version::default()).unwrap()).unwrap().chunks[0].clone();

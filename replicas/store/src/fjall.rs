@@ -10,6 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Instant;
 
 use ::fjall::compaction::Leveled;
 use ::fjall::config::CompressionPolicy;
@@ -242,6 +243,19 @@ impl StateDb for FjallState {
 struct FjallKeyspace {
     name: Arc<str>,
     keyspace: ::fjall::Keyspace,
+    written: Arc<Mutex<Written>>,
+}
+
+/// What a keyspace has received since its memtable was last flushed because of its age.
+struct Written {
+    since: Instant,
+    bytes: usize,
+}
+
+impl Written {
+    fn nothing(since: Instant) -> Self {
+        Self { since, bytes: 0 }
+    }
 }
 
 impl FjallKeyspace {
@@ -251,7 +265,7 @@ impl FjallKeyspace {
         }
         let failed = |source| Error::Keyspace { action: "open", keyspace: name.to_owned(), source: Arc::new(source) };
         let keyspace = database.keyspace(name, options).map_err(failed)?;
-        Ok(Self { name: name.into(), keyspace })
+        Ok(Self { name: name.into(), keyspace, written: Arc::new(Mutex::new(Written::nothing(Instant::now()))) })
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -297,7 +311,21 @@ impl FjallKeyspace {
                 None => write.remove(&self.keyspace, key),
             }
         }
-        write.commit().map_err(|source| self.write_error(rows, bytes, source))
+        write
+            .commit()
+            .and_then(|()| self.flush_if_old(bytes, Instant::now()))
+            .map_err(|source| self.write_error(rows, bytes, source))
+    }
+
+    /// Counts the bytes of a commit, and starts to flush the memtable if it is old. fjall itself only flushes a full one.
+    fn flush_if_old(&self, bytes: usize, now: Instant) -> Result<(), ::fjall::Error> {
+        let mut written = self.written.lock();
+        written.bytes += bytes;
+        if written.bytes >= limits::MEMTABLE_FLUSHED_BYTES_MIN && now >= written.since + limits::MEMTABLE_AGE_MAX {
+            *written = Written::nothing(now);
+            self.keyspace.rotate_memtable()?;
+        }
+        Ok(())
     }
 
     /// fjall syncs the ingested files before it adds them to the keyspace.
@@ -439,6 +467,29 @@ mod tests {
             most = most.max(log.log.keyspace.disk_space());
         }
         assert!(most < 8 << 20, "{most}");
+    }
+
+    #[test]
+    fn an_old_memtable_is_flushed_unless_it_is_small() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = FjallLog::open(folder.path()).unwrap();
+        let write = |bytes| {
+            let mut batch = Batch::new();
+            batch.put("key", vec![7; bytes]);
+            log.commit(batch, Durability::Buffered).unwrap();
+        };
+        // Rotating tells whether the memtable still had rows.
+        let is_flushed_at = |now| {
+            log.log.flush_if_old(0, now).unwrap();
+            !log.log.keyspace.rotate_memtable().unwrap()
+        };
+        let later = Instant::now() + limits::MEMTABLE_AGE_MAX;
+        write(1);
+        assert!(!is_flushed_at(later));
+        write(limits::MEMTABLE_FLUSHED_BYTES_MIN);
+        assert!(!is_flushed_at(Instant::now()));
+        write(1);
+        assert!(is_flushed_at(later));
     }
 
     /// The process stopped but not the machine, so both databases still have unsynced commits.

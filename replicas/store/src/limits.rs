@@ -39,6 +39,11 @@ pub const DISK_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A keyspace's memtable is written to a file at this size. Small, because each shard has a keyspace.
 pub const STATE_MEMTABLE_BYTES: u64 = 16 << 20;
+/// A memtable that is not full is written to a file at this age. Otherwise the memory of a process with few writes would
+/// grow for hours.
+pub const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(5);
+/// A memtable with fewer bytes is not written because of its age, since each file soon causes a merge of larger files.
+pub const MEMTABLE_FLUSHED_BYTES_MIN: usize = 2 << 20;
 /// The size of one file of the state database.
 pub const STATE_TABLE_BYTES: u64 = 16 << 20;
 /// How many memtables are written to files before they are merged into the first level, which has as many files. The

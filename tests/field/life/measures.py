@@ -1,7 +1,6 @@
 """Memory, disk, open files, threads and latency over the run, and whether they are flat at its end. Needs Linux.
 
-At this load, a memtable of fjall takes half an hour or more to fill (see replicas/store/src/limits.rs). So memory may
-grow with the bytes that the memtables have received, up to their size. Journals are measured apart from other files.
+fjall deletes a journal only when it has 64 MB, so journals are measured apart from other files.
 """
 
 import collections
@@ -19,15 +18,12 @@ MIB = 1 << 20
 
 # From the middle to the end, the median of a measure may grow by this share plus its slack. Sizes are in MiB.
 GROWTH_SHARE_MAX = 0.1
+# Memory rises and falls with the memtables, which are flushed after some minutes (see replicas/store/src/limits.rs).
 # Tables are merged after two memtables. Each version of a plugin keeps a file open, until 32 versions are compiled.
-NODE_SLACK = {"memory": 16, "journals": 128, "tables": 128, "files": 12, "threads": 4}
-EDGE_SLACK = {"memory": 8, "journals": 64, "tables": 128, "files": 8, "threads": 3}
+NODE_SLACK = {"memory": 32, "journals": 128, "tables": 128, "files": 12, "threads": 4}
+EDGE_SLACK = {"memory": 32, "journals": 64, "tables": 128, "files": 8, "threads": 3}
 # Documents keep up to 1 MiB of changes each, and the archive has several backups of them.
 ARCHIVE_SLACK = {"tables": 8}
-# fjall frees a flushed memtable only when the next one is full, so each counts twice.
-NODE_MEMTABLES, EDGE_MEMTABLES = 2 * (64 + 16 + 16), 2 * 64
-# The memory that a MiB of journal takes in a memtable.
-MEMTABLE_FACTOR = 1.5
 
 COLUMNS = ("memory", "journals", "tables", "files", "threads")
 REQUESTS = ("node read", "node write", "edge read", "edge write")
@@ -55,8 +51,7 @@ class Measures:
     def __init__(self, cluster, timings, seconds):
         self.cluster, self.timings, self.seconds = cluster, timings, seconds
         self.began = time.monotonic()
-        # By the name of a server, or "archive". Each sample has the `COLUMNS`, its "tenth", and "journalled":
-        # all MiB that the journals have received so far.
+        # By the name of a server, or "archive". Each sample has the `COLUMNS` and its "tenth".
         self.samples = collections.defaultdict(list)
 
     def tenth(self, moment):
@@ -74,9 +69,7 @@ class Measures:
                         self.add(server.name, process(server.process.pid) | disk(server.name))
 
     def add(self, name, sample):
-        last = self.samples[name][-1] if self.samples[name] else {"journals": 0, "journalled": 0}
-        journalled = last["journalled"] + max(0, sample["journals"] - last["journals"])
-        self.samples[name].append(sample | {"journalled": journalled, "tenth": self.tenth(time.monotonic())})
+        self.samples[name].append(sample | {"tenth": self.tenth(time.monotonic())})
 
     def level(self, name, measure, tenths):
         return median([sample[measure] for sample in self.samples[name] if sample["tenth"] in tenths] or [0])
@@ -98,22 +91,20 @@ class Measures:
         return "/".join(f"{times[int(len(times) * share)] * 1_000:.0f}" for share in (0.5, 0.99)) if times else "-"
 
     def check_flat(self):
-        problems = self.growth("archive", ARCHIVE_SLACK, 0)
+        problems = self.growth("archive", ARCHIVE_SLACK)
         for node in self.cluster.nodes:
-            problems += self.growth(node.name, NODE_SLACK, NODE_MEMTABLES)
+            problems += self.growth(node.name, NODE_SLACK)
         for edge in self.cluster.edges:
-            problems += self.growth(edge.name, EDGE_SLACK, EDGE_MEMTABLES)
+            problems += self.growth(edge.name, EDGE_SLACK)
         check("memory, disk, open files and threads are flat", problems)
 
-    def growth(self, name, slacks, memtables):
+    def growth(self, name, slacks):
         if not any(sample["tenth"] in MIDDLE for sample in self.samples[name]):
             return [f"{name} did not run in the middle: the run is too short for this machine"]
-        journalled = self.level(name, "journalled", END) - self.level(name, "journalled", MIDDLE)
-        filled = {"memory": min(journalled, memtables) * MEMTABLE_FACTOR}
         problems = []
         for measure, slack in slacks.items():
             middle, end = self.level(name, measure, MIDDLE), self.level(name, measure, END)
-            limit = middle * (1 + GROWTH_SHARE_MAX) + slack + filled.get(measure, 0)
+            limit = middle * (1 + GROWTH_SHARE_MAX) + slack
             if end > limit:
                 problems.append(f"{measure} of {name} rose from {middle:.1f} to {end:.1f}, the limit is {limit:.1f}")
         return problems

@@ -103,8 +103,8 @@ impl ArchiveService {
         Ok(())
     }
 
-    /// Reads the notes in the store when that is due. After a new note about damage, the newest backup no longer counts. A new
-    /// leader takes every note for new, because the last one may have stopped before it made the backup.
+    /// Reads the notes in the store when that is due. After a new note about damage, the newest backup no longer counts.
+    /// A new leader takes every note for new, because the last one may have stopped before it made the backup.
     async fn look_for_damage(&self, store: &Store, known: &mut Bases) -> Result<(), Error> {
         if known.next_inventory <= Instant::now() {
             // A store that cannot be listed may need a new backup all the more.
@@ -118,8 +118,12 @@ impl ArchiveService {
             if let Some(newest) = &known.newest
                 && let Err(store::Error::Lost { object }) = store.check(&newest.object()).await
             {
-                tracing::error!(object, "the archive has lost a manifest: making a new base backup");
-                known.newest = None;
+                // `skerry backup prune` deletes this backup if `skerry backup create` has stored a newer one here.
+                let newer = base::all(store, self.line()).await?.pop().filter(|other| other.job > newest.job);
+                if newer.is_none() {
+                    tracing::error!(object, "the archive has lost a manifest: making a new base backup");
+                }
+                known.newest = newer;
             }
             let note = refusal(store, self.line()).await?;
             if let Some(new) = note.as_ref().filter(|note| known.refusal.as_ref() != Some(note)) {

@@ -4,7 +4,6 @@
 //! The format is Automerge's binary format (automerge.org/automerge-binary-format-spec): magic bytes, checksum, chunk
 //! type, length; then dependencies, actor, sequence, start operation, time, message, other actors, columns.
 
-use automerge::legacy::OpType;
 use automerge::{Change, ChangeHash};
 use sha2::{Digest, Sha256};
 
@@ -51,7 +50,7 @@ impl Decoder {
         within("the operations and predecessors of changes that arrive together", self.decoded, DECODED_MAX)?;
         let change = read(chunk)?;
         if has_marks(chunk)? {
-            check_marks(&change)?;
+            check_marks(chunk, change.len())?;
         }
         Ok(change)
     }
@@ -66,13 +65,20 @@ pub(super) fn decode(chunk: &[u8]) -> Result<Change, Error> {
 }
 
 /// Checks that each end of a text's formatting comes right after its beginning. Automerge relies on it.
-fn check_marks(change: &Change) -> Result<(), Error> {
-    let operations = super::merge::guarded("a change", || change.decode().operations)?;
-    let begins = |at: &usize| matches!(operations[*at].action, OpType::MarkBegin(..));
-    let ends_alone = operations.iter().enumerate().any(|(at, operation)| {
-        matches!(operation.action, OpType::MarkEnd(_)) && at.checked_sub(1).is_none_or(|before| !begins(&before))
-    });
-    if ends_alone { Err(malformed("it ends the formatting of a text without its beginning")) } else { Ok(()) }
+///
+/// Reads only two columns, because Automerge would take 500 bytes to decode each operation.
+fn check_marks(chunk: &[u8], operations: usize) -> Result<(), Error> {
+    let are_marks = column(chunk, ACTION)?.flags(operations, |input| Ok(input.unsigned()? == MARK))?;
+    // Only the beginning has a name.
+    let are_named = column(chunk, MARK_NAME)?.flags(operations, |input| input.text().map(|_| true))?;
+    let mut follows_beginning = false;
+    for (is_mark, is_named) in are_marks.into_iter().zip(are_named) {
+        if is_mark && !is_named && !follows_beginning {
+            return Err(malformed("it ends the formatting of a text without its beginning"));
+        }
+        follows_beginning = is_mark && is_named;
+    }
+    Ok(())
 }
 
 /// Decodes a change without checking its size, for changes that another replica has accepted.
@@ -216,13 +222,13 @@ pub(super) fn malformed(reason: impl Into<String>) -> Error {
 /// # Errors
 /// [`Error::Malformed`] when the chunk is damaged.
 pub(super) fn has_marks(chunk: &[u8]) -> Result<bool, Error> {
-    let mut marks = 0;
-    for (specification, column) in columns(chunk)? {
-        if specification == ACTION {
-            marks += column.total(Input::mark)?;
-        }
-    }
-    Ok(marks > 0)
+    Ok(column(chunk, ACTION)?.total(Input::mark)? > 0)
+}
+
+/// The column with this specification, or an empty one. Automerge refuses a change that has a column twice.
+fn column(chunk: &[u8], wanted: u64) -> Result<Input<'_>, Error> {
+    let found = columns(chunk)?.into_iter().find(|(specification, _)| *specification == wanted);
+    Ok(found.map_or(Input(&[]), |(_, column)| column))
 }
 
 /// The columns of a change, each with its specification.
@@ -277,8 +283,7 @@ fn look_through(chunk: &[u8]) -> Result<usize, Error> {
 /// # Errors
 /// [`Error::Malformed`] when the chunk is damaged.
 pub(super) fn operations(chunk: &[u8]) -> Result<usize, Error> {
-    let actions = columns(chunk)?.into_iter().find(|(specification, _)| *specification == ACTION);
-    actions.map_or(Ok(0), |(_, column)| column.total(Input::one))
+    column(chunk, ACTION)?.total(Input::one)
 }
 
 /// Bytes that are still to be read.
@@ -373,28 +378,43 @@ impl<'a> Input<'a> {
         self.take(length).map(<[u8]>::len)
     }
 
-    /// Adds up `value` over a run-length encoded column. A run is a positive count and one repeated value, a negative
-    /// count and as many different values, or 0 and a number of nulls. A null counts as one.
-    fn total(mut self, value: fn(&mut Self) -> Result<usize, Error>) -> Result<usize, Error> {
+    /// Adds up `value` over a run-length encoded column. A null counts as one.
+    fn total(self, value: fn(&mut Self) -> Result<usize, Error>) -> Result<usize, Error> {
         let mut total = 0_usize;
+        self.runs(value, |value, times| total = total.saturating_add(value.unwrap_or(1).saturating_mul(times)))?;
+        Ok(total)
+    }
+
+    /// The first `count` values of a run-length encoded column. Nulls and missing values are false.
+    fn flags(self, count: usize, value: fn(&mut Self) -> Result<bool, Error>) -> Result<Vec<bool>, Error> {
+        let mut flags = Vec::with_capacity(count);
+        self.runs(value, |flag, times| flags.resize(flags.len().saturating_add(times).min(count), flag == Some(true)))?;
+        flags.resize(count, false);
+        Ok(flags)
+    }
+
+    /// Calls `visit` with each value of a run-length encoded column and how often it is repeated. A run is a positive
+    /// count and one repeated value, a negative count and as many different values, or 0 and a number of nulls.
+    fn runs<T>(
+        mut self,
+        value: fn(&mut Self) -> Result<T, Error>,
+        mut visit: impl FnMut(Option<T>, usize),
+    ) -> Result<(), Error> {
         while !self.0.is_empty() {
             let count = self.signed()?;
             let times = usize::try_from(count.unsigned_abs())
                 .map_err(|_| malformed("it contains a length that is too large"))?;
-            let added = match count {
-                1.. => value(&mut self)?.saturating_mul(times),
-                0 => self.length()?,
+            match count {
+                1.. => visit(Some(value(&mut self)?), times),
+                0 => visit(None, self.length()?),
                 _ => {
-                    let mut sum = 0_usize;
                     for _ in 0..times {
-                        sum = sum.saturating_add(value(&mut self)?);
+                        visit(Some(value(&mut self)?), 1);
                     }
-                    sum
                 }
-            };
-            total = total.saturating_add(added);
+            }
         }
-        Ok(total)
+        Ok(())
     }
 }
 

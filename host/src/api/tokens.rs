@@ -1,8 +1,5 @@
 //! `/v1/tokens`.
 
-use skerry_api::extract::Named;
-use skerry_api::openapi::OpenApi;
-use skerry_api::respond::Json;
 use std::time::Duration;
 
 use axum::Router;
@@ -10,8 +7,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{delete, get};
 use skerry_api::bodies::{NewToken, Token, TokenCreated, Tokens};
+use skerry_api::extract::Named;
+use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::TokenName;
 
 use super::milliseconds;

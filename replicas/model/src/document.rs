@@ -213,8 +213,8 @@ pub fn check(value: Value) -> Result<Map<String, Value>, Error> {
     }
 }
 
-/// Checks the depth, the numbers and the field names of any JSON value, such as a merge patch. `path` is the path of the value within
-/// its document.
+/// Checks the depth, the numbers and the field names of any JSON value, such as a merge patch. `path` is the path of the
+/// value within its document.
 ///
 /// # Errors
 /// [`Error::TooDeep`], [`Error::Integer`] or [`Error::ReservedName`].

@@ -271,7 +271,11 @@ impl<'a> Walk<'a> {
     }
 
     fn enter(&mut self, step: PathStep<'a>) -> Result<(), Error> {
+        let is_reserved = matches!(&step, PathStep::Field(name) if document::is_reserved(name));
         self.path.push(step);
+        if is_reserved {
+            return Err(document::Error::ReservedName { path: self.pointer() }.into());
+        }
         if self.path.len() > DOCUMENT_DEPTH_MAX {
             return Err(document::Error::TooDeep { path: self.pointer(), max: DOCUMENT_DEPTH_MAX }.into());
         }
@@ -301,9 +305,6 @@ impl<'a> Walk<'a> {
             let name = field.key.to_string();
             self.count(name.len() + 4)?;
             self.enter(PathStep::Field(field.key.clone()))?;
-            if document::is_reserved(&name) {
-                return Err(document::Error::ReservedName { path: self.pointer() }.into());
-            }
             let node = if field.conflict {
                 self.several(id, Prop::Map(name.clone()))?
             } else {

@@ -272,30 +272,29 @@ fn a_small_change_with_too_many_operations_is_rejected() {
     }
 }
 
-#[test]
-fn reading_a_document_that_is_too_deep_fails() {
+/// Why the core cannot read a document of `depth` nested maps, each in a field with this name.
+fn why_unreadable(name: &str, depth: usize) -> Error {
     let mut document = Automerge::new().with_actor(ActorId::from(author("one").actor));
     let mut transaction = document.transaction();
     let mut inner = ROOT;
-    for _ in 0..5_000 {
-        inner = transaction.put_object(&inner, "a", ObjType::Map).unwrap();
+    for _ in 0..depth {
+        inner = transaction.put_object(&inner, name, ObjType::Map).unwrap();
     }
     transaction.commit_with(CommitOptions::default().with_message("one"));
     let mut core = Replica::new(&engine(JsonSettings::default()), "core");
     core.document.merge_from(&outside(&document.get_changes(&[])), &author("one"), START_MS).unwrap();
-    let refused = core.document.view(Chooser::Lww).unwrap_err();
+    core.document.view(Chooser::Lww).unwrap_err()
+}
+
+#[test]
+fn reading_a_document_that_is_too_deep_fails() {
+    let refused = why_unreadable("a", 5_000);
     assert!(matches!(refused, Error::Document(document::Error::TooDeep { .. })), "{refused}");
 }
 
 #[test]
 fn reading_a_document_with_a_reserved_field_name_fails() {
-    let mut document = Automerge::new().with_actor(ActorId::from(author("one").actor));
-    let mut transaction = document.transaction();
-    transaction.put(ROOT, "$serde_json::private::RawValue", "[1]").unwrap();
-    transaction.commit_with(CommitOptions::default().with_message("one"));
-    let mut core = Replica::new(&engine(JsonSettings::default()), "core");
-    core.document.merge_from(&outside(&document.get_changes(&[])), &author("one"), START_MS).unwrap();
-    let refused = core.document.view(Chooser::Lww).unwrap_err();
+    let refused = why_unreadable("$serde_json::private::RawValue", 1);
     assert!(matches!(refused, Error::Document(document::Error::ReservedName { .. })), "{refused}");
 }
 

@@ -24,9 +24,7 @@ pub enum Error {
     Invalid { reason: String },
     #[error("the component has more than {max} core modules or core instances")]
     Modules { max: usize },
-    #[error(
-        "a nested component may have only one instance, in the component that defines it: compose the plugin that way"
-    )]
+    #[error("a nested component may have only one instance: instantiate it once, in the component that defines it")]
     Reused,
     /// Compiling the component would take too much time.
     #[error("the component is too costly to compile: it has too many functions, or too many branches in them")]

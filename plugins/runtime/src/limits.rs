@@ -20,8 +20,8 @@ pub const PLUGINS_COMPILED_MAX: usize = 32;
 /// Locals and operands that the compiler has to track in a component. All of a function's count again at every branch
 /// and join. Each may cost the compiler about 100 ns.
 pub const COMPILED_VALUES_MAX: usize = 64 << 20;
-/// The same in one function. The compiler works on one function at a time, and may need about 100 bytes for each value.
-/// The largest function of QuickJS has about 250,000.
+/// Values that the compiler tracks in one function. It works on one function at a time, and may need about 100 bytes for
+/// each value. The largest function of QuickJS has about 250,000.
 pub const FUNCTION_VALUES_MAX: usize = 2 << 20;
 /// What even an empty function costs the compiler, in the same unit.
 pub const FUNCTION_VALUES_MIN: usize = 2_048;

@@ -104,6 +104,7 @@ fn a_component_that_is_too_costly_to_compile_is_refused() {
     for branch in ["loop end ", "i32.const 0 call_indirect "] {
         let function = format!("(func (local {}) {})", "i64 ".repeat(40_000), branch.repeat(200));
         let component = text(&format!("(component (core module (table 1 funcref) (func) {function}))"));
+        assert!(component.len() < 50_000);
         assert!(refused(&component).starts_with("function 1 of the component makes it too costly to compile: "));
     }
     let functions = text(&format!("(component (core module {}))", "(func)".repeat(100_000)));

@@ -3,16 +3,14 @@
 # must not read them into its memory.
 . "$(dirname "$0")/lib.sh"
 
-peak_mebibytes() { awk '/VmHWM/ { print int($2 / 1024) }' "/proc/${PID[one]}/status"; }
-
 openssl rand -hex 32 > archive.key
 core one --key-file archive.key
 must at one backup archive "file://$PWD/backups"
-before=$(peak_mebibytes)
+before=$(peak_mebibytes_of one)
 
 proof=$(dirname backups/*/*/base)/proven
 printf '\xe1' > "$proof"
 truncate -s 300M "$proof"
 at one backup list > /dev/null 2>&1
-growth=$(($(peak_mebibytes) - before))
+growth=$(($(peak_mebibytes_of one) - before))
 succeeds "the node has grown by less than 100 MiB (by $growth MiB)" test $growth -lt 100

@@ -4,13 +4,6 @@
 # Needs: zstd
 . "$(dirname "$0")/lib.sh"
 
-# Runs a command, and prints the most memory that it has used.
-peak_mebibytes() {
-    python3 -c 'import resource, subprocess, sys
-subprocess.run(sys.argv[1:], stdout=sys.stderr)
-print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024)' "$@"
-}
-
 core one
 must at one backup create --to "file://$PWD/backups"
 stop one

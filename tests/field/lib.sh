@@ -114,6 +114,16 @@ get() {
 
 status() { curl -s -m 60 -o /dev/null -w '%{http_code}' "$@"; }
 
+# Runs a command, and prints the most memory that it has used.
+peak_mebibytes() {
+    python3 -c 'import resource, subprocess, sys
+subprocess.run(sys.argv[1:], stdout=sys.stderr)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024)' "$@"
+}
+
+# peak_mebibytes_of NAME: prints the most memory that a server has used so far.
+peak_mebibytes_of() { awk '/VmHWM/ { print int($2 / 1024) }' "/proc/${PID[$1]}/status"; }
+
 # check FACT SEEN EXPECTED
 check() {
     if [ "$2" = "$3" ]; then

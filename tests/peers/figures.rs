@@ -33,10 +33,15 @@ pub(super) fn paper() -> Value {
 
 /// The size of a folder on the disk, in bytes.
 pub(super) fn stored(folder: &Path) -> u64 {
-    // A running process may delete a file or a folder at any moment.
+    assert!(folder.is_dir(), "{} is no folder", folder.display());
+    size(folder)
+}
+
+/// A running process may delete a file or a folder at any moment. It then counts as empty.
+fn size(folder: &Path) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);
     let sizes = entries.map(|entry| match entry.metadata() {
-        Ok(data) if data.is_dir() => stored(&entry.path()),
+        Ok(data) if data.is_dir() => size(&entry.path()),
         Ok(data) => data.len(),
         Err(_) => 0,
     });

@@ -53,16 +53,19 @@ impl Output {
     /// When standard output cannot be written.
     pub fn bytes(self, bytes: &[u8]) -> io::Result<()> {
         let mut stdout = io::stdout().lock();
-        stdout.write_all(bytes)?;
-        stdout.flush()
+        stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(|error| match error.kind() {
+            io::ErrorKind::BrokenPipe => io::Error::new(error.kind(), ReaderGone),
+            _ => error,
+        })
     }
 
-    /// Prints a line of data.
+    /// Prints a line of data. A terminal gets no control characters that could move its cursor.
     ///
     /// # Errors
     /// When standard output cannot be written.
     pub fn line(self, text: &str) -> io::Result<()> {
-        self.bytes(format!("{text}\n").as_bytes())
+        let line = format!("{text}\n");
+        self.bytes(if io::stdout().is_terminal() { for_terminal(&line) } else { line }.as_bytes())
     }
 
     /// Prints a remark on standard error, unless the output is JSON.
@@ -78,6 +81,21 @@ impl Output {
     }
 }
 
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bytes(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Marks a broken pipe as that of standard output. A connection to a node can break in the same way.
+#[derive(Debug, thiserror::Error)]
+#[error("nobody reads the output any more")]
+struct ReaderGone;
+
 /// The error of a command as JSON.
 #[derive(Serialize)]
 struct Failure<'a> {
@@ -92,7 +110,7 @@ struct Failure<'a> {
 #[must_use]
 pub fn fail(error: &(dyn std::error::Error + 'static), problem: Option<&Problem>, json: bool) -> ExitCode {
     let closed = |error: &(dyn std::error::Error + 'static)| {
-        error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+        error.downcast_ref::<io::Error>().and_then(io::Error::get_ref).is_some_and(|cause| cause.is::<ReaderGone>())
     };
     if std::iter::successors(Some(error), |error| error.source()).any(closed) {
         return ExitCode::SUCCESS;
@@ -141,6 +159,19 @@ pub async fn patiently<T>(doing: impl Into<Cow<'static, str>>, work: impl Future
 #[must_use]
 pub fn plain(text: &str) -> String {
     text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect()
+}
+
+/// Escapes control characters as JSON does, except line breaks and tabs. JSON itself leaves U+007F to U+009F as they are.
+fn for_terminal(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            shown.extend(format!("\\u{:04x}", u32::from(character)).chars());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
 }
 
 /// Milliseconds since 1970 as UTC in the form of RFC 3339.
@@ -217,6 +248,13 @@ mod tests {
         table.row([&"lantern", &2]);
         table.row([&"é\u{1b}[2J", &10]);
         assert_eq!(table.to_string(), "KEY         N\nlantern     2\né\\u{1b}[2J  10");
+    }
+
+    #[test]
+    fn only_a_broken_pipe_of_the_output_is_no_failure() {
+        let code = |error: io::Error| fail(&error, None, false);
+        assert_eq!(code(io::Error::new(io::ErrorKind::BrokenPipe, ReaderGone)), ExitCode::SUCCESS);
+        assert_eq!(code(io::ErrorKind::BrokenPipe.into()), ExitCode::FAILURE);
     }
 
     #[test]

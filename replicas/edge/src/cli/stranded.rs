@@ -1,7 +1,7 @@
 //! `skerry-edge stranded`: shows the changes that the core refused, and carries out what a person decides about them.
 
 use std::fs::File;
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::pin::pin;
 
@@ -66,7 +66,11 @@ impl Stranded {
                 let work = client.stranded_one(id).await?;
                 Ok(output.show(&work, show)?)
             }
-            Self::Export { out: None } => export(client, &mut io::stdout().lock()).await.map(|_| ()),
+            Self::Export { out: None } => {
+                let mut stdout = BufWriter::new(output);
+                export(client, &mut stdout).await?;
+                Ok(stdout.flush()?)
+            }
             Self::Export { out: Some(path) } => {
                 let file = File::create_new(path).map_err(|source| Error::Export { path: path.clone(), source })?;
                 let mut file = BufWriter::new(file);
@@ -116,7 +120,7 @@ async fn list(client: &Client, output: Output) -> Result<(), Error> {
 }
 
 /// Writes all stranded changes to `out`, and returns how many there were.
-async fn export(client: &Client, out: &mut impl io::Write) -> Result<usize, Error> {
+async fn export(client: &Client, out: &mut impl Write) -> Result<usize, Error> {
     let mut pages = pin!(pages(client, "exporting"));
     let mut written = 0;
     while let Some(page) = pages.try_next().await? {

@@ -1,7 +1,8 @@
 //! `skerry export`.
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
@@ -49,14 +50,21 @@ impl Export {
         Ok(())
     }
 
-    /// Writes to a temporary file and renames it at the end, so that an incomplete export never has the final name.
+    /// Writes to a temporary file and renames it at the end, so that an incomplete export never has the final name. A pipe
+    /// or a device is written directly.
     async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<u64, Error> {
-        let unfinished = path.with_added_extension("unfinished");
         let failed = |source| Error::Write { path: path.to_owned(), source };
-        let mut file = BufWriter::new(File::create(&unfinished).map_err(failed)?);
+        let existing = fs::metadata(path).ok();
+        if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
+            let mut pipe = File::options().write(true).open(path).map_err(failed)?;
+            return self.stream(client, bar, |lines| pipe.write_all(lines).map_err(failed)).await;
+        }
+        // If the path is a symbolic link, the file behind it is replaced.
+        let target = if existing.is_some() { fs::canonicalize(path).map_err(failed)? } else { path.to_owned() };
+        let unfinished = target.with_added_extension("unfinished");
+        let mut file = create_anew(&unfinished, existing.as_ref()).map_err(failed)?;
         let exported = self.stream(client, bar, |lines| file.write_all(lines).map_err(failed)).await?;
-        let file = file.into_inner().map_err(|error| failed(error.into_error()))?;
-        file.sync_all().and_then(|()| std::fs::rename(&unfinished, path)).map_err(failed)?;
+        file.sync_all().and_then(|()| fs::rename(&unfinished, &target)).map_err(failed)?;
         Ok(exported)
     }
 
@@ -77,6 +85,20 @@ impl Export {
         }
         Ok(exported)
     }
+}
+
+/// Creates a file that allows no more than the file that it will replace. Never follows a symbolic link at `path`, because
+/// another user may have put it there.
+fn create_anew(path: &Path, replaced: Option<&Metadata>) -> io::Result<File> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let mut options = File::options();
+    if let Some(replaced) = replaced {
+        options.mode(replaced.mode());
+    }
+    options.write(true).create_new(true).open(path)
 }
 
 fn lines(documents: &[Listed]) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! `skerry import`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
@@ -23,6 +23,9 @@ use super::line::{self, LINE_BYTES_MAX};
 
 /// Requests that wait for an answer at the same time.
 const IN_FLIGHT_MAX: usize = 64;
+/// No further request is sent while the lines of those in flight have so many bytes. A parsed line can take a hundred
+/// times as much memory.
+const IN_FLIGHT_BYTES_MAX: usize = 2 << 20;
 const LINES_AHEAD: usize = 64;
 /// Number of invalid lines at which the import stops.
 const REFUSED_MAX: u64 = 20;
@@ -43,6 +46,8 @@ pub(in crate::cli) struct Import {
 struct Line {
     number: u64,
     bytes: Vec<u8>,
+    /// Whether the conversion from UTF-16 may have replaced a part of the line.
+    is_damaged: bool,
 }
 
 struct Sent {
@@ -69,14 +74,14 @@ impl Import {
     fn open(&self) -> Result<(mpsc::Receiver<io::Result<Line>>, ProgressBar), Error> {
         if self.file.as_os_str() == "-" {
             let bar = ProgressBar::new_spinner().with_style(style("{spinner} {msg} documents, {elapsed}"));
-            return Ok((read_lines(BufReader::new(unicode(io::stdin())), bar.clone()), bar));
+            return Ok((read_lines(io::stdin(), bar.clone()), bar));
         }
         let read = |source| Error::Read { from: self.from(), source };
         let file = File::open(&self.file).map_err(read)?;
         let bytes = file.metadata().map_err(read)?.len();
         let bar =
             ProgressBar::new(bytes).with_style(style("{bar:30} {msg} documents, {bytes} of {total_bytes}, {eta}"));
-        Ok((read_lines(BufReader::new(unicode(file)), bar.clone()), bar))
+        Ok((read_lines(file, bar.clone()), bar))
     }
 
     fn from(&self) -> String {
@@ -98,13 +103,29 @@ impl Importer<'_> {
     /// Writes two lines with the same key one after the other, so that the last one wins.
     async fn run(mut self, mut lines: mpsc::Receiver<io::Result<Line>>) -> Result<u64, Error> {
         let mut in_flight = FuturesUnordered::new();
-        let mut keys = BTreeSet::new();
-        while let Some(line) = lines.recv().await {
-            let Line { number, bytes } = line.map_err(|source| Error::Read { from: self.import.from(), source })?;
-            if bytes.trim_ascii().is_empty() {
+        // The length of each line in flight.
+        let mut keys = BTreeMap::new();
+        loop {
+            // Requests must proceed while the input pauses, or else they would time out.
+            let line = tokio::select! {
+                biased;
+                Some(sent) = in_flight.next() => {
+                    self.take(sent, &mut keys)?;
+                    continue;
+                }
+                line = lines.recv() => line,
+            };
+            let Some(line) = line else { break };
+            let Line { number, bytes, is_damaged } =
+                line.map_err(|source| Error::Read { from: self.import.from(), source })?;
+            if bytes.len() <= LINE_BYTES_MAX && bytes.trim_ascii().is_empty() {
                 continue;
             }
             self.seen += 1;
+            if is_damaged {
+                self.refuse(number, r"is not valid UTF-16; if it means the character U+FFFD, write \ufffd")?;
+                continue;
+            }
             let (key, document) = match line::parse(&bytes, self.import.key_field.as_deref()) {
                 Ok(parsed) => parsed,
                 Err(error) => {
@@ -112,16 +133,17 @@ impl Importer<'_> {
                     continue;
                 }
             };
-            while in_flight.len() >= IN_FLIGHT_MAX || keys.contains(&key) {
-                let sent: Sent = in_flight.next().await.expect("a request is in flight");
-                keys.remove(&sent.key);
-                self.take(sent)?;
+            while keys.len() >= IN_FLIGHT_MAX
+                || keys.values().sum::<usize>() >= IN_FLIGHT_BYTES_MAX
+                || keys.contains_key(&key)
+            {
+                self.take(in_flight.next().await.expect("a request is in flight"), &mut keys)?;
             }
-            keys.insert(key.clone());
+            keys.insert(key.clone(), bytes.len());
             in_flight.push(send(self.client, &self.import.collection, number, key, document));
         }
         while let Some(sent) = in_flight.next().await {
-            self.take(sent)?;
+            self.take(sent, &mut keys)?;
         }
         match self.refused {
             0 => Ok(self.imported),
@@ -129,7 +151,8 @@ impl Importer<'_> {
         }
     }
 
-    fn take(&mut self, sent: Sent) -> Result<(), Error> {
+    fn take(&mut self, sent: Sent, keys: &mut BTreeMap<DocumentKey, usize>) -> Result<(), Error> {
+        keys.remove(&sent.key);
         match sent.result {
             Ok(()) => {
                 self.imported += 1;
@@ -181,22 +204,33 @@ fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("the template is a constant that parses")
 }
 
-/// Reads text as UTF-8: removes a byte order mark, and converts UTF-16 that begins with one.
-fn unicode<R: Read>(from: R) -> impl Read {
-    DecodeReaderBytesBuilder::new().bom_sniffing(true).strip_bom(true).utf8_passthru(true).build(from)
+/// Reads text as UTF-8: removes a byte order mark, and converts UTF-16 that begins with one. Also returns whether
+/// the text is converted. The conversion replaces whatever is invalid with U+FFFD.
+fn unicode(from: impl Read) -> io::Result<(impl BufRead, bool)> {
+    let mut from = BufReader::new(from);
+    // UTF-8 never contains these bytes.
+    let is_converted = matches!(from.fill_buf()?, [0xfe | 0xff, ..]);
+    let text = DecodeReaderBytesBuilder::new().bom_sniffing(true).strip_bom(true).utf8_passthru(true).build(from);
+    Ok((BufReader::new(text), is_converted))
 }
 
 /// Reads lines on their own thread, because files and standard input block. The thread ends when the receiver is
 /// dropped.
-fn read_lines(mut reader: impl BufRead + Send + 'static, bar: ProgressBar) -> mpsc::Receiver<io::Result<Line>> {
+fn read_lines(from: impl Read + Send + 'static, bar: ProgressBar) -> mpsc::Receiver<io::Result<Line>> {
     let (lines, receiver) = mpsc::channel(LINES_AHEAD);
     std::thread::spawn(move || {
+        let (mut reader, is_converted) = match unicode(from) {
+            Ok(text) => text,
+            Err(error) => return drop(lines.blocking_send(Err(error))),
+        };
         for number in 1.. {
             let line = match read_line(&mut reader) {
                 Ok(None) => return,
                 Ok(Some((bytes, read))) => {
                     bar.inc(read);
-                    Ok(Line { number, bytes })
+                    let is_damaged =
+                        is_converted && String::from_utf8_lossy(&bytes).contains(char::REPLACEMENT_CHARACTER);
+                    Ok(Line { number, bytes, is_damaged })
                 }
                 Err(error) => Err(error),
             };

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# An export goes to a private file, a symbolic link or a pipe, or into a folder where another user has prepared a link. The
+# operator expects that the data arrives, stays private, and overwrites nothing else.
+. "$(dirname "$0")/lib.sh"
+
+core one
+must at one collection create notes
+must at one put notes a '{}'
+line='{"key":"a","value":{}}'
+
+echo precious > victim
+ln -s victim shared.unfinished
+must at one export notes shared
+check "a link in place of the temporary file is not followed" "$(cat victim)" precious
+
+install -m 600 /dev/null private
+must at one export notes private
+check "a private file stays private" "$(stat -c %a private)" 600
+
+touch real
+ln -s real link
+must at one export notes link
+check "the file behind a link gets the documents" "$(cat real)" "$line"
+
+mkfifo pipe
+exec 3<> pipe
+must at one export notes pipe
+read -r -t 10 piped <&3
+check "a pipe gets the documents" "${piped:-}" "$line"

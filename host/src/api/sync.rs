@@ -21,14 +21,16 @@ use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
-use skerry_channel::message::{Answer, Request};
+use skerry_channel::message::{Answer, Pull, Request};
+use skerry_channel::subscription::Subscription;
+use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::frames::{self, Frames};
 use crate::env::executor::compute;
-use crate::limits::{ANSWER_HELD_BYTES_MIN, LARGE_FRAMES_MAX};
+use crate::limits::{ANSWER_HELD_BYTES_MIN, LARGE_FRAMES_MAX, VERSION_CHARS_MAX};
 use crate::node::Node;
 use crate::sync::SyncService;
 use crate::telemetry::metrics::Metrics;
@@ -184,16 +186,20 @@ async fn answer(
         }
         decoded => (decoded, None),
     };
-    let request = request.map_err(|error| {
+    let mut request = request.map_err(|error| {
         let kind = match error {
             frame::Error::TooLarge { .. } | frame::Error::Bomb { .. } | frame::Error::Values => ProblemKind::TooLarge,
             _ => ProblemKind::Malformed,
         };
         Problem::new(kind, error.to_string())
     })?;
-    if !matches!(request, Request::Push(_)) {
-        // A pull may wait half a minute for changes and needs no memory meanwhile, so it gives its permit back.
-        turn = None;
+    if let Request::Pull(pull) = &mut request {
+        // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
+        if is_small(pull) {
+            turn = None;
+        } else if turn.is_some() {
+            pull.wait_ms = 0;
+        }
     }
     let waits = matches!(request, Request::Pull(_));
     let answering = service.sync(request, sender);
@@ -208,6 +214,16 @@ async fn answer(
     };
     drop(turn);
     answered
+}
+
+/// Whether a pull takes little memory. The subscription of an edge can make its frame large, but not by much.
+fn is_small(pull: &Pull) -> bool {
+    let has_short_prefixes = match &pull.subscription {
+        Subscription::All => true,
+        Subscription::Only(entries) => entries.iter().all(|entry| entry.prefix.len() <= KEY_BYTES_MAX),
+    };
+    let has_short_version = pull.report.as_ref().is_none_or(|report| report.version.len() <= VERSION_CHARS_MAX);
+    has_short_prefixes && has_short_version && pull.manifests.is_empty()
 }
 
 fn failed() -> Problem {

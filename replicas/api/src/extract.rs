@@ -17,7 +17,7 @@ use skerry_model::request::Address;
 use tokio::sync::Semaphore;
 
 use crate::cbor;
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, LARGE_REQUEST_BYTES_MIN, PARSERS};
+use crate::limits::{DOCUMENT_BODY_BYTES_MAX, LARGE_REQUEST_BYTES_MIN, PARSERS, UNRESERVED_VALUE_BYTES_MAX};
 use crate::memory::{REQUESTS, Reserved};
 use crate::payload::{self, Unread};
 use crate::problem::ProblemResponse;
@@ -164,7 +164,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
 
 pub(crate) struct Parsed {
     pub(crate) value: Value,
-    /// The memory reserved for `value`, to be kept until the request is answered. `None` for a short body.
+    /// The memory reserved for `value`, to be kept until the request is answered. `None` for a small value.
     pub(crate) memory: Option<Reserved>,
 }
 
@@ -176,7 +176,11 @@ impl Body {
     /// parsed on a thread for blocking work.
     pub(crate) async fn value(self, json_types: &'static [&'static str]) -> Result<Parsed, Problem> {
         if self.bytes.len() < LARGE_REQUEST_BYTES_MIN {
-            return Ok(Parsed { value: self.parse(json_types)?, memory: None });
+            let value = self.parse(json_types)?;
+            // A larger value is dropped and parsed again, so that it takes no memory while it waits.
+            if memory_of(&value) <= UNRESERVED_VALUE_BYTES_MAX {
+                return Ok(Parsed { value, memory: None });
+            }
         }
         let _turn = PARSING.acquire().await.expect("the semaphore is never closed");
         let parsing = tokio::task::spawn_blocking(move || {
@@ -206,18 +210,19 @@ impl Body {
     }
 }
 
-/// Estimates the memory that a value occupies, in bytes.
+/// Estimates the memory that a value has allocated, in bytes.
 fn memory_of(value: &Value) -> usize {
-    const ENTRY_BYTES: usize = 2 * size_of::<(String, Value)>();
-    size_of::<Value>()
-        + match value {
-            Value::Null | Value::Bool(_) | Value::Number(_) => 0,
-            Value::String(text) => text.len(),
-            Value::Array(items) => items.iter().map(memory_of).sum(),
-            Value::Object(fields) => {
-                fields.iter().map(|(name, field)| ENTRY_BYTES + name.len() + memory_of(field)).sum()
-            }
+    /// A node of a `BTreeMap` has room for so many fields, also if the map has only one. Nodes may be half empty.
+    const NODE_FIELDS: usize = 11;
+    match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.capacity() * size_of::<Value>() + items.iter().map(memory_of).sum::<usize>(),
+        Value::Object(fields) => {
+            let room = (2 * fields.len()).next_multiple_of(NODE_FIELDS) * size_of::<(String, Value)>();
+            room + fields.iter().map(|(name, field)| name.len() + memory_of(field)).sum::<usize>()
         }
+    }
 }
 
 fn malformed_json(error: &serde_json::Error) -> Problem {
@@ -232,6 +237,16 @@ mod tests {
     fn check_wanted(accept: &[&str], expected: Format) {
         let headers = accept.iter().map(|line| (ACCEPT, line.parse().unwrap())).collect();
         assert_eq!(Format::wanted(&headers, &[Format::Json, Format::Cbor, Format::Lines]), expected, "{accept:?}");
+    }
+
+    #[tokio::test]
+    async fn a_short_body_of_many_objects_reserves_memory() {
+        let reserves = async |item: &str| {
+            let body = Body { bytes: format!("[{}]", [item; 5_000].join(",")).into(), media_type: None };
+            body.value(&[media::JSON]).await.unwrap().memory.is_some()
+        };
+        assert!(reserves(r#"{"":0}"#).await);
+        assert!(!reserves("123456").await);
     }
 
     #[test]

@@ -52,6 +52,9 @@ pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 /// The length from which a request counts as large, in bytes.
 pub const LARGE_REQUEST_BYTES_MIN: usize = 64 << 10;
+/// The memory that the parsed body of a short request may take without a reservation, in bytes. Each object takes 600 bytes
+/// or more.
+pub const UNRESERVED_VALUE_BYTES_MAX: usize = 512 << 10;
 /// How long a client may pause while it sends a large request. Other requests may wait for the memory that it occupies.
 pub const LARGE_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How many large requests are parsed at the same time.

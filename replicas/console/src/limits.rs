@@ -15,6 +15,9 @@ pub(crate) const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest form, in bytes. It can contain a whole document with escapes.
 pub(crate) const FORM_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
+/// How many long forms are parsed at the same time, apart from those of administrators. Parsed JSON can take 130 times the
+/// memory of its text.
+pub(crate) const LONG_FORMS_MAX: usize = 1;
 /// The longest form of an administrator, in bytes. It can also contain a component in Base64.
 pub(crate) const UPLOAD_BYTES_MAX: usize = FORM_BYTES_MAX + PLUGIN_BYTES_MAX.div_ceil(3) * 4;
 

@@ -13,15 +13,16 @@ use bytes::Bytes;
 use maud::Markup;
 use skerry_api::access::{Access, Principal};
 use skerry_api::extract::Parameters;
+use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
 use skerry_api::memory::ANSWERS;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::api::{Api, internal};
-use crate::limits::{FORM_BYTES_MAX, THREAD_TIMEOUT, THREADS_MAX, UPLOAD_BYTES_MAX};
+use crate::limits::{FORM_BYTES_MAX, LONG_FORMS_MAX, THREAD_TIMEOUT, THREADS_MAX, UPLOAD_BYTES_MAX};
 use crate::links::Action;
 use crate::{Console, assets, events, pages};
 
@@ -32,6 +33,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
 /// Administrators have threads of their own, so that other visitors cannot keep them waiting.
 static ADMIN_THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
+/// For long forms of visitors who are not administrators.
+static LONG_FORMS: Semaphore = Semaphore::const_new(LONG_FORMS_MAX);
 
 impl Console {
     /// The routes of the API together with those of the console. Put the guard around them.
@@ -64,14 +67,25 @@ async fn action(
     DefaultBodyLimit::max(if visitor.rights.are_all() { UPLOAD_BYTES_MAX } else { FORM_BYTES_MAX }).apply(&mut request);
     let api = Api { console, visitor, client: request.extensions().get().cloned() };
     let RawBody(form) = RawBody::from_request(request, &()).await?;
-    Ok(render(api, move |api| pages::carry_out(api, action, &form)).await?)
+    let is_limited = form.len() >= LARGE_REQUEST_BYTES_MIN && !api.visitor.rights.are_all();
+    let turn = if is_limited { Some(take_turn(&LONG_FORMS).await?) } else { None };
+    let job = move |api: &Api| {
+        // The job continues if the visitor leaves, so it keeps the turn itself.
+        let _turn = turn;
+        pages::carry_out(api, action, &form)
+    };
+    Ok(render(api, job).await?)
+}
+
+async fn take_turn(turns: &'static Semaphore) -> Result<SemaphorePermit<'static>, Problem> {
+    let busy = |_elapsed| Problem::new(ProblemKind::Overloaded, "the console has too many visitors: try again");
+    Ok(timeout(THREAD_TIMEOUT, turns.acquire()).await.map_err(busy)?.expect("the semaphore is never closed"))
 }
 
 /// Runs `job` outside the tokio workers, because it may parse and compare large documents.
 async fn render(api: Api, job: impl FnOnce(&Api) -> Markup + Send + 'static) -> Result<Html<Bytes>, Problem> {
-    let busy = |_elapsed| Problem::new(ProblemKind::Overloaded, "the console has too many visitors: try again");
     let threads = if api.visitor.rights.are_all() { &ADMIN_THREADS } else { &THREADS };
-    let turn = timeout(THREAD_TIMEOUT, threads.acquire()).await.map_err(busy)?;
+    let turn = take_turn(threads).await?;
     // From here on, the job may have written.
     let unknown = |problem| Problem { outcome: Some(Outcome::Unknown), ..problem };
     let rendering = tokio::task::spawn_blocking(move || (job(&api).into_string(), turn));

@@ -24,10 +24,12 @@ pub(super) fn is_allowed(api: &Api) -> bool {
     api.core().is_some() && api.may(Method::POST, "/v1/plugins/any/try")
 }
 
+fn check_allowed(api: &Api) -> Result<(), Problem> {
+    if is_allowed(api) { Ok(()) } else { Err(api.visitor.lacks(&Right::Admin)) }
+}
+
 pub(super) fn page(api: &Api, plugin: Option<PluginName>, at: Option<&Address>) -> Result<Markup, Problem> {
-    if !is_allowed(api) {
-        return Err(api.visitor.lacks(&Right::Admin));
-    }
+    check_allowed(api)?;
     let Plugins { plugins } = api.get("/v1/plugins")?;
     let plugin = match at.map(|at| collections::read(api, &at.collection)).transpose()?.map(|used| used.spec.policy) {
         Some(Policy::Plugin { name, .. }) => Some(name),
@@ -109,6 +111,7 @@ fn activation(plugin: &PluginName, version: &PluginDigest, label: &str) -> Marku
 }
 
 pub(super) fn compare(api: &Api, form: &Form) -> Result<Markup, Problem> {
+    check_allowed(api)?;
     let name: PluginName = form.parsed("plugin")?;
     let conflicts: Vec<Conflict> = serde_json::from_str(form.text("conflicts"))
         .map_err(|error| malformed(format!("the conflicts are not valid: {error}")))?;

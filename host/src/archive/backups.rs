@@ -119,7 +119,9 @@ impl ArchiveService {
                 && let Err(store::Error::Lost { object }) = store.check(&newest.object()).await
             {
                 // `skerry backup prune` deletes this backup if `skerry backup create` has stored a newer one here.
-                let newer = base::all(store, self.line()).await?.pop().filter(|other| other.job > newest.job);
+                // If the store cannot be listed, the backup counts as lost.
+                let newer = base::all(store, self.line()).await.unwrap_or_default().pop();
+                let newer = newer.filter(|other| other.job > newest.job);
                 if newer.is_none() {
                     tracing::error!(object, "the archive has lost a manifest: making a new base backup");
                 }

@@ -22,6 +22,10 @@ ln -s real link
 must at one export notes link
 check "the file behind a link gets the documents" "$(cat real)" "$line"
 
+echo earlier > all
+at one export notes /dev/stdout >> all 2> /dev/null
+check "standard output can be appended to a file" "$(xargs -d '\n' < all)" "earlier $line"
+
 mkfifo pipe
 exec 3<> pipe
 must at one export notes pipe

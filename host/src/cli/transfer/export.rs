@@ -55,8 +55,12 @@ impl Export {
     async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<u64, Error> {
         let failed = |source| Error::Write { path: path.to_owned(), source };
         let existing = fs::metadata(path).ok();
-        if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
-            let mut pipe = File::options().write(true).open(path).map_err(failed)?;
+        // /dev/stdout may lead to a file that the shell has opened for appending.
+        if path.starts_with("/dev/fd")
+            || path == "/dev/stdout"
+            || existing.as_ref().is_some_and(|existing| !existing.is_file())
+        {
+            let mut pipe = File::options().append(true).open(path).map_err(failed)?;
             return self.stream(client, bar, |lines| pipe.write_all(lines).map_err(failed)).await;
         }
         // If the path is a symbolic link, the file behind it is replaced.
@@ -87,7 +91,7 @@ impl Export {
     }
 }
 
-/// Creates a file that allows no more than the file that it will replace. Never follows a symbolic link at `path`, because
+/// Creates a file with the mode of the file that it will replace. Never follows a symbolic link at `path`, because
 /// another user may have put it there.
 fn create_anew(path: &Path, replaced: Option<&Metadata>) -> io::Result<File> {
     match fs::remove_file(path) {
@@ -96,7 +100,7 @@ fn create_anew(path: &Path, replaced: Option<&Metadata>) -> io::Result<File> {
     }
     let mut options = File::options();
     if let Some(replaced) = replaced {
-        options.mode(replaced.mode());
+        options.mode(replaced.mode() & 0o777);
     }
     options.write(true).create_new(true).open(path)
 }

@@ -94,7 +94,7 @@ pub const HEAVY_EVALUATION_MIN: usize = 128 << 10;
 /// several hundred bytes of memory while it is evaluated.
 pub const HEAVY_WEIGHT_MAX: usize = 1 << 20;
 /// Large frames from edges that a node decodes at once, since they take memory. A frame counts until it is answered,
-/// except for a pull that waits for changes.
+/// except for a pull that is small once it is decoded.
 pub const LARGE_FRAMES_MAX: usize = 16;
 /// Operations in the changes of one push. Of a larger push only the beginning is taken; the edge sends the rest again.
 pub const PUSH_OPERATIONS_MAX: usize = 1 << 21;

@@ -216,7 +216,7 @@ async fn answer(
     answered
 }
 
-/// Whether a pull takes little memory. The subscription of an edge can make its frame large, but not by much.
+/// Whether a pull takes little memory. A subscription with valid prefixes takes at most about 150 KiB.
 fn is_small(pull: &Pull) -> bool {
     let has_short_prefixes = match &pull.subscription {
         Subscription::All => true,

@@ -212,7 +212,7 @@ impl Body {
 
 /// Estimates the memory that a value has allocated, in bytes.
 fn memory_of(value: &Value) -> usize {
-    /// A node of a `BTreeMap` has room for so many fields, also if the map has only one. Nodes may be half empty.
+    /// A node of a `BTreeMap` has room for this many fields, even if the map has only one. Nodes may be half empty.
     const NODE_FIELDS: usize = 11;
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,

@@ -39,8 +39,8 @@ pub const DISK_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A keyspace's memtable is written to a file at this size. Small, because each shard has a keyspace.
 pub const STATE_MEMTABLE_BYTES: u64 = 16 << 20;
-/// A memtable that is not full is written to a file at this age. Otherwise the memory of a process with few writes would
-/// grow for hours.
+/// A memtable that is not full is written to a file at the first commit after this age. Otherwise the memory of a process
+/// with few writes would grow for hours.
 pub const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(5);
 /// A memtable with fewer bytes is not written because of its age, since each file soon causes a merge of larger files.
 pub const MEMTABLE_FLUSHED_BYTES_MIN: usize = 2 << 20;
@@ -49,7 +49,7 @@ pub const STATE_TABLE_BYTES: u64 = 16 << 20;
 /// How many memtables are written to files before they are merged into the first level, which has as many files. The
 /// merge rewrites all of both at once, while writes wait for the processor, so this is small.
 pub const STATE_TABLES_UNMERGED: u8 = 2;
-/// The log's memtable is written to a file at this size. Large, so that most entries are purged before.
+/// The log's memtable is written to a file at this size. Large, so that under load most entries are purged before.
 pub const LOG_MEMTABLE_BYTES: u64 = 64 << 20;
 /// The size of one file of the log database.
 pub const LOG_TABLE_BYTES: u64 = 16 << 20;

@@ -1,6 +1,6 @@
 """Memory, disk, open files, threads and latency over the run, and whether they are flat at its end. Needs Linux.
 
-fjall deletes a journal only when it has 64 MB, so journals are measured apart from other files.
+fjall starts a new journal only after 64 MB, so journals are measured apart from other files.
 """
 
 import collections
@@ -19,8 +19,9 @@ MIB = 1 << 20
 # From the middle to the end, the median of a measure may grow by this share plus its slack. Sizes are in MiB.
 GROWTH_SHARE_MAX = 0.1
 # Memory rises and falls with the memtables, which are flushed after some minutes (see replicas/store/src/limits.rs).
+# fjall frees a flushed memtable only at the next flush. Each flush of a shard opens a blob file, until 256 are open.
 # Tables are merged after two memtables. Each version of a plugin keeps a file open, until 32 versions are compiled.
-NODE_SLACK = {"memory": 32, "journals": 128, "tables": 128, "files": 12, "threads": 4}
+NODE_SLACK = {"memory": 32, "journals": 128, "tables": 128, "files": 20, "threads": 4}
 EDGE_SLACK = {"memory": 32, "journals": 64, "tables": 128, "files": 8, "threads": 3}
 # Documents keep up to 1 MiB of changes each, and the archive has several backups of them.
 ARCHIVE_SLACK = {"tables": 8}

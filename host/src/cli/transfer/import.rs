@@ -23,7 +23,7 @@ use super::line::{self, LINE_BYTES_MAX};
 
 /// Requests that wait for an answer at the same time.
 const IN_FLIGHT_MAX: usize = 64;
-/// No further request is sent while the lines of those in flight have so many bytes. A parsed line can take a hundred
+/// No further request is sent while the lines in flight total this many bytes. A parsed line can take a hundred
 /// times as much memory.
 const IN_FLIGHT_BYTES_MAX: usize = 2 << 20;
 const LINES_AHEAD: usize = 64;

@@ -95,6 +95,10 @@ impl Faults {
         if cluster.node(node).has_ended() {
             self.ended_by_full_disk += 1;
             cluster.start_node(node);
+        } else if cluster.node(node).said().contains("No space left on device") {
+            // It may still be stopping, because its write failed just before the disk was freed.
+            cluster.kill(node);
+            cluster.start_node(node);
         }
     }
 

@@ -6,6 +6,10 @@
 
 use std::collections::VecDeque;
 
+/// Limit for the number of entries. At low load, the limit in bytes alone would let the memory grow for hours. A follower
+/// that lags further behind gets its entries from the database.
+const ENTRIES_MAX: usize = 1_000;
+
 /// Consecutive entries with their sizes.
 #[derive(Debug)]
 pub(super) struct Recent<E> {
@@ -35,10 +39,10 @@ impl<E: Clone> Recent<E> {
         self.bytes += bytes;
     }
 
-    /// Call this when all entries below `end` are on the disk. Evicts the oldest of them if there are too many bytes.
+    /// Call this when all entries below `end` are on the disk. Evicts the oldest of them while a limit is exceeded.
     pub(super) fn mark_durable(&mut self, end: u64) {
         self.durable_end = self.durable_end.max(end);
-        while self.bytes > self.bytes_max && self.first < self.durable_end && self.pop_first() {}
+        while self.is_too_large() && self.first < self.durable_end && self.pop_first() {}
     }
 
     /// Removes all entries from `start` on.
@@ -77,6 +81,10 @@ impl<E: Clone> Recent<E> {
         copied
     }
 
+    fn is_too_large(&self) -> bool {
+        self.bytes > self.bytes_max || self.entries.len() > ENTRIES_MAX
+    }
+
     fn pop_first(&mut self) -> bool {
         let removed = self.entries.pop_front();
         if let Some((_, bytes)) = &removed {
@@ -106,6 +114,16 @@ mod tests {
         recent.mark_durable(10);
         assert_eq!(recent.first(), Some(8));
         assert_eq!(recent.copy(0, 100, usize::MAX), [8, 9]);
+    }
+
+    #[test]
+    fn many_small_entries_are_evicted_too() {
+        let end = ENTRIES_MAX as u64 + 3;
+        let mut recent = filled(0..end, usize::MAX);
+        recent.mark_durable(2);
+        assert_eq!(recent.first(), Some(2));
+        recent.mark_durable(end);
+        assert_eq!(recent.first(), Some(3));
     }
 
     #[test]

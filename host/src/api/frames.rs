@@ -7,15 +7,16 @@ use axum::body::Bytes;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
+use tokio::time::Instant;
 
-use crate::limits::{FRAME_HELD_BYTES_MIN, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE};
+use crate::limits::{FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE};
 
 /// Unfinished frames and recent answers, by their digest. If they take too much memory, the least used ones are
-/// dropped, and their edges start again.
+/// dropped, and their edges start again. So are those that no edge has used for [`FRAME_UNUSED_MAX`].
 #[derive(Clone)]
 pub(super) struct Frames {
-    arriving: Arc<Mutex<Cache<String, ArrivingFrame, BySize>>>,
-    answers: Arc<Mutex<Cache<String, Bytes, BySize>>>,
+    arriving: Arc<Mutex<HeldFrames<ArrivingFrame>>>,
+    answers: Arc<Mutex<HeldFrames<Bytes>>>,
 }
 
 /// A frame of which only the beginning has arrived.
@@ -26,55 +27,80 @@ struct ArrivingFrame {
     bytes: Arc<Mutex<Vec<u8>>>,
 }
 
-#[derive(Clone)]
+struct HeldFrames<F> {
+    cache: Cache<String, Held<F>, BySize>,
+    /// When unused frames were last dropped.
+    swept: Instant,
+}
+
+struct Held<F> {
+    frame: F,
+    length: usize,
+    used: Instant,
+}
+
 struct BySize;
 
-impl Weighter<String, ArrivingFrame> for BySize {
-    fn weight(&self, _digest: &String, arriving: &ArrivingFrame) -> u64 {
-        arriving.length.max(FRAME_HELD_BYTES_MIN) as u64
+impl<F> Weighter<String, Held<F>> for BySize {
+    fn weight(&self, _digest: &String, held: &Held<F>) -> u64 {
+        held.length.max(FRAME_HELD_BYTES_MIN) as u64
     }
 }
 
-impl Weighter<String, Bytes> for BySize {
-    fn weight(&self, _digest: &String, answer: &Bytes) -> u64 {
-        answer.len() as u64
+impl<F: Clone> HeldFrames<F> {
+    fn shared() -> Arc<Mutex<Self>> {
+        let cache = Cache::with_weighter(FRAMES_HELD_ESTIMATE, FRAMES_HELD_BYTES_MAX, BySize);
+        Arc::new(Mutex::new(Self { cache, swept: Instant::now() }))
+    }
+
+    fn get(&mut self, digest: &str) -> Option<F> {
+        let mut held = self.cache.get_mut(digest)?;
+        held.used = Instant::now();
+        Some(held.frame.clone())
+    }
+
+    fn insert(&mut self, digest: String, frame: F, length: usize) {
+        let now = Instant::now();
+        if now >= self.swept + FRAME_UNUSED_MAX / 4 {
+            self.cache.retain(|_, held| now < held.used + FRAME_UNUSED_MAX);
+            self.swept = now;
+        }
+        self.cache.insert(digest, Held { frame, length, used: now });
     }
 }
 
 impl Frames {
     pub(super) fn new() -> Self {
-        Self {
-            arriving: Arc::new(Mutex::new(Cache::with_weighter(FRAMES_HELD_ESTIMATE, FRAMES_HELD_BYTES_MAX, BySize))),
-            answers: Arc::new(Mutex::new(Cache::with_weighter(FRAMES_HELD_ESTIMATE, FRAMES_HELD_BYTES_MAX, BySize))),
-        }
+        Self { arriving: HeldFrames::shared(), answers: HeldFrames::shared() }
     }
 
     /// The part of a frame that has arrived so far. `length` is the length of the complete frame.
     pub(super) fn arriving(&self, digest: &str, length: usize) -> FramePart {
         let mut arriving = self.arriving.lock();
-        let known = arriving.get(digest).filter(|known| known.length == length).cloned();
+        let known = arriving.get(digest).filter(|known| known.length == length);
         FramePart(known.unwrap_or_else(|| {
             let new = ArrivingFrame { length, bytes: Arc::default() };
-            arriving.insert(digest.to_owned(), new.clone());
+            arriving.insert(digest.to_owned(), new.clone(), length);
             new
         }))
     }
 
     /// Removes a complete frame that does not match its digest.
     pub(super) fn forget(&self, digest: &str) {
-        self.arriving.lock().remove(digest);
+        self.arriving.lock().cache.remove(digest);
     }
 
     /// Keeps an answer in case the edge does not receive all of it. Returns the digest by which the edge asks for the
     /// rest.
-    pub(super) fn keep(&self, answer: Bytes) -> String {
-        let digest = digest(&answer);
-        self.answers.lock().insert(digest.clone(), answer);
+    pub(super) fn keep(&self, answer: &[u8]) -> String {
+        // The encoder's buffer can be twice as large as the answer, so only a copy is kept.
+        let (digest, copy) = (digest(answer), Bytes::copy_from_slice(answer));
+        self.answers.lock().insert(digest.clone(), copy, answer.len());
         digest
     }
 
     pub(super) fn answer(&self, digest: &str) -> Option<Bytes> {
-        self.answers.lock().get(digest).cloned()
+        self.answers.lock().get(digest)
     }
 }
 
@@ -124,13 +150,27 @@ mod tests {
         assert_eq!(frames.arriving("d", 7).received(), 0);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_stays_only_while_it_is_used() {
+        let frames = Frames::new();
+        let (used, unused) = (frames.keep(b"used"), frames.keep(b"unused"));
+        frames.arriving("unused", 6).add(0, b"abc");
+        tokio::time::advance(FRAME_UNUSED_MAX / 2).await;
+        assert!(frames.answer(&used).is_some());
+        tokio::time::advance(FRAME_UNUSED_MAX / 2).await;
+        frames.keep(b"new");
+        frames.arriving("new", 6);
+        assert!(frames.answer(&used).is_some());
+        assert_eq!((frames.answer(&unused), frames.arriving("unused", 6).received()), (None, 0));
+    }
+
     #[test]
     fn the_largest_frame_fits() {
         let frames = Frames::new();
         let length = skerry_channel::limits::FRAME_BYTES_MAX;
         frames.arriving("d", length).add(0, b"abc");
         assert_eq!(frames.arriving("d", length).received(), 3);
-        let digest = frames.keep(vec![0; length].into());
+        let digest = frames.keep(&vec![0; length]);
         assert_eq!(frames.answer(&digest).unwrap().len(), length);
     }
 }

@@ -152,7 +152,7 @@ async fn sync(
     let (answer, reserved) = answered?;
     let encode = move || {
         let frame = frame::encode(&answer)?;
-        let digest = (frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| frames.keep(frame.clone()));
+        let digest = (frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| frames.keep(&frame));
         Ok::<_, frame::Error>((frame, digest))
     };
     let encoded = match reserved {

@@ -103,14 +103,14 @@ impl Importer<'_> {
     /// Writes two lines with the same key one after the other, so that the last one wins.
     async fn run(mut self, mut lines: mpsc::Receiver<io::Result<Line>>) -> Result<u64, Error> {
         let mut in_flight = FuturesUnordered::new();
-        // The length of each line in flight.
-        let mut keys = BTreeMap::new();
+        // The length of each line in flight, by its key.
+        let mut lengths = BTreeMap::new();
         loop {
             // Requests must proceed while the input pauses, or else they would time out.
             let line = tokio::select! {
                 biased;
                 Some(sent) = in_flight.next() => {
-                    self.take(sent, &mut keys)?;
+                    self.take(sent, &mut lengths)?;
                     continue;
                 }
                 line = lines.recv() => line,
@@ -122,28 +122,29 @@ impl Importer<'_> {
                 continue;
             }
             self.seen += 1;
-            if is_damaged {
-                self.refuse(number, r"is not valid UTF-16; if it means the character U+FFFD, write \ufffd")?;
-                continue;
-            }
-            let (key, document) = match line::parse(&bytes, self.import.key_field.as_deref()) {
+            let parsed = if is_damaged {
+                Err(line::Error::Utf16)
+            } else {
+                line::parse(&bytes, self.import.key_field.as_deref())
+            };
+            let (key, document) = match parsed {
                 Ok(parsed) => parsed,
                 Err(error) => {
                     self.refuse(number, &error.to_string())?;
                     continue;
                 }
             };
-            while keys.len() >= IN_FLIGHT_MAX
-                || keys.values().sum::<usize>() >= IN_FLIGHT_BYTES_MAX
-                || keys.contains_key(&key)
+            while lengths.len() >= IN_FLIGHT_MAX
+                || lengths.values().sum::<usize>() >= IN_FLIGHT_BYTES_MAX
+                || lengths.contains_key(&key)
             {
-                self.take(in_flight.next().await.expect("a request is in flight"), &mut keys)?;
+                self.take(in_flight.next().await.expect("a request is in flight"), &mut lengths)?;
             }
-            keys.insert(key.clone(), bytes.len());
+            lengths.insert(key.clone(), bytes.len());
             in_flight.push(send(self.client, &self.import.collection, number, key, document));
         }
         while let Some(sent) = in_flight.next().await {
-            self.take(sent, &mut keys)?;
+            self.take(sent, &mut lengths)?;
         }
         match self.refused {
             0 => Ok(self.imported),
@@ -151,8 +152,8 @@ impl Importer<'_> {
         }
     }
 
-    fn take(&mut self, sent: Sent, keys: &mut BTreeMap<DocumentKey, usize>) -> Result<(), Error> {
-        keys.remove(&sent.key);
+    fn take(&mut self, sent: Sent, lengths: &mut BTreeMap<DocumentKey, usize>) -> Result<(), Error> {
+        lengths.remove(&sent.key);
         match sent.result {
             Ok(()) => {
                 self.imported += 1;

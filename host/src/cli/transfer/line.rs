@@ -12,6 +12,8 @@ pub(super) const LINE_BYTES_MAX: usize = 2 * DOCUMENT_BYTES_MAX + (64 << 10);
 pub(super) enum Error {
     #[error("longer than {LINE_BYTES_MAX} bytes, the limit")]
     TooLong,
+    #[error(r"is not valid UTF-16; if it means the character U+FFFD, write \ufffd")]
+    Utf16,
     #[error("does not have the form {{\"key\":\"…\",\"value\":{{…}}}}: {0}")]
     Form(#[source] serde_json::Error),
     #[error("the document has no field {field:?}, which --key-field names as the key")]

@@ -14,12 +14,14 @@ from findings import check, fail
 
 SAMPLES = 200
 MIDDLE, END = (4, 5), (8, 9)
+UP_TO_MIDDLE, AFTER_MIDDLE = range(6), range(6, 10)
 MIB = 1 << 20
 
 # From the middle to the end, the median of a measure may grow by this share plus its slack. Sizes are in MiB.
 GROWTH_SHARE_MAX = 0.1
 # Memory rises and falls with the memtables, which are flushed after some minutes (see replicas/store/src/limits.rs).
 # fjall frees a flushed memtable only at the next flush. Each flush of a shard opens a blob file, until 256 are open.
+# The block cache of a node keeps the blocks of deleted files, and gains about 13 MiB an hour until it is full.
 # Tables are merged after two memtables. Each version of a plugin keeps a file open, until 32 versions are compiled.
 NODE_SLACK = {"memory": 32, "journals": 128, "tables": 128, "files": 20, "threads": 4}
 EDGE_SLACK = {"memory": 32, "journals": 64, "tables": 128, "files": 8, "threads": 3}
@@ -96,15 +98,22 @@ class Measures:
         for node in self.cluster.nodes:
             problems += self.growth(node.name, NODE_SLACK)
         for edge in self.cluster.edges:
-            problems += self.growth(edge.name, EDGE_SLACK)
+            problems += self.growth(edge.name, EDGE_SLACK, cycling={"memory"})
         check("memory, disk, open files and threads are flat", problems)
 
-    def growth(self, name, slacks):
+    def peak(self, name, measure, tenths):
+        return max(self.level(name, measure, [tenth]) for tenth in tenths)
+
+    def growth(self, name, slacks, cycling=()):
+        """Measures in `cycling` rise and fall about once an hour, so their peaks are compared."""
         if not any(sample["tenth"] in MIDDLE for sample in self.samples[name]):
             return [f"{name} did not run in the middle: the run is too short for this machine"]
         problems = []
         for measure, slack in slacks.items():
-            middle, end = self.level(name, measure, MIDDLE), self.level(name, measure, END)
+            if measure in cycling:
+                middle, end = self.peak(name, measure, UP_TO_MIDDLE), self.peak(name, measure, AFTER_MIDDLE)
+            else:
+                middle, end = self.level(name, measure, MIDDLE), self.level(name, measure, END)
             limit = middle * (1 + GROWTH_SHARE_MAX) + slack
             if end > limit:
                 problems.append(f"{measure} of {name} rose from {middle:.1f} to {end:.1f}, the limit is {limit:.1f}")

@@ -13,6 +13,14 @@ ln -s victim shared.unfinished
 must at one export notes shared
 check "a link in place of the temporary file is not followed" "$(cat victim)" precious
 
+ln -s victim planted
+if chown -h nobody planted 2> /dev/null; then
+    refuses "a link of another user is not followed" "another user" at one export notes planted
+    check "the file behind it is unchanged" "$(cat victim)" precious
+else
+    echo "skipped a link of another user: only root can make one"
+fi
+
 install -m 600 /dev/null private
 must at one export notes private
 check "a private file stays private" "$(stat -c %a private)" 600

@@ -42,7 +42,10 @@ impl Export {
         bar.enable_steady_tick(SPINNER_TICK);
         let exported = match self.file.as_deref().filter(|file| *file != Path::new("-")) {
             Some(file) => self.to_file(client, file, &bar).await,
-            None => self.stream(client, &bar, |lines| output.bytes(lines).map_err(Error::Output)).await,
+            None => {
+                let print = |lines: &[u8]| output.text(&String::from_utf8_lossy(lines)).map_err(Error::Output);
+                self.stream(client, &bar, print).await
+            }
         };
         bar.finish_and_clear();
         let exported = exported?;
@@ -54,6 +57,9 @@ impl Export {
     /// or a device is written directly.
     async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<u64, Error> {
         let failed = |source| Error::Write { path: path.to_owned(), source };
+        if is_link_of_another_user(path) {
+            return Err(Error::ForeignLink { path: path.to_owned() });
+        }
         let existing = fs::metadata(path).ok();
         // /dev/stdout may lead to a file that the shell has opened for appending.
         if path.starts_with("/dev/fd")
@@ -89,6 +95,12 @@ impl Export {
         }
         Ok(exported)
     }
+}
+
+/// Such a link could lead to any file that this user may replace. Links of root are trusted, such as `/dev/stdout`.
+fn is_link_of_another_user(path: &Path) -> bool {
+    let trusted = [0, rustix::process::geteuid().as_raw()];
+    fs::symlink_metadata(path).is_ok_and(|link| link.is_symlink() && !trusted.contains(&link.uid()))
 }
 
 /// Creates a file with the mode of the file that it will replace. Never follows a symbolic link at `path`, because

@@ -20,6 +20,8 @@ pub(super) enum Error {
     Read { from: String, source: io::Error },
     #[error("cannot write {}: {source}", .path.display())]
     Write { path: PathBuf, source: io::Error },
+    #[error("{} is a symbolic link of another user: remove it, or export to another file", .path.display())]
+    ForeignLink { path: PathBuf },
     #[error("{refused} of {lines} lines were not imported: see the messages above")]
     Refused { refused: u64, lines: u64 },
     #[error("stopped at line {line} after {refused} invalid lines; {imported} documents were imported")]

@@ -59,13 +59,20 @@ impl Output {
         })
     }
 
-    /// Prints a line of data. A terminal gets no control characters that could move its cursor.
+    /// Prints text. A terminal gets no control characters that could move its cursor.
+    ///
+    /// # Errors
+    /// When standard output cannot be written.
+    pub fn text(self, text: &str) -> io::Result<()> {
+        if io::stdout().is_terminal() { self.bytes(for_terminal(text).as_bytes()) } else { self.bytes(text.as_bytes()) }
+    }
+
+    /// Like [`Self::text`], with a line break at the end.
     ///
     /// # Errors
     /// When standard output cannot be written.
     pub fn line(self, text: &str) -> io::Result<()> {
-        let line = format!("{text}\n");
-        self.bytes(if io::stdout().is_terminal() { for_terminal(&line) } else { line }.as_bytes())
+        self.text(&format!("{text}\n"))
     }
 
     /// Prints a remark on standard error, unless the output is JSON.

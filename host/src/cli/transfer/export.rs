@@ -40,7 +40,7 @@ impl Export {
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} {pos} documents, {elapsed}").expect("it parses"));
         bar.enable_steady_tick(SPINNER_TICK);
-        let exported = match self.file.as_deref().filter(|file| *file != Path::new("-")) {
+        let exported = match self.file.as_deref().filter(|file| *file != "-" && *file != "/dev/stdout") {
             Some(file) => self.to_file(client, file, &bar).await,
             None => {
                 let print = |lines: &[u8]| output.text(&String::from_utf8_lossy(lines)).map_err(Error::Output);
@@ -57,20 +57,21 @@ impl Export {
     /// or a device is written directly.
     async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<u64, Error> {
         let failed = |source| Error::Write { path: path.to_owned(), source };
-        if is_link_of_another_user(path) {
+        let named = fs::symlink_metadata(path).ok();
+        let link_owner = named.as_ref().filter(|named| named.is_symlink()).map(Metadata::uid);
+        // Another user could point a link at any file that this user may replace.
+        if link_owner.is_some_and(|owner| owner != 0 && owner != rustix::process::geteuid().as_raw()) {
             return Err(Error::ForeignLink { path: path.to_owned() });
         }
-        let existing = fs::metadata(path).ok();
-        // /dev/stdout may lead to a file that the shell has opened for appending.
-        if path.starts_with("/dev/fd")
-            || path == "/dev/stdout"
-            || existing.as_ref().is_some_and(|existing| !existing.is_file())
-        {
+        let existing = if link_owner.is_some() { fs::metadata(path).ok() } else { named };
+        // /dev/fd may lead to a file that the shell has opened for appending.
+        if path.starts_with("/dev/fd") || existing.as_ref().is_some_and(|existing| !existing.is_file()) {
             let mut pipe = File::options().append(true).open(path).map_err(failed)?;
             return self.stream(client, bar, |lines| pipe.write_all(lines).map_err(failed)).await;
         }
-        // If the path is a symbolic link, the file behind it is replaced.
-        let target = if existing.is_some() { fs::canonicalize(path).map_err(failed)? } else { path.to_owned() };
+        // The file behind a link is replaced. A link that appears after the check above is not followed.
+        let follows_link = link_owner.is_some() && existing.is_some();
+        let target = if follows_link { fs::canonicalize(path).map_err(failed)? } else { path.to_owned() };
         let unfinished = target.with_added_extension("unfinished");
         let mut file = create_anew(&unfinished, existing.as_ref()).map_err(failed)?;
         let exported = self.stream(client, bar, |lines| file.write_all(lines).map_err(failed)).await?;
@@ -95,12 +96,6 @@ impl Export {
         }
         Ok(exported)
     }
-}
-
-/// Such a link could lead to any file that this user may replace. Links of root are trusted, such as `/dev/stdout`.
-fn is_link_of_another_user(path: &Path) -> bool {
-    let trusted = [0, rustix::process::geteuid().as_raw()];
-    fs::symlink_metadata(path).is_ok_and(|link| link.is_symlink() && !trusted.contains(&link.uid()))
 }
 
 /// Creates a file with the mode of the file that it will replace. Never follows a symbolic link at `path`, because

@@ -14,7 +14,7 @@ from findings import check, fail
 
 SAMPLES = 200
 MIDDLE, END = (4, 5), (8, 9)
-UP_TO_MIDDLE, AFTER_MIDDLE = range(6), range(6, 10)
+UP_TO_MIDDLE, AFTER_MIDDLE = range(1, 6), range(6, 10)
 MIB = 1 << 20
 
 # From the middle to the end, the median of a measure may grow by this share plus its slack. Sizes are in MiB.

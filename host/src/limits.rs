@@ -42,9 +42,11 @@ pub const GROUP_QUEUE_MAX: usize = 4_096;
 /// Bytes of long frames from edges that a node holds until all their parts have arrived. It holds as many bytes of
 /// answers, in case one has to be sent again.
 pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;
-/// Such a frame or answer is dropped when no edge has used it for this long. In this time, a line of 100 kbit/s carries
-/// 11 MB.
+/// A held frame or answer is abandoned if no edge has asked for it for this long, plus the time that the slowest line
+/// needs to carry it.
 pub const FRAME_UNUSED_MAX: Duration = Duration::from_mins(15);
+/// The speed that is assumed for this line: 8 kbit/s.
+pub const SLOWEST_LINE_BYTES_PER_SECOND: u64 = 1_000;
 /// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
 pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
 /// About how many frames the held bytes are. The number only sets the size of tables.

@@ -2,6 +2,7 @@
 //! bodies. An edge sends a long frame in parts, and asks for the rest of an answer that was cut off.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use parking_lot::Mutex;
@@ -9,10 +10,12 @@ use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use tokio::time::Instant;
 
-use crate::limits::{FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE};
+use crate::limits::{
+    FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, SLOWEST_LINE_BYTES_PER_SECOND,
+};
 
-/// Unfinished frames and recent answers, by their digest. If they take too much memory, the least used ones are
-/// dropped, and their edges start again. So are those that no edge has used for [`FRAME_UNUSED_MAX`].
+/// Unfinished frames and recent answers, by their digest. A new frame replaces those that are abandoned, and the least
+/// used ones if the memory is full. The edge of a dropped frame starts again.
 #[derive(Clone)]
 pub(super) struct Frames {
     arriving: Arc<Mutex<HeldFrames<ArrivingFrame>>>,
@@ -29,7 +32,7 @@ struct ArrivingFrame {
 
 struct HeldFrames<F> {
     cache: Cache<String, Held<F>, BySize>,
-    /// When unused frames were last dropped.
+    /// When abandoned frames were last dropped.
     swept: Instant,
 }
 
@@ -37,6 +40,14 @@ struct Held<F> {
     frame: F,
     length: usize,
     used: Instant,
+}
+
+impl<F> Held<F> {
+    /// An edge may still be receiving a long answer that it asked for long ago.
+    fn is_abandoned(&self, now: Instant) -> bool {
+        let transfer = Duration::from_secs(self.length as u64 / SLOWEST_LINE_BYTES_PER_SECOND);
+        now >= self.used + transfer + FRAME_UNUSED_MAX
+    }
 }
 
 struct BySize;
@@ -62,7 +73,7 @@ impl<F: Clone> HeldFrames<F> {
     fn insert(&mut self, digest: String, frame: F, length: usize) {
         let now = Instant::now();
         if now >= self.swept + FRAME_UNUSED_MAX / 4 {
-            self.cache.retain(|_, held| now < held.used + FRAME_UNUSED_MAX);
+            self.cache.retain(|_, held| !held.is_abandoned(now));
             self.swept = now;
         }
         self.cache.insert(digest, Held { frame, length, used: now });
@@ -162,6 +173,15 @@ mod tests {
         frames.arriving("new", 6);
         assert!(frames.answer(&used).is_some());
         assert_eq!((frames.answer(&unused), frames.arriving("unused", 6).received()), (None, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_answer_stays_while_a_slow_line_carries_it() {
+        let frames = Frames::new();
+        let long = frames.keep(&vec![0; 1 << 20]);
+        tokio::time::advance(2 * FRAME_UNUSED_MAX).await;
+        frames.keep(b"new");
+        assert!(frames.answer(&long).is_some());
     }
 
     #[test]

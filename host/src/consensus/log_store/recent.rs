@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-/// Limit for the number of entries. At low load, the limit in bytes alone would let the memory grow for hours. A follower
-/// that lags further behind gets its entries from the database.
+/// Limit for the number of entries. At low load, the limit in bytes alone would let the memory grow for hours. Older
+/// entries are read from the database.
 const ENTRIES_MAX: usize = 1_000;
 
 /// Consecutive entries with their sizes.

@@ -45,7 +45,7 @@ pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;
 /// A held frame or answer is abandoned if no edge has asked for it for this long, plus the time that the slowest line
 /// needs to carry it.
 pub const FRAME_UNUSED_MAX: Duration = Duration::from_mins(15);
-/// The speed that is assumed for this line: 8 kbit/s.
+/// The speed that is assumed for the slowest line between an edge and the core: 8 kbit/s.
 pub const SLOWEST_LINE_BYTES_PER_SECOND: u64 = 1_000;
 /// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
 pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;

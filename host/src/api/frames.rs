@@ -14,8 +14,8 @@ use crate::limits::{
     FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, SLOWEST_LINE_BYTES_PER_SECOND,
 };
 
-/// Unfinished frames and recent answers, by their digest. A new frame replaces those that are abandoned, and the least
-/// used ones if the memory is full. The edge of a dropped frame starts again.
+/// Unfinished frames and recent answers, by their digest. Abandoned frames are dropped when a new frame is added. If
+/// the memory is full, the least used frames are dropped too. The edge of a dropped frame starts again.
 #[derive(Clone)]
 pub(super) struct Frames {
     arriving: Arc<Mutex<HeldFrames<ArrivingFrame>>>,

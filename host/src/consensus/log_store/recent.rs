@@ -39,7 +39,7 @@ impl<E: Clone> Recent<E> {
         self.bytes += bytes;
     }
 
-    /// Call this when all entries below `end` are on the disk. Evicts the oldest of them while a limit is exceeded.
+    /// Call this when all entries below `end` are on the disk. Evicts the oldest such entries while a limit is exceeded.
     pub(super) fn mark_durable(&mut self, end: u64) {
         self.durable_end = self.durable_end.max(end);
         while self.is_too_large() && self.first < self.durable_end && self.pop_first() {}

@@ -51,14 +51,14 @@ pub(crate) enum Error {
     Metadata(#[from] serde_json::Error),
 }
 
-/// Builds the archive in `target/dist`.
+/// Builds the archive in `target/packages`. Cargo uses `target/dist` for the profile of that name.
 ///
 /// # Errors
 /// [`Error`] if a program cannot be built, or a file not be written.
 pub(crate) fn run() -> Result<String, Error> {
     let target = format!("{ARCH}-unknown-linux-musl");
     let built = build(&target)?;
-    let dist = PathBuf::from("target/dist");
+    let dist = PathBuf::from("target/packages");
     // The Containerfile takes the programs from here.
     let folder = dist.join("skerry");
     if folder.exists() {

@@ -216,9 +216,36 @@ struct DocumentPush<'a> {
 }
 
 impl DocumentPush<'_> {
+    /// Judges all changes of the push to one document.
+    fn judge(
+        &self,
+        working: &mut WorkingDocument,
+        changes: &[(usize, Change)],
+    ) -> Result<Vec<(usize, Verdict)>, Problem> {
+        if let [(at, change)] = changes
+            && self.create(working, change)?
+        {
+            return Ok(vec![(*at, Verdict::Accepted)]);
+        }
+        self.judge_merged(working, changes)
+    }
+
+    /// Creates a document from its first change without a merge, if the engine can. Returns whether it did.
+    fn create(&self, working: &mut WorkingDocument, change: &Change) -> Result<bool, Problem> {
+        if working.head().is_some() {
+            return Ok(false);
+        }
+        let (engine, now_ms) = (self.context.engine(self.collection)?, self.context.time_ms());
+        let first = engine.and_then(|engine| engine.first_version(&change.delta, self.author, now_ms));
+        let Some(first) = first else { return Ok(false) };
+        let plugin = self.context.catalog.digest(&self.collection.policy);
+        working.create(self.author, effective_time(change.time_ms, now_ms), plugin, first);
+        Ok(true)
+    }
+
     /// Merges all changes to one document into one version. If the result is not a valid document, judges each half of
     /// the changes by itself. So only the invalid changes are refused, and a few of them cost little time.
-    fn judge(
+    fn judge_merged(
         &self,
         working: &mut WorkingDocument,
         changes: &[(usize, Change)],
@@ -233,8 +260,8 @@ impl DocumentPush<'_> {
             return Ok(vec![(*at, Verdict::Refused(refusal))]);
         }
         let (first, second) = changes.split_at(changes.len() / 2);
-        let mut verdicts = self.judge(working, first)?;
-        verdicts.extend(self.judge(working, second)?);
+        let mut verdicts = self.judge_merged(working, first)?;
+        verdicts.extend(self.judge_merged(working, second)?);
         Ok(verdicts)
     }
 

@@ -2,7 +2,7 @@
 
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
-use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, OpenConflicts, Write};
+use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
 use skerry_model::problem::Problem;
 use skerry_model::request::{Conditions, ETag, Read, Stamp, WriteRequest};
 use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, VersionId};
@@ -252,6 +252,19 @@ impl WorkingDocument {
     /// Adds a version. `deltas` are the changes that the merge document took for it, or `None` for a strict document.
     pub(super) fn push(&mut self, author: &Author, time_ms: i64, new: NewView, deltas: Option<Vec<Delta>>) {
         let merge = deltas.map(|deltas| self.merged(deltas));
+        self.add_version(author, time_ms, new, merge);
+    }
+
+    /// Adds a first version that was read without a merge. Drops the merge document, which lacks this change.
+    pub(super) fn create(&mut self, author: &Author, time_ms: i64, plugin: Option<PluginDigest>, first: FirstVersion) {
+        let FirstVersion { view, seen, delta } = first;
+        let new = NewView { view: Some(view), plugin, conflicts: 0, fallback: None };
+        let merge = MergeEffect { changes: StoredChanges::Deltas(vec![delta]), seen, state: None, renewed: None };
+        self.merge = None;
+        self.add_version(author, time_ms, new, Some(merge));
+    }
+
+    fn add_version(&mut self, author: &Author, time_ms: i64, new: NewView, merge: Option<MergeEffect>) {
         let before = self.view.as_ref().map(|view| (view, self.stored));
         let (body, stored) = read::body(before, new.view.as_ref());
         let version = VersionEffect {

@@ -7,6 +7,10 @@ use ciborium_ll::{Decoder, Header};
 /// true for bytes that are not valid CBOR: the decoder rejects them later.
 #[must_use]
 pub fn has_at_most(values: usize, bytes: &[u8]) -> bool {
+    // Each value has at least one byte.
+    if bytes.len() <= values {
+        return true;
+    }
     let mut rest = bytes;
     for _ in 0..values {
         if rest.is_empty() {

@@ -71,7 +71,11 @@ impl View {
     /// # Errors
     /// [`Error::TooLarge`] when it is longer than [`limits::DOCUMENT_BYTES_MAX`].
     pub fn of(document: &Map<String, Value>) -> Result<Self, Error> {
-        let bytes = serde_json_canonicalizer::to_vec(document).map_err(Error::Syntax)?;
+        let bytes = match is_canonical(document) {
+            true => serde_json::to_vec(document),
+            false => serde_json_canonicalizer::to_vec(document),
+        };
+        let bytes = bytes.map_err(Error::Syntax)?;
         let (size, max) = (bytes.len(), limits::DOCUMENT_BYTES_MAX);
         if size > max {
             return Err(Error::TooLarge { bytes: size, max });
@@ -99,6 +103,21 @@ impl View {
     pub fn object(&self) -> Result<Map<String, Value>, Error> {
         serde_json::from_slice(&self.0).map_err(Error::Syntax)
     }
+}
+
+/// Whether serde_json writes an object as RFC 8785 demands. It is much faster than the canonicalizer, and differs only in
+/// the order of names and in numbers that are not small integers.
+fn is_canonical(fields: &Map<String, Value>) -> bool {
+    fn value_is_canonical(value: &Value) -> bool {
+        match value {
+            Value::Null | Value::Bool(_) | Value::String(_) => true,
+            Value::Number(number) => number.as_i64().is_some_and(|number| number.unsigned_abs() <= limits::INTEGER_MAX),
+            Value::Array(items) => items.iter().all(value_is_canonical),
+            Value::Object(fields) => is_canonical(fields),
+        }
+    }
+    let is_sorted = fields.keys().is_sorted_by(|one, next| one.encode_utf16().lt(next.encode_utf16()));
+    is_sorted && fields.values().all(value_is_canonical)
 }
 
 /// Writes the canonical JSON.
@@ -391,7 +410,24 @@ mod tests {
         assert_eq!(refused.to_string(), "the document is 1048584 bytes, the limit is 1048576");
     }
 
+    /// Two fields, with names that UTF-8 and UTF-16 order differently, among others.
+    fn fields() -> impl Strategy<Value = Value> {
+        let name = || prop_oneof!["[a-c]{0,2}", "[\u{e000}\u{1f30a}]", "(?s).{0,3}"];
+        let number =
+            prop_oneof![any::<i64>().prop_map(Value::from), (-99..99).prop_map(|n| Value::from(f64::from(n) / 2.0))];
+        let scalar =
+            prop_oneof![number, (-99..99).prop_map(Value::from), "(?s)[\0-\x7f\u{2028}]*.?".prop_map(Value::from)];
+        (name(), name(), scalar)
+            .prop_map(|(one, other, value)| serde_json::json!({ one: [{ other.clone(): value }], other: true }))
+    }
+
     proptest! {
+        #[test]
+        fn a_view_has_the_bytes_that_the_canonicalizer_writes(fields in fields()) {
+            let view = View::of(fields.as_object().unwrap()).unwrap();
+            prop_assert_eq!(view.to_string(), serde_json_canonicalizer::to_string(&fields).unwrap());
+        }
+
         #[test]
         fn a_splice_turns_the_old_bytes_into_the_new_ones(old: Vec<u8>, new: Vec<u8>) {
             let new = Bytes::from(new);

@@ -282,7 +282,9 @@ macro_rules! bytes_id {
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 // A precision shortens it: {:.12} prints the first 12 digits.
-                f.pad(&hex::encode(self.0))
+                let mut digits = [0; 2 * $size];
+                hex::encode_to_slice(self.0, &mut digits).map_err(|_| fmt::Error)?;
+                f.pad(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
             }
         }
 

@@ -41,6 +41,7 @@
 //! | json/splice.rs | splices of text fields |
 //! | json/items.rs, difference.rs | which items of a list a writer changed, replaced, added and removed |
 //! | json/merge.rs, chunk.rs | merging changes of other replicas and clients, and checking them first |
+//! | json/first.rs | the first change of a document, read without a merge |
 //! | json/marks.rs | the author and the kind of a change, in its message |
 //! | json/lives.rs | late changes to a document that was deleted and created again |
 //! | json/removed.rs | changes inside fields and items that another writer removed |
@@ -54,6 +55,7 @@ mod bytes;
 mod choose;
 mod chunk;
 mod difference;
+mod first;
 mod items;
 mod limits;
 mod lives;
@@ -73,7 +75,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use ::bytes::Bytes;
 use automerge::transaction::{CommitOptions, Transactable};
@@ -87,7 +89,8 @@ use self::merge::{UntrustedSender, guarded};
 pub use self::splice::texts;
 use self::walk::Reader;
 use super::{
-    Author, Delta, Engine, Error, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write, WriteContext,
+    Author, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,
+    WriteContext,
 };
 use crate::document::View;
 use crate::limits::{HISTORY_BYTES_MAX, TEMPLATE_BYTES_MAX, TEXT_FIELDS_MAX};
@@ -134,7 +137,7 @@ impl JsonEngine {
         let template = settings.template.unwrap_or_default();
         local::valid(&template)?;
         within("the bytes of a template", View::of(&template)?.bytes().len(), TEMPLATE_BYTES_MAX)?;
-        let document = genesis(&template, &text);
+        let document = if template.is_empty() { Arc::clone(&BLANK) } else { genesis(&template, &text) };
         let genesis = document.get_heads().first().copied();
         let settings = Arc::new(Settings { text, genesis });
         let empty = JsonDocument::new(settings, document, false, Corrections::new(), 0);
@@ -142,8 +145,11 @@ impl JsonEngine {
     }
 }
 
+/// The document without any change, which all collections without a template share.
+static BLANK: LazyLock<Arc<Automerge>> = LazyLock::new(|| genesis(&Map::new(), &BTreeSet::new()));
+
 /// A document that contains only the template. The change that writes it is the same on every replica.
-fn genesis(template: &Map<String, Value>, text: &BTreeSet<String>) -> Automerge {
+fn genesis(template: &Map<String, Value>, text: &BTreeSet<String>) -> Arc<Automerge> {
     let mut document = Automerge::new_with_encoding(table::TEXT_ENCODING).with_actor(ActorId::from(GENESIS_ACTOR));
     let mut transaction = document.transaction();
     let is_text = |path: &[String]| table::is_text_field(text, path);
@@ -157,7 +163,7 @@ fn genesis(template: &Map<String, Value>, text: &BTreeSet<String>) -> Automerge 
         written.expect("an empty document takes any field");
     }
     transaction.commit_with(CommitOptions::default().with_time(0));
-    document
+    Arc::new(document)
 }
 
 impl Engine for JsonEngine {
@@ -175,7 +181,11 @@ impl Engine for JsonEngine {
         if let Some(missing) = document.get_missing_deps(&settings.genesis.into_iter().collect::<Vec<_>>()).first() {
             return Err(malformed(format!("it lacks the change {missing}")));
         }
-        Ok(Box::new(JsonDocument::new(settings, document, deleted, corrections, content.len())))
+        Ok(Box::new(JsonDocument::new(settings, Arc::new(document), deleted, corrections, content.len())))
+    }
+
+    fn first_version(&self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
+        self.empty.clone().first_version(delta, author, now_ms)
     }
 
     fn version_of(&self, before: Option<&Version>, deltas: &[Delta]) -> Option<Version> {
@@ -255,7 +265,8 @@ struct HistorySize {
 #[derive(Debug, Clone)]
 pub struct JsonDocument {
     settings: Arc<Settings>,
-    document: Automerge,
+    /// Clones share it until one of them is changed.
+    document: Arc<Automerge>,
     /// Whether the document is deleted: a delete saw all of its current heads.
     deleted: bool,
     corrections: Corrections,
@@ -298,7 +309,7 @@ impl Extent {
 impl JsonDocument {
     fn new(
         settings: Arc<Settings>,
-        document: Automerge,
+        document: Arc<Automerge>,
         deleted: bool,
         corrections: Corrections,
         saved_bytes: usize,
@@ -320,6 +331,11 @@ impl JsonDocument {
             renewed_from: 0,
             common: Common::default(),
         }
+    }
+
+    /// The Automerge document, to be changed. It is copied first if a clone shares it.
+    fn document_mut(&mut self) -> &mut Automerge {
+        Arc::make_mut(&mut self.document)
     }
 
     fn knows(&self, hash: &ChangeHash) -> bool {

@@ -436,6 +436,17 @@ pub enum Repeated {
 /// A document in a new epoch, and the delta that creates it there.
 pub type Renewed = (Box<dyn MergeDocument>, Delta);
 
+/// A new document, as [`Engine::first_version`] finds it. It has no conflicts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FirstVersion {
+    /// What readers see, under every policy.
+    pub view: View,
+    /// The result of [`MergeDocument::version`].
+    pub seen: Version,
+    /// The delta for other replicas.
+    pub delta: Delta,
+}
+
 /// Creates and loads the documents of one collection.
 pub trait Engine: Send + Sync {
     /// A document that nobody has written to.
@@ -449,6 +460,13 @@ pub trait Engine: Send + Sync {
 
     /// The version of the plugin that merges the documents; `None` if a built-in policy does.
     fn plugin(&self) -> Option<PluginDigest> {
+        None
+    }
+
+    /// The result of [`MergeDocument::merge_from`] on an empty document, computed without a merge. `None` when the delta must
+    /// be merged, also to find out why it is refused.
+    fn first_version(&self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
+        let (_, _, _) = (delta, author, now_ms);
         None
     }
 

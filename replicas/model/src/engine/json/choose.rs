@@ -168,7 +168,9 @@ fn fits(walked: &Walked, wanted: &AskedConflicts, resolution: &Resolution) -> Re
     Ok(())
 }
 
-fn to_view(fields: Map<String, Value>) -> Result<View, Error> {
+/// # Errors
+/// [`Error::Document`] when the fields are not a valid document.
+pub(super) fn to_view(fields: Map<String, Value>) -> Result<View, Error> {
     let fields = document::check(Value::Object(fields))?;
     Ok(View::of(&fields)?)
 }

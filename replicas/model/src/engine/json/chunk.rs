@@ -254,7 +254,10 @@ fn columns(chunk: &[u8]) -> Result<Vec<(u64, Input<'_>)>, Error> {
 
 /// Checks everything that determines how much memory a change uses once it is decoded. Returns the number of its
 /// operations and predecessors.
-fn look_through(chunk: &[u8]) -> Result<usize, Error> {
+///
+/// # Errors
+/// The same as [`Decoder::decode`].
+pub(super) fn look_through(chunk: &[u8]) -> Result<usize, Error> {
     let (mut names, mut operations, mut values, mut entries) = (0_usize, 0_usize, 0_usize, 0_usize);
     let mut count = |what, found| {
         entries = entries.saturating_add(found);

@@ -7,6 +7,8 @@ use crate::limits::{DOCUMENT_BYTES_MAX, HISTORY_BYTES_MAX};
 pub(super) const CHANGE_OPERATIONS_MAX: usize = DOCUMENT_BYTES_MAX + DOCUMENT_BYTES_MAX / 2;
 /// Total length of the field names and mark names in one change, in bytes. A name counts once for each use.
 pub(super) const CHANGE_NAME_BYTES_MAX: usize = 16 * DOCUMENT_BYTES_MAX;
+/// Operations in a first change that is read without a merge. Each uses about 500 bytes of memory meanwhile.
+pub(super) const PLAIN_OPERATIONS_MAX: usize = 1 << 14;
 /// Changes that one change directly builds on.
 pub(super) const DEPENDENCIES_MAX: usize = 10_000;
 /// Length of an Automerge actor, in bytes.
@@ -47,6 +49,9 @@ pub(super) const CLIENT_SUMMARIES_MAX: usize = 16;
 /// The largest operation counter at which a document still accepts a change. Automerge stores counters in 32 bits, and
 /// the operations of one more change must fit.
 pub(super) const COUNTER_MAX: u64 = u32::MAX as u64 - CHANGE_OPERATIONS_MAX as u64;
+/// The largest magnitude of the time of an untrusted change. Automerge stores the differences between the times of changes in
+/// 64 bits, and panics if one does not fit. The present time in nanoseconds is within the limit.
+pub(super) const TIME_MAX: u64 = (1 << 62) - 1;
 /// How far the operation counter of an untrusted change may be ahead of the document's. It can be ahead because its
 /// writer may have seen changes that were refused here.
 pub(super) const COUNTER_GAP_MAX: u64 = 1 << 20;

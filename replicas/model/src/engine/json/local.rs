@@ -236,17 +236,17 @@ impl JsonDocument {
         if !must_show {
             return Ok(TransactionOutcome::Nothing);
         }
-        self.document.set_actor(actor.clone());
-        Ok(TransactionOutcome::Change(self.document.empty_commit(options())))
+        self.document_mut().set_actor(actor.clone());
+        Ok(TransactionOutcome::Change(self.document_mut().empty_commit(options())))
     }
 
     /// Begins a transaction on the given heads, or on the current ones.
     pub(super) fn transaction(&mut self, actor: &ActorId, heads: Option<&[ChangeHash]>) -> Transaction<'_> {
-        self.document.set_actor(actor.clone());
+        self.document_mut().set_actor(actor.clone());
         match heads {
-            None => self.document.transaction(),
+            None => self.document_mut().transaction(),
             Some(heads) => self
-                .document
+                .document_mut()
                 .transaction_at(PatchLog::inactive(), heads)
                 .expect("an inactive patch log fits any document"),
         }
@@ -260,10 +260,10 @@ impl JsonDocument {
         }
         let context = WriteContext { author, time_ms, number: None, base: None, seen: None };
         let actor = self.actor(&context, None);
-        self.document.set_actor(actor);
+        self.document_mut().set_actor(actor);
         let message = ChangeMark::None.message(author.origin.as_str());
         let options = CommitOptions::default().with_message(message).with_time(time_ms);
-        let hash = self.document.empty_commit(options);
+        let hash = self.document_mut().empty_commit(options);
         Some(self.committed(hash, time_ms))
     }
 

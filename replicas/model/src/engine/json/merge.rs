@@ -8,7 +8,7 @@ use automerge::{ActorId, Automerge, AutomergeError, Change, ChangeHash, LoadOpti
 
 use super::bytes::{Changes, Corrections};
 use super::chunk::{self, malformed};
-use super::limits::{BATCH_OPERATIONS_MAX, COUNTER_GAP_MAX, COUNTER_MAX, DEPENDENCIES_MAX};
+use super::limits::{BATCH_OPERATIONS_MAX, COUNTER_GAP_MAX, COUNTER_MAX, DEPENDENCIES_MAX, TIME_MAX};
 use super::table::TEXT_ENCODING;
 use super::walk::{Order, milliseconds, within_json};
 use super::{ActorProgress, GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES, marks, within};
@@ -32,8 +32,8 @@ pub(super) struct UntrustedSender<'a> {
 }
 
 /// The new changes of a delta, after they have passed all checks.
-struct Admitted {
-    changes: Vec<Change>,
+pub(super) struct Admitted {
+    pub(super) changes: Vec<Change>,
     /// The highest operation counter of each change.
     counters: BTreeMap<ChangeHash, u64>,
     actors: BTreeMap<ActorId, ActorProgress>,
@@ -98,7 +98,7 @@ impl JsonDocument {
     }
 
     /// Decodes the new changes and checks that they can be applied.
-    fn admit(&mut self, chunks: &[Vec<u8>], sender: Option<UntrustedSender<'_>>) -> Result<Admitted, Error> {
+    pub(super) fn admit(&mut self, chunks: &[Vec<u8>], sender: Option<UntrustedSender<'_>>) -> Result<Admitted, Error> {
         if sender.is_some() && chunks.len() > DELTA_CHANGES_MAX {
             let (found, max) = (chunks.len(), DELTA_CHANGES_MAX);
             return Err(Error::Limit { what: "the changes of a delta", found, max });
@@ -151,6 +151,9 @@ impl JsonDocument {
             let (found, expected) = (change.seq(), last.sequence + 1);
             return Err(malformed(format!("its sequence number is {found}, its actor's next is {expected}")));
         }
+        if outside && change.timestamp().unsigned_abs() > TIME_MAX {
+            return Err(malformed(format!("its time {} is beyond the limit of {TIME_MAX}", change.timestamp())));
+        }
         let (start, below) = (change.start_op().get(), dependencies.max(last.counter));
         let ahead = outside && start > admitted.counter + 1 + COUNTER_GAP_MAX;
         if start <= below || ahead || start > COUNTER_MAX {
@@ -174,7 +177,7 @@ impl JsonDocument {
                 operations <= BATCH_OPERATIONS_MAX
             });
             let (batch, after) = rest.split_at(fits.count().max(1));
-            guarded("a change", || self.document.apply_changes(batch.to_vec()))?.map_err(refused)?;
+            guarded("a change", || self.document_mut().apply_changes(batch.to_vec()))?.map_err(refused)?;
             rest = after;
         }
         self.actors.extend(admitted.actors.iter().map(|(actor, last)| (actor.clone(), *last)));
@@ -262,7 +265,7 @@ fn check_sender(change: &Change, author: &Author) -> Result<(), Error> {
 }
 
 /// The effective times of untrusted changes, for those changes where it differs from the change's own time.
-fn limited(changes: &[Change], claimed: &Corrections, now_ms: i64) -> Corrections {
+pub(super) fn limited(changes: &[Change], claimed: &Corrections, now_ms: i64) -> Corrections {
     let effective = |change: &Change| {
         let written = milliseconds(change.timestamp());
         let claimed = claimed.get(&change.hash()).copied().unwrap_or(written);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::legacy::{ObjectId, OpId};
-use automerge::{Change, ChangeHash, ObjId, ObjType, Prop, ROOT, Value as Found, ValueRef};
+use automerge::{Change, ChangeHash, ChangeMetadata, ObjId, ObjType, Prop, ROOT, Value as Found, ValueRef};
 use serde_json::{Map, Value};
 
 use super::bytes::{Changes, SeenHeads};
@@ -25,12 +25,11 @@ impl JsonDocument {
     /// # Errors
     /// [`Error::Limit`] when the document would become too large, or the search too long; it is unchanged.
     pub(super) fn bring_back(&mut self, before: &SeenHeads, author: &Author) -> Result<Option<Changes>, Error> {
-        let arrived = self.document.get_changes(&before.heads);
-        let tips = tips(&arrived);
-        let beside = self.document.get_changes(&tips);
-        if self.deleted || arrived.is_empty() || beside.is_empty() {
+        let tips = tips(&self.document.get_changes_meta(&before.heads));
+        if self.deleted || tips.is_empty() || self.document.get_changes_meta(&tips).is_empty() {
             return Ok(None);
         }
+        let (arrived, beside) = (self.document.get_changes(&before.heads), self.document.get_changes(&tips));
         // Both sides are searched before anything is written. Otherwise a write for the first side would look like a
         // removal to the second.
         let mut sides = Vec::new();
@@ -204,9 +203,9 @@ fn lookup<'v>(document: &'v Value, path: &[String]) -> Option<&'v Value> {
 }
 
 /// The changes that none of the others builds on.
-fn tips(changes: &[Change]) -> Vec<ChangeHash> {
-    let built_on: BTreeSet<_> = changes.iter().flat_map(Change::deps).collect();
-    changes.iter().map(Change::hash).filter(|hash| !built_on.contains(hash)).collect()
+fn tips(changes: &[ChangeMetadata<'_>]) -> Vec<ChangeHash> {
+    let built_on: BTreeSet<_> = changes.iter().flat_map(|change| &change.deps).collect();
+    changes.iter().map(|change| change.hash).filter(|hash| !built_on.contains(hash)).collect()
 }
 
 /// The objects that a change writes into, without the root.

@@ -6,6 +6,7 @@
 //! open, and their candidates keep their types, their writers, their times and their order.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use automerge::marks::UpdateSpansConfig;
 use automerge::transaction::{CommitOptions, Transactable, Transaction};
@@ -140,8 +141,8 @@ impl JsonDocument {
         }
         let (made, _) = transaction.commit_with(options());
         let hash = made.unwrap_or_else(|| {
-            self.document.set_actor(actor);
-            self.document.empty_commit(options())
+            self.document_mut().set_actor(actor);
+            self.document_mut().empty_commit(options())
         });
         self.committed(hash, context.time_ms);
         Ok(Some(hash))
@@ -197,7 +198,7 @@ impl JsonDocument {
         let template = self.settings.genesis.and_then(|genesis| self.document.get_change_by_hash(&genesis));
         let applied = document.apply_changes(template);
         applied.map_err(|error| Error::Malformed { what: "a template", reason: error.to_string() })?;
-        Ok(Self::new(self.settings.clone(), document, false, Corrections::new(), 0))
+        Ok(Self::new(self.settings.clone(), Arc::new(document), false, Corrections::new(), 0))
     }
 
     /// The map or list at a path.

@@ -134,7 +134,7 @@ impl JsonDocument {
     pub fn hear(&mut self, peer: &mut Peer, incoming: ClientMessage) -> Result<(), Error> {
         peer.owes_answer |= incoming.brought_changes;
         let state = &mut peer.state;
-        let heard = guarded(MESSAGE, || self.document.receive_sync_message(state, incoming.message))?;
+        let heard = guarded(MESSAGE, || self.document_mut().receive_sync_message(state, incoming.message))?;
         heard.map_err(|error| Error::Malformed { what: MESSAGE, reason: error.to_string() })
     }
 

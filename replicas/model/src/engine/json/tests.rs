@@ -4,6 +4,7 @@ mod bytes;
 mod conflicts;
 mod costs;
 mod deletes;
+mod first;
 mod hostile;
 mod merging;
 mod properties;

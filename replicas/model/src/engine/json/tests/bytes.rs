@@ -73,7 +73,13 @@ fn a_saved_document_loads_unchanged() {
 
 fn loaded(engine: &JsonEngine, document: &JsonDocument) -> JsonDocument {
     let content = Automerge::load(&Saved::decode(&document.save()).unwrap().document).unwrap();
-    JsonDocument::new(engine.empty.settings.clone(), content, document.deleted, document.corrections.clone(), 0)
+    JsonDocument::new(
+        engine.empty.settings.clone(),
+        Arc::new(content),
+        document.deleted,
+        document.corrections.clone(),
+        0,
+    )
 }
 
 #[test]

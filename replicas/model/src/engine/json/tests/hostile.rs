@@ -168,8 +168,9 @@ fn crafted_changes_are_refused() {
     check_crafted(|change| change.message = None, "it says that \"\" wrote it");
     check_crafted(|change| drop(change.operations.remove(1)), "cannot be read");
     check_crafted(|change| drop(change.operations.remove(2)), "cannot be read");
-    check_crafted(|change| change.time = i64::MAX, "taken");
-    check_crafted(|change| change.time = i64::MIN, "taken");
+    check_crafted(|change| change.time = i64::MAX, "its time 9223372036854775807 is beyond the limit");
+    check_crafted(|change| change.time = i64::MIN, "its time -9223372036854775808 is beyond the limit");
+    check_crafted(|change| change.time = i64::MAX / 2, "taken");
 }
 
 /// Found by fuzzing: Automerge accepts such a change, but cannot load the document that it saves afterwards.

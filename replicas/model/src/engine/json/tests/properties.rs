@@ -133,7 +133,7 @@ impl World {
                 prop_assert_eq!(loaded.view(Chooser::Lww).unwrap(), document.view(Chooser::Lww).unwrap());
                 let Saved { document: content, deleted, corrections } = Saved::decode(&document.save()).unwrap();
                 let content = Automerge::load(&content).unwrap();
-                *document = JsonDocument::new(document.settings.clone(), content, deleted, corrections, 0);
+                *document = JsonDocument::new(document.settings.clone(), Arc::new(content), deleted, corrections, 0);
             }
         }
         for (replica, versions) in self.replicas.iter().zip(&mut self.versions) {

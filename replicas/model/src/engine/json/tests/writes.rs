@@ -172,7 +172,7 @@ fn check_refused(write: Write, expected: &str) {
 fn loaded(document: &JsonDocument) -> JsonDocument {
     let Saved { document: content, deleted, corrections } = Saved::decode(&document.save()).unwrap();
     let content = Automerge::load(&content).unwrap();
-    JsonDocument::new(document.settings.clone(), content, deleted, corrections, 0)
+    JsonDocument::new(document.settings.clone(), Arc::new(content), deleted, corrections, 0)
 }
 
 #[test]

@@ -14,7 +14,9 @@ use std::time::Instant;
 
 use ::fjall::compaction::Leveled;
 use ::fjall::config::CompressionPolicy;
-use ::fjall::{CompressionType, Database, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable};
+use ::fjall::{
+    AbstractTree as _, CompressionType, Database, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable,
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -67,28 +69,36 @@ impl FjallLog {
     /// [`Error::Locked`] if another process still holds the folder after 300 ms. [`Error::Open`] if the files cannot be
     /// read: the node must then be replaced, because a log is never repaired in place.
     pub fn open(path: &Path) -> Result<Self, Error> {
-        Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES))
+        // With two workers, one can always flush. The log must not wait for a compaction.
+        Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 2)
     }
 
-    fn open_with(path: &Path, (memtable_bytes, table_bytes): (u64, u64)) -> Result<Self, Error> {
-        // With two workers, one can always flush. The log must not wait for a compaction.
+    /// Like [`Self::open`], for a database whose rows are not soon deleted. Uses one worker of fjall, because a second one
+    /// would busy-wait during long compactions.
+    ///
+    /// # Errors
+    /// The same as [`Self::open`].
+    pub fn open_lasting(path: &Path) -> Result<Self, Error> {
+        Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 1)
+    }
+
+    fn open_with(path: &Path, (memtable_bytes, table_bytes): (u64, u64), workers: usize) -> Result<Self, Error> {
         let database = open_database(path, |builder| {
             builder
                 .cache_size(limits::LOG_CACHE_BYTES)
                 .max_journaling_size(limits::LOG_JOURNAL_BYTES_MAX)
                 .max_cached_files(Some(limits::LOG_FILES_CACHED))
-                .worker_threads(2)
+                .worker_threads(workers)
         })?;
         let options = || {
             // Almost every row is deleted soon. Small levels are merged often, and only then the space becomes free.
             let levels =
                 Leveled::default().with_table_target_size(table_bytes).with_l0_threshold(limits::LOG_TABLES_UNMERGED);
             KeyspaceCreateOptions::default()
-                .max_memtable_size(memtable_bytes)
                 .compaction_strategy(Arc::new(levels))
                 .data_block_compression_policy(CompressionPolicy::disabled())
         };
-        let log = FjallKeyspace::open(&database, LOG_KEYSPACE, options)?;
+        let log = FjallKeyspace::open(&database, LOG_KEYSPACE, memtable_bytes, options)?;
         Ok(Self { database, log, compaction: None })
     }
 
@@ -203,7 +213,6 @@ impl FjallState {
             .with_table_target_size(limits::STATE_TABLE_BYTES)
             .with_l0_threshold(limits::STATE_TABLES_UNMERGED);
         KeyspaceCreateOptions::default()
-            .max_memtable_size(limits::STATE_MEMTABLE_BYTES)
             .compaction_strategy(Arc::new(levels))
             .data_block_compression_policy(CompressionPolicy::disabled())
             .with_kv_separation(Some(blobs))
@@ -212,7 +221,7 @@ impl FjallState {
 
 impl StateDb for FjallState {
     fn keyspace(&self, name: &str) -> Result<Arc<dyn Keyspace>, Error> {
-        let keyspace = FjallKeyspace::open(&self.database, name, Self::keyspace_options)?;
+        let keyspace = FjallKeyspace::open(&self.database, name, limits::STATE_MEMTABLE_BYTES, Self::keyspace_options)?;
         Ok(Arc::new(FjallStateKeyspace { database: self.database.clone(), keyspace }))
     }
 
@@ -243,29 +252,39 @@ impl StateDb for FjallState {
 struct FjallKeyspace {
     name: Arc<str>,
     keyspace: ::fjall::Keyspace,
+    /// The size at which fjall flushes the memtable, in bytes.
+    memtable_bytes: u64,
     written: Arc<Mutex<Written>>,
 }
 
-/// What a keyspace has received since its memtable was last flushed because of its age.
+/// What a keyspace has received since `flush_if_due` last flushed its memtable.
 struct Written {
     since: Instant,
     bytes: usize,
+    /// How many commits in a row found the memtable full.
+    overfull: usize,
 }
 
 impl Written {
     fn nothing(since: Instant) -> Self {
-        Self { since, bytes: 0 }
+        Self { since, bytes: 0, overfull: 0 }
     }
 }
 
 impl FjallKeyspace {
-    fn open(database: &Database, name: &str, options: impl FnOnce() -> KeyspaceCreateOptions) -> Result<Self, Error> {
+    fn open(
+        database: &Database,
+        name: &str,
+        memtable_bytes: u64,
+        options: impl FnOnce() -> KeyspaceCreateOptions,
+    ) -> Result<Self, Error> {
         if name.is_empty() || name.len() > usize::from(u8::MAX) {
             return Err(Error::KeyspaceName { name: name.to_owned() });
         }
         let failed = |source| Error::Keyspace { action: "open", keyspace: name.to_owned(), source: Arc::new(source) };
-        let keyspace = database.keyspace(name, options).map_err(failed)?;
-        Ok(Self { name: name.into(), keyspace, written: Arc::new(Mutex::new(Written::nothing(Instant::now()))) })
+        let keyspace = database.keyspace(name, || options().max_memtable_size(memtable_bytes)).map_err(failed)?;
+        let written = Arc::new(Mutex::new(Written::nothing(Instant::now())));
+        Ok(Self { name: name.into(), keyspace, memtable_bytes, written })
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -313,15 +332,22 @@ impl FjallKeyspace {
         }
         write
             .commit()
-            .and_then(|()| self.flush_if_old(bytes, Instant::now()))
+            .and_then(|()| self.flush_if_due(bytes, Instant::now()))
             .map_err(|source| self.write_error(rows, bytes, source))
     }
 
     /// Counts the bytes of a commit, and starts to flush the memtable if it is old. fjall itself only flushes a full one.
-    fn flush_if_old(&self, bytes: usize, now: Instant) -> Result<(), ::fjall::Error> {
+    ///
+    /// Also flushes a memtable that stays full. Otherwise each commit would queue a request for fjall's busy workers, and a
+    /// single worker deadlocks when it adds a request of its own to the full queue.
+    fn flush_if_due(&self, bytes: usize, now: Instant) -> Result<(), ::fjall::Error> {
         let mut written = self.written.lock();
         written.bytes += bytes;
-        if written.bytes >= limits::MEMTABLE_FLUSHED_BYTES_MIN && now >= written.since + limits::MEMTABLE_AGE_MAX {
+        let is_full = self.keyspace.tree.active_memtable().size() > self.memtable_bytes;
+        written.overfull = if is_full { written.overfull + 1 } else { 0 };
+        let is_old =
+            written.bytes >= limits::MEMTABLE_FLUSHED_BYTES_MIN && now >= written.since + limits::MEMTABLE_AGE_MAX;
+        if is_old || written.overfull >= limits::OVERFULL_COMMITS_MAX {
             *written = Written::nothing(now);
             self.keyspace.rotate_memtable()?;
         }
@@ -448,7 +474,7 @@ mod tests {
     fn deleted_rows_free_their_space() {
         const KEPT: u64 = 64;
         let folder = tempfile::tempdir().unwrap();
-        let log = FjallLog::open_with(folder.path(), (1 << 20, 1 << 18)).unwrap();
+        let log = FjallLog::open_with(folder.path(), (1 << 20, 1 << 18), 2).unwrap();
         let log = log.with_compaction(folder.path(), 1 << 20);
         let mut most = 0;
         for row in 0..40 * KEPT {
@@ -480,7 +506,7 @@ mod tests {
         };
         // Rotating tells whether the memtable still had rows.
         let is_flushed_at = |now| {
-            log.log.flush_if_old(0, now).unwrap();
+            log.log.flush_if_due(0, now).unwrap();
             !log.log.keyspace.rotate_memtable().unwrap()
         };
         let later = Instant::now() + limits::MEMTABLE_AGE_MAX;
@@ -490,6 +516,21 @@ mod tests {
         assert!(!is_flushed_at(Instant::now()));
         write(1);
         assert!(is_flushed_at(later));
+    }
+
+    /// A database without workers stands for one whose worker is in a long compaction.
+    #[test]
+    fn a_full_memtable_is_replaced_although_no_worker_is_free() {
+        let folder = tempfile::tempdir().unwrap();
+        let database = open_database(folder.path(), |builder| builder.worker_threads_unchecked(0)).unwrap();
+        let rows = FjallKeyspace::open(&database, "rows", 1 << 10, KeyspaceCreateOptions::default).unwrap();
+        for _ in 0..limits::OVERFULL_COMMITS_MAX {
+            assert_eq!(rows.keyspace.sealed_memtable_count(), 0);
+            let mut batch = Batch::new();
+            batch.put("key", vec![7; 2 << 10]);
+            rows.commit_with(&database, batch, PersistMode::Buffer).unwrap();
+        }
+        assert_eq!(rows.keyspace.sealed_memtable_count(), 1);
     }
 
     /// The process stopped but not the machine, so both databases still have unsynced commits.

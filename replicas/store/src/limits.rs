@@ -44,6 +44,9 @@ pub const STATE_MEMTABLE_BYTES: u64 = 16 << 20;
 pub const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(5);
 /// A memtable with fewer bytes is not written because of its age, since each file soon causes a merge of larger files.
 pub const MEMTABLE_FLUSHED_BYTES_MIN: usize = 2 << 20;
+/// Commits to a full memtable after which the committing thread replaces it. Each of them takes one of the 1,000 places in the
+/// queue of fjall's workers.
+pub const OVERFULL_COMMITS_MAX: usize = 4;
 /// The size of one file of the state database.
 pub const STATE_TABLE_BYTES: u64 = 16 << 20;
 /// How many memtables are written to files before they are merged into the first level, which has as many files. The

@@ -328,6 +328,9 @@ pub const SCAN_STEP: usize = 256;
 pub const TRIAL_BYTES_MAX: usize = 24 << 20;
 /// Steps that one batch of a pull reads. If they find little, the batch tells the edge where to continue.
 pub const PULL_STEPS_MAX: usize = 16;
+/// If only documents of other subscriptions change, a long poll is held this long for each poll that waits at the node. So a
+/// node sends about 100 answers a second that only move a cursor.
+pub const HELD_FOR_EACH_POLL: Duration = Duration::from_millis(10);
 /// The longest time between two positions that a client of the change feed can ask for.
 pub const RESOLVED_SECONDS_MAX: u64 = 3_600;
 /// Feed entries whose replaced versions one record deletes. Every node reads these versions when it applies the record.

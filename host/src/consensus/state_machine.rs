@@ -11,7 +11,7 @@ use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::{Mutex, RwLock};
-use skerry_model::{CatalogVersion, CollectionId, Scn, ShardId};
+use skerry_model::{CatalogVersion, CollectionId, Ordinal, Scn, ShardId, VersionId};
 use skerry_store::{Batch, OrderedStore, ShardStore};
 use tokio::sync::watch;
 
@@ -66,6 +66,12 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// The position in the change feed after all entries that are complete.
+    #[must_use]
+    pub fn feed_end(&self) -> VersionId {
+        VersionId { scn: self.resolved, ordinal: Ordinal { index: self.index, position: u32::MAX } }
+    }
+
     /// Lowers an SCN until no version below it is still to come.
     #[must_use]
     pub fn complete_before(&self, scn: Scn) -> Scn {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::json;
 use skerry_model::engine::MergeDocument;
-use skerry_model::{CollectionName, Ordinal, PluginDigest, VersionId};
+use skerry_model::{CollectionName, PluginDigest, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::PluginService;
@@ -57,11 +57,15 @@ impl PluginService {
     /// Audits new versions of a shard's documents while this node is a follower. Runs until the node stops.
     pub(crate) async fn audit(self, shard: Arc<Shard>) {
         let mut progress = shard.state.watch();
-        let end = |scn, index| VersionId { scn, ordinal: Ordinal { index, position: u32::MAX } };
-        let mut after = end(progress.borrow().resolved, progress.borrow().index);
+        let mut after = progress.borrow().feed_end();
         let mut count = 0_u32;
         while progress.changed().await.is_ok() {
             let reached = *progress.borrow_and_update();
+            if shard.raft.is_leader() || shard.state.catalog().plugins().next().is_none() {
+                after = reached.feed_end();
+                tokio::time::sleep(AUDIT_PAUSE).await;
+                continue;
+            }
             let found = shard.state.store().scan(&feed::after(after), Limit::rows(FEED_STEP), Direction::Forward);
             let Ok(entries) = found else { continue };
             // If there are too many new versions, skips to the newest ones.
@@ -73,12 +77,12 @@ impl PluginService {
                 }
                 after = version;
                 count = count.wrapping_add(1);
-                if !shard.raft.is_leader() && count.is_multiple_of(self.audit.options.one_in.max(1)) {
+                if count.is_multiple_of(self.audit.options.one_in.max(1)) {
                     self.audit_version(&shard, version, entry).await;
                 }
             }
             if behind {
-                after = end(reached.resolved, reached.index);
+                after = reached.feed_end();
             }
             tokio::time::sleep(AUDIT_PAUSE).await;
         }

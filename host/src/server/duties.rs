@@ -37,7 +37,7 @@ pub(super) struct Duties {
 }
 
 pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties) {
-    let Services { node, transactions, membership, plugins, archive, .. } = services;
+    let Services { node, transactions, membership, plugins, archive, sync, .. } = services;
     let Duties { identities, identity, own_address, submitted, wait, retention } = duties;
     tasks.spawn(introduce(node.clone(), identities, identity));
     tasks.spawn(promise(node.clone()));
@@ -55,6 +55,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(sweep::delete_old_versions(node.clone(), Arc::clone(shard), retention));
         tasks.spawn(conflicts::build_index(node.clone(), Arc::clone(shard)));
         tasks.spawn(retention::delete_old_entries(node.clone(), Arc::clone(shard), retention.rejoin_window));
+        tasks.spawn(sync.clone().wake_polls(Arc::clone(shard)));
         tasks.spawn(plugins.clone().review_views(Arc::clone(shard)));
         tasks.spawn(plugins.clone().audit(Arc::clone(shard)));
         tasks.spawn(transactions.clone().end_intents(Arc::clone(shard)));

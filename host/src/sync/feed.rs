@@ -11,7 +11,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::engine::json::JsonEngine;
 use skerry_model::engine::{Delta, Engine as _, Version, state};
 use skerry_model::policy::EngineKind;
-use skerry_model::{CollectionId, DocumentKey, Ordinal, Scn, VersionId};
+use skerry_model::{CollectionId, DocumentKey, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use crate::consensus::state_machine::Progress;
@@ -66,18 +66,37 @@ impl Feed<'_> {
         let (Position::Copy { feed_after: after, .. } | Position::Feed { after }) = &from.position else {
             return Ok(true);
         };
+        self.has_all_after(*after)
+    }
+
+    fn has_all_after(&self, after: VersionId) -> Result<bool, Error> {
         // Compares with >, because an SCN can have several entries and the cursor may be between two of them.
         let floor = feed::floor::<Error>(self.rows)?;
         Ok(floor == Scn::ZERO || after.scn > floor)
     }
 
-    /// Whether a cursor is at the end of the feed. Cheaper than reading a batch.
+    /// The next [`FEED_STEP`] entries, or all that are left. `None` if some of them have been deleted.
     ///
     /// # Errors
     /// If rows cannot be read.
-    pub fn ends_at(&self, from: &Cursor) -> Result<bool, Error> {
-        let Position::Feed { after } = &from.position else { return Ok(false) };
-        Ok(!self.has_more_after(*after)? && self.reaches(from)?)
+    pub fn entries_after(&self, after: VersionId) -> Result<Option<Vec<(VersionId, feed::Entry)>>, Error> {
+        let mut entries = Vec::new();
+        for (key, row) in self.rows.scan(&feed::after(after), Limit::rows(FEED_STEP), Direction::Forward)? {
+            let version = feed::decode_key(&key)?;
+            if version.scn > self.progress.resolved {
+                break;
+            }
+            entries.push((version, feed::decode(&row)?));
+        }
+        Ok(self.has_all_after(after)?.then_some(entries))
+    }
+
+    /// Whether a position is at the end of the feed. Cheaper than reading a batch.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn ends_at(&self, after: VersionId) -> Result<bool, Error> {
+        Ok(!self.has_more_after(after)? && self.has_all_after(after)?)
     }
 
     fn has_more_after(&self, after: VersionId) -> Result<bool, Error> {
@@ -99,11 +118,8 @@ impl Feed<'_> {
     ) -> Result<Option<Batch>, Error> {
         match &from.position {
             Position::Start => {
-                // The end of everything that is complete so far. After the copy the receiver reads the feed from here.
-                let feed_after = VersionId {
-                    scn: self.progress.resolved,
-                    ordinal: Ordinal { index: self.progress.index, position: u32::MAX },
-                };
+                // After the copy the receiver reads the feed from here.
+                let feed_after = self.progress.feed_end();
                 let batch = self.copy(from, feed_after, None, subscription, manifest)?;
                 // With a manifest not all documents are sent, so their number would say nothing about the copy's size.
                 let counted = manifest.is_none().then(|| self.count(subscription)).transpose()?;
@@ -118,21 +134,19 @@ impl Feed<'_> {
         }
     }
 
-    /// Counts the live documents that a subscription covers. Reads at most [`COPY_COUNTED_MAX`] documents.
+    /// Counts the live documents that a subscription covers. Stops after about [`COPY_COUNTED_MAX`] documents.
     fn count(&self, subscription: &Subscription) -> Result<u64, Error> {
-        let (mut range, mut looked_at, mut counted) = (head::all(), 0, 0);
-        loop {
-            let heads = read::heads(self.rows, &range, SCAN_STEP)?;
-            looked_at += heads.len();
+        let (ranges, mut last, mut counted) = (self.ranges(subscription), None, 0);
+        for _ in 0..COPY_COUNTED_MAX.div_ceil(SCAN_STEP) {
+            let mut heads = self.heads_after(&ranges, last.as_ref())?;
             let is_wanted = |(collection, key, head): &&(CollectionId, DocumentKey, Head)| {
                 head.live && self.covers(subscription, *collection, key)
             };
             counted += heads.iter().filter(is_wanted).count() as u64;
-            let Some((collection, key, _)) = heads.last().filter(|_| looked_at < COPY_COUNTED_MAX) else {
-                return Ok(counted);
-            };
-            range = range.behind(head::key(*collection, key), Direction::Forward);
+            let Some((collection, key, _)) = heads.pop() else { break };
+            last = Some((collection, key));
         }
+        Ok(counted)
     }
 
     fn copy(

@@ -6,13 +6,18 @@ pub mod feed;
 mod push;
 pub(crate) mod retention;
 mod service;
+mod watchers;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use parking_lot::Mutex;
 use skerry_api::memory::Memory;
+use skerry_model::{ShardId, VersionId};
 
 use contacts::Contacts;
+use watchers::Watchers;
 
 use crate::documents::DocumentService;
 use crate::node::Node;
@@ -27,10 +32,21 @@ pub struct SyncService {
     /// The budget for large answers.
     answers: &'static Memory,
     contacts: Arc<Contacts>,
+    watchers: Arc<Watchers>,
+    /// For each shard, a log index and a position. At that index, the feed had no complete entry after that position.
+    feed_ends: Arc<Mutex<BTreeMap<ShardId, (u64, VersionId)>>>,
 }
 
 impl SyncService {
     pub(crate) fn new(node: Node, documents: DocumentService, answers: &'static Memory) -> Self {
-        Self { node, documents, pulls: Arc::default(), answers, contacts: Arc::default() }
+        Self {
+            node,
+            documents,
+            pulls: Arc::default(),
+            answers,
+            contacts: Arc::default(),
+            watchers: Arc::default(),
+            feed_ends: Arc::default(),
+        }
     }
 }

@@ -84,8 +84,9 @@ impl SyncService {
             let mut checked = check_changes(&context, push)?;
             refuse_beyond(&mut checked, &context.catalog, rights);
             self.drop_claims(&mut checked, push.secret.as_ref())?;
-            let operations = checked.iter().flatten().map(|change| operations(&change.delta)).sum::<usize>();
-            if operations > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
+            let count = |change: &Result<Change, _>| change.as_ref().map_or(0, |change| operations(&change.delta));
+            let operations: Vec<_> = checked.iter().map(count).collect();
+            if operations.iter().sum::<usize>() > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
                 return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations").into());
             }
             let (changes, refused) = by_document(checked);
@@ -94,8 +95,10 @@ impl SyncService {
             let overloaded = |problem| Problem { kind: ProblemKind::Overloaded, ..problem };
             let _turn = self.documents.take_turn(shard.id, &places).await.map_err(overloaded)?;
             shard.await_intents(places.iter().map(|place| (place, Access::Write)).collect::<Vec<_>>()).await?;
-            let parts: Vec<_> =
-                parts(changes).into_iter().map(|part| self.judge_part(shard, &context, push, part)).collect();
+            let parts: Vec<_> = parts(changes)
+                .into_iter()
+                .map(|part| self.judge_part(shard, &context, (push, &operations), part))
+                .collect();
             let mut judged = vec![refused];
             for part in futures::future::join_all(parts).await {
                 judged.push(part?);
@@ -159,17 +162,18 @@ impl SyncService {
         Ok(())
     }
 
-    /// Judges the changes of some documents of a push, outside of the tokio workers.
+    /// Judges the changes of some documents of a push, outside of the tokio workers. `operations` has the number of
+    /// operations in each change of the push.
     async fn judge_part(
         &self,
         shard: &Arc<Shard>,
         context: &Context,
-        push: &Push,
+        (push, operations): (&Push, &[usize]),
         part: ByDocument,
     ) -> Result<Judged, Problem> {
         let collections = part.keys().filter_map(|(id, _)| context.catalog.collection_by_id(*id));
         let plugins = collections.filter_map(|(_, collection)| context.catalog.digest(&collection.policy)).collect();
-        let changed = |(_, change): &(usize, Change)| change.delta.0.len().max(operations(&change.delta));
+        let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
         let rows = shard.state.store();
         let mut loaded = 0;
         for (collection, key) in part.keys() {

@@ -17,14 +17,17 @@ use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::push::sender::Confirmed;
 use skerry_channel::rights::Rights;
+use skerry_channel::subscription::Subscription;
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{CollectionId, DocumentKey, Origin};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::SyncService;
 use super::feed::Feed;
 use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::state_machine::Progress;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::limits::PROPOSAL_TIMEOUT;
@@ -182,7 +185,7 @@ impl SyncService {
         self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await.map(Answer::Pushed)
     }
 
-    async fn pull(&self, pull: Pull) -> Result<(Pulled, Option<Reserved>), Problem> {
+    async fn pull(&self, mut pull: Pull) -> Result<(Pulled, Option<Reserved>), Problem> {
         let timeline = self.node.timeline();
         if pull.cursors.len() != self.node.shards().len() {
             let (found, expected) = (pull.cursors.len(), self.node.shards().len());
@@ -208,43 +211,80 @@ impl SyncService {
             return Ok((Pulled { went_back: true, ..Pulled::nothing(timeline) }, None));
         }
         self.catch_up_for_copies(&pull.cursors).await?;
+        let cursors = pull.cursors.clone();
+        let (mut pulled, reserved) = self.poll(&mut pull).await?;
+        begin_at(&mut pulled, cursors, pull.cursors);
+        Ok((pulled, reserved))
+    }
+
+    /// Reads news, and waits for some if there are none. Moves the cursors of the pull past entries of the feed that are not
+    /// in its subscription.
+    async fn poll(&self, pull: &mut Pull) -> Result<(Pulled, Option<Reserved>), Problem> {
+        let timeline = self.node.timeline();
         let deadline = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)));
+        let follows_feeds = pull.cursors.iter().all(|cursor| matches!(cursor.position, Position::Feed { .. }));
+        let watched = match &pull.subscription {
+            Subscription::Only(entries) if follows_feeds && pull.wait_ms > 0 => Some(entries.clone()),
+            Subscription::Only(_) | Subscription::All => None,
+        };
+        let mut has_moved = false;
         loop {
             // Watches the shards before it reads them, so that a change applied meanwhile ends the wait below.
             let mut progress: Vec<_> = self.node.shards().iter().map(|shard| shard.state.watch()).collect();
             progress.iter_mut().for_each(|progress| drop(progress.borrow_and_update()));
-            let (reserved, (batches, too_old)) = match self.has_all(&pull)? {
+            let watcher =
+                watched.as_ref().filter(|_| !has_moved).map(|entries| self.watchers.watch(&self.node, entries));
+            let (reserved, (batches, too_old)) = match self.has_all(pull)? {
                 true => (None, (Vec::new(), Vec::new())),
-                false => self.batches_reserved(&pull).await?,
+                false => self.batches_reserved(pull).await?,
             };
             let catalog = self.newest_local_catalog();
             let catalog = (catalog.version > pull.catalog).then(|| catalog.for_edges());
-            if !batches.is_empty() || catalog.is_some() || !too_old.is_empty() {
-                let pulled = Pulled { batches, too_old, catalog, timeline, went_back: false };
-                return Ok((pulled, reserved));
+            let is_news = |batch: &message::Batch| watcher.is_none() || batch.more || !batch.documents.is_empty();
+            if has_moved || batches.iter().any(is_news) || catalog.is_some() || !too_old.is_empty() {
+                return Ok((Pulled { batches, too_old, catalog, timeline, went_back: false }, reserved));
             }
             drop(reserved);
-            // Only a node in contact with the cluster may answer that there are no changes. Any other node fails here,
-            // and the edge asks another one. If this node catches up here, the new changes end the wait below.
-            self.node.be_in_touch().await?;
-            // Uses no timer after the deadline, since even an expired one takes a millisecond.
-            let is_news = if Instant::now() < deadline {
-                let changed = progress.iter_mut().map(|progress| progress.changed().boxed());
-                let news = timeout_at(deadline, futures::future::select_all(changed));
-                // An edge that waits must not delay the end of the node. It asks again, and finds another node.
-                tokio::select! {
-                    news = news => news.is_ok(),
-                    () = self.node.ending().cancelled() => {
-                        return Err(Problem::unavailable(Outcome::NotProposed, "this node is stopping: ask another one"));
-                    }
-                }
-            } else {
-                progress.iter().any(|progress| progress.has_changed().unwrap_or(false))
-            };
-            if !is_news {
+            if batches.is_empty() && !self.unless_ending(self.changes_before(deadline, &mut progress)).await?? {
                 return Ok((Pulled::nothing(timeline), None));
             }
+            let Some(watcher) = watcher else { continue };
+            let skipped = self.unless_ending(watcher.hold(deadline)).await?;
+            for batch in batches {
+                let at = usize::from(batch.to.shard.get());
+                (pull.cursors[at], has_moved) = (batch.to, true);
+            }
+            for (cursor, skipped) in pull.cursors.iter_mut().zip(skipped) {
+                if let (Position::Feed { after }, Some(skipped)) = (&mut cursor.position, skipped)
+                    && *after < skipped
+                {
+                    (*after, has_moved) = (skipped, true);
+                }
+            }
         }
+    }
+
+    /// Waits until one of the shards has applied something. Returns `false` if none has at the deadline.
+    async fn changes_before(
+        &self,
+        deadline: Instant,
+        progress: &mut [watch::Receiver<Progress>],
+    ) -> Result<bool, Problem> {
+        // Only a node in contact with the cluster may answer that there are no changes. Any other node fails here, and the
+        // edge asks another one. If this node catches up here, the new changes end the wait below.
+        self.node.be_in_touch().await?;
+        // Uses no timer after the deadline, since even an expired one takes a millisecond.
+        if Instant::now() >= deadline {
+            return Ok(progress.iter().any(|progress| progress.has_changed().unwrap_or(false)));
+        }
+        let changed = progress.iter_mut().map(|progress| progress.changed().boxed());
+        Ok(timeout_at(deadline, futures::future::select_all(changed)).await.is_ok())
+    }
+
+    /// An edge that waits must not delay the end of the node. It asks again, and finds another node.
+    async fn unless_ending<T>(&self, wait: impl Future<Output = T>) -> Result<T, Problem> {
+        let stopping = || Problem::unavailable(Outcome::NotProposed, "this node is stopping: ask another one");
+        self.node.ending().run_until_cancelled(wait).await.ok_or_else(stopping)
     }
 
     /// Whether an edge has received changes that neither this node nor the shard's leader has.
@@ -291,11 +331,16 @@ impl SyncService {
     fn has_all(&self, pull: &Pull) -> Result<bool, Problem> {
         for (shard, cursor) in self.node.shards().iter().zip(&pull.cursors) {
             let progress = shard.state.progress();
+            let Position::Feed { after } = cursor.position else { return Ok(false) };
+            let known = self.feed_ends.lock().get(&shard.id).copied();
+            if known.is_some_and(|(index, end)| index == progress.index && end <= after) {
+                continue;
+            }
             let (rows, catalog) = (shard.state.store(), shard.state.catalog());
-            let ends = Feed::new(&rows, &catalog, progress).ends_at(cursor).map_err(|error| storage_problem(&error))?;
-            if !ends {
+            if !Feed::new(&rows, &catalog, progress).ends_at(after).map_err(|error| storage_problem(&error))? {
                 return Ok(false);
             }
+            self.feed_ends.lock().insert(shard.id, (progress.index, after));
         }
         Ok(true)
     }
@@ -360,6 +405,27 @@ impl SyncService {
             }
         }
         Ok((batches, too_old, folds))
+    }
+}
+
+/// Makes an answer that was read from the cursors `moved` begin at the cursors `sent`. The entries between them are outside the
+/// subscription.
+fn begin_at(pulled: &mut Pulled, sent: Vec<Cursor>, moved: Vec<Cursor>) {
+    for (from, to) in sent.into_iter().zip(moved).filter(|(from, to)| from != to) {
+        if let Some(too_old) = pulled.too_old.iter_mut().find(|too_old| **too_old == to) {
+            *too_old = from;
+        } else if let Some(batch) = pulled.batches.iter_mut().find(|batch| batch.from == to) {
+            batch.from = from;
+        } else {
+            pulled.batches.push(message::Batch {
+                from,
+                to,
+                documents: Vec::new(),
+                gone: None,
+                more: false,
+                counted: None,
+            });
+        }
     }
 }
 

@@ -46,9 +46,9 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, Error> {
     if bytes > max {
         return Err(Error::TooLarge { bytes, max });
     }
-    let mut frame = vec![FORMAT];
-    zstd::stream::copy_encode(plain.as_slice(), &mut frame, COMPRESSION_LEVEL).expect("memory cannot fail");
-    Ok(frame.into())
+    // In one call zstd knows the length. With a stream, both sides would prepare megabytes of memory for a few bytes.
+    let packed = zstd::bulk::compress(&plain, COMPRESSION_LEVEL).expect("memory cannot fail");
+    Ok([&[FORMAT], packed.as_slice()].concat().into())
 }
 
 /// Decodes a frame of at most [`limits::FRAME_BYTES_MAX`] bytes.
@@ -73,7 +73,7 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
         return Err(Error::Format { found: format });
     }
     let mut plain = Vec::new();
-    let decoder = zstd::stream::read::Decoder::new(packed).map_err(Error::Inflate)?;
+    let decoder = zstd::stream::read::Decoder::with_buffer(packed).map_err(Error::Inflate)?;
     decoder.take(max as u64 + 1).read_to_end(&mut plain).map_err(Error::Inflate)?;
     if plain.len() > max {
         return Err(Error::Bomb { max });

@@ -175,7 +175,8 @@ impl Edge {
         let replica = Replica::open(options)?;
         let reader = replica.reader();
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
-        let exchange = Exchange { owner: owner.clone(), core, line: Arc::new(LineSpeed::new()), clock, resolvers };
+        let (line, has_pushed) = (Arc::new(LineSpeed::new()), Arc::default());
+        let exchange = Exchange { owner: owner.clone(), core, line, has_pushed, clock, resolvers };
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
         let sync_loop = SyncLoop {
@@ -541,7 +542,7 @@ fn parts(options: EdgeOptions, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
     check_folder(&data)?;
-    let database = Arc::new(FjallLog::open(&data.join("edge"))?);
+    let database = Arc::new(FjallLog::open_lasting(&data.join("edge"))?);
     let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
     let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();
     let replica = replica::Options {

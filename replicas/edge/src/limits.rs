@@ -44,6 +44,11 @@ pub const PACE_QUICK: Duration = Duration::from_secs(3);
 pub const PACE_SLOW: Duration = Duration::from_secs(10);
 /// The pause before an edge sends a shard's batch again after the core could not be reached.
 pub const PUSH_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The pause before a pull while pushes succeed and the outbox has more changes than one push takes.
+pub const PULL_PAUSE_DURING_PUSHES: Duration = Duration::from_secs(1);
+/// An answer of the core up to this size is decoded by the task that receives it, and a longer one on another thread. In
+/// bytes after decompression.
+pub const SHORT_ANSWER_BYTES_MAX: usize = 16 << 10;
 /// How much of the body of an error response is read, in bytes.
 pub const ERROR_BYTES_MAX: usize = 16 << 10;
 /// How long a request waits for the core when this edge does not know the collection.

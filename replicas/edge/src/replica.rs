@@ -291,6 +291,8 @@ pub struct Replica {
     components: BTreeSet<PluginDigest>,
     audit: Audit,
     tally: RowCounts,
+    /// The tally as it is in the database.
+    stored_tally: RowCounts,
     /// Documents whose view may change with the next commit.
     changed: BTreeSet<DocumentId>,
     /// Documents whose view may have changed with the last commit.
@@ -321,6 +323,8 @@ struct Shard {
     waiting_from: u64,
     /// How many documents the present copy still has to bring, as the core counted them.
     to_copy: u64,
+    /// The document of each accepted change that is still pending, by the change's position.
+    accepted: BTreeMap<u64, DocumentId>,
 }
 
 impl Shard {
@@ -468,6 +472,7 @@ impl Replica {
         let latest = LatestTime::stored(time.unwrap_or_default(), clock.counted_ms());
         let running = RunningTime::load(&table, clock.as_ref())?;
         let tally = stored_value(&table, &keys::tally::ROWS, ())?;
+        let tally = tally.unwrap_or(RowCounts { next_position: 1, ..RowCounts::default() });
         let known = Arc::new(known);
         let mut opened = Self {
             table,
@@ -491,7 +496,8 @@ impl Replica {
             withheld: BTreeMap::new(),
             components: BTreeSet::new(),
             audit: Audit::default(),
-            tally: tally.unwrap_or(RowCounts { next_position: 1, ..RowCounts::default() }),
+            tally,
+            stored_tally: tally,
             changed: BTreeSet::new(),
             committed: BTreeSet::new(),
             latest,
@@ -522,30 +528,7 @@ impl Replica {
         if let Some(home) = self.identity.home {
             self.load_shards(home)?;
         }
-        let mut entries = Vec::new();
-        self.table.for_each(keys::outbox::ROWS.all(), |key, value| {
-            let (slot, entry) = (keys::outbox::ROWS.decode_key(&key)?, keys::outbox::ROWS.decode(&value)?);
-            entries.push((slot, PendingPhase::Waiting, entry.incarnation, entry.change()?, value.len()));
-            Ok::<_, Error>(())
-        })?;
-        self.table.for_each(keys::accepted::ROWS.all(), |key, value| {
-            let (slot, entry) = (keys::accepted::ROWS.decode_key(&key)?, keys::accepted::ROWS.decode(&value)?);
-            entries.push((slot, PendingPhase::Accepted, entry.incarnation, entry.change()?, value.len()));
-            Ok::<_, Error>(())
-        })?;
-        entries.sort_by_key(|(slot, ..)| slot.position);
-        for (slot, phase, incarnation, change, bytes) in entries {
-            let place = DocumentId { collection: change.collection, key: change.key };
-            self.pending.entry(place).or_default().push(PendingChange { slot, phase });
-            let Some(shard) = self.shards.get_mut(&slot.shard) else { continue };
-            if phase == PendingPhase::Waiting {
-                shard.waiting += 1;
-                shard.waiting_bytes += bytes;
-                if incarnation == self.identity.incarnation {
-                    shard.next_sequence = shard.next_sequence.max(change.sequence + 1);
-                }
-            }
-        }
+        self.load_pending()?;
         let mut stranded = 0;
         self.table.for_each(keys::stranded::ROWS.all(), |_, _| {
             stranded += 1;
@@ -559,6 +542,34 @@ impl Replica {
         })?;
         self.withheld = withheld;
         self.load_upkeep()
+    }
+
+    fn load_pending(&mut self) -> Result<(), Error> {
+        let Self { table, shards, pending, identity, .. } = self;
+        for (rows, phase) in
+            [(keys::accepted::ROWS, PendingPhase::Accepted), (keys::outbox::ROWS, PendingPhase::Waiting)]
+        {
+            table.for_each(rows.all(), |key, value| {
+                let (slot, entry) = (rows.decode_key(&key)?, rows.decode(&value)?);
+                let change = entry.change()?;
+                let place = DocumentId { collection: change.collection, key: change.key };
+                match (shards.get_mut(&slot.shard), phase) {
+                    (None, _) => {}
+                    (Some(shard), PendingPhase::Accepted) => drop(shard.accepted.insert(slot.position, place.clone())),
+                    (Some(shard), PendingPhase::Waiting) => {
+                        shard.waiting += 1;
+                        shard.waiting_bytes += value.len();
+                        if entry.incarnation == identity.incarnation {
+                            shard.next_sequence = shard.next_sequence.max(change.sequence + 1);
+                        }
+                    }
+                }
+                pending.entry(place).or_default().push(PendingChange { slot, phase });
+                Ok::<_, Error>(())
+            })?;
+        }
+        pending.values_mut().for_each(|list| list.sort_by_key(|pending| pending.slot.position));
+        Ok(())
     }
 
     /// Deletes what the core has confirmed, because that was for chains under another name.
@@ -612,6 +623,7 @@ impl Replica {
             waiting_bytes: 0,
             waiting_from: 0,
             to_copy: 0,
+            accepted: BTreeMap::new(),
         }
     }
 
@@ -620,6 +632,9 @@ impl Replica {
     /// # Errors
     /// [`Error::Store`]. The replica must not be used any more. After a restart the staged rows may be stored or not.
     pub fn commit(&mut self) -> Result<(), Error> {
+        if std::mem::replace(&mut self.stored_tally, self.tally) != self.tally {
+            self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
+        }
         self.store_time(false);
         self.table.commit()?;
         self.committed = std::mem::take(&mut self.changed);
@@ -691,13 +706,8 @@ impl Replica {
         match (before, after) {
             (false, true) => self.tally.documents += 1,
             (true, false) => self.tally.documents = self.tally.documents.saturating_sub(1),
-            (true, true) | (false, false) => return,
+            (true, true) | (false, false) => {}
         }
-        self.put_tally();
-    }
-
-    fn put_tally(&mut self) {
-        self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
     }
 
     /// Adds a change to the outbox and to the pending changes.
@@ -750,6 +760,9 @@ impl Replica {
     }
 
     fn forget_pending(&mut self, place: &DocumentId, slot: OutboxSlot) {
+        if let Some(shard) = self.shards.get_mut(&slot.shard) {
+            shard.accepted.remove(&slot.position);
+        }
         if let Some(list) = self.pending.get_mut(place) {
             list.retain(|pending| pending.slot != slot);
             if list.is_empty() {

@@ -2,10 +2,12 @@
 //! replica decides what the answers mean.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
+use skerry_channel::limits::PUSH_CHANGES_MAX;
 use skerry_channel::message::{Answer, Catalog, Document, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request};
 use skerry_model::env::Clock;
 use skerry_model::{ClusterId, PluginDigest, PluginName, ShardId, Timeline};
@@ -100,6 +102,8 @@ pub(crate) struct Exchange {
     pub(crate) owner: Owner,
     pub(crate) core: CoreClient,
     pub(crate) line: Arc<LineSpeed>,
+    /// Whether the core has answered a push since the last pull.
+    pub(crate) has_pushed: Arc<AtomicBool>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) resolvers: Arc<dyn Resolvers>,
 }
@@ -176,6 +180,7 @@ impl Exchange {
         drop(turn);
         match answered {
             Ok(Answer::Pushed(answer)) => {
+                self.has_pushed.store(true, Ordering::Relaxed);
                 self.line.up.went(pace, bytes, began.elapsed());
                 self.take_verdicts(shard, answer, changes).await
             }
@@ -249,7 +254,19 @@ impl Exchange {
         Ok(news || counts.joining)
     }
 
+    /// Pauses before a pull while a long outbox is being sent. Pushed changes return through the feed, and the thread that
+    /// installs them also prepares the pushes.
+    async fn yield_to_pushes(&self) {
+        if !self.has_pushed.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        let is_short = |counts: &Counts| counts.unsent <= PUSH_CHANGES_MAX as u64 || counts.returning || !counts.copied;
+        let mut counts = self.owner.counts();
+        drop(tokio::time::timeout(limits::PULL_PAUSE_DURING_PUSHES, counts.wait_for(is_short)).await);
+    }
+
     async fn ask(&self, pull: Pull) -> Result<Pulled, Error> {
+        self.yield_to_pushes().await;
         let waiting = Duration::from_millis(u64::from(pull.wait_ms));
         let pace = self.line.down.bytes();
         let Counts { unsent, stranded, documents, .. } = *self.owner.counts().borrow();

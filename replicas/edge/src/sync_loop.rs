@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::core_client;
 use crate::limits;
+use crate::replica::Counts;
 use crate::sync::{Error, Exchange};
 
 /// The state of the connection to the core, as shown to people.
@@ -189,13 +190,14 @@ impl SyncLoop {
     async fn pull(&self) -> Result<std::convert::Infallible, Error> {
         self.exchange.fetch_components().await?;
         let mut counts = self.exchange.owner.counts();
+        // A long poll ends early when documents join the subscription, or when unsent changes must be reapplied.
+        let is_urgent = |counts: &Counts| counts.joining || counts.returning;
         loop {
-            let was_joining = counts.borrow_and_update().joining;
+            let was_urgent = is_urgent(&counts.borrow_and_update());
             tokio::select! {
                 biased;
                 pulled = self.exchange.pull(limits::PULL_WAIT_MS) => drop(pulled?),
-                // A new part of the subscription is copied at once, not after the wait for other news.
-                _ = counts.wait_for(|counts| counts.joining), if !was_joining => {}
+                _ = counts.wait_for(is_urgent), if !was_urgent => {}
             }
         }
     }

@@ -35,8 +35,10 @@ impl Table {
     pub(crate) fn scan(&self, range: &KeyRange, limit: Limit) -> Result<Vec<Row>, Error> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let mut left = range.clone();
+        // Staged deletes may hide stored rows, so only the first step is as short as the limit.
+        let mut most = limit.rows.clamp(1, limits::SCAN_STEP_ROWS);
         loop {
-            let (step, end) = self.step(&left)?;
+            let (step, end) = self.step(&left, std::mem::replace(&mut most, limits::SCAN_STEP_ROWS))?;
             for row in step {
                 if rows.len() >= limit.rows || bytes >= limit.bytes {
                     return Ok(rows);
@@ -45,8 +47,8 @@ impl Table {
                 rows.push(row);
             }
             match end {
-                Some(end) => left = left.behind(end, Direction::Forward),
-                None => return Ok(rows),
+                Some(end) if rows.len() < limit.rows => left = left.behind(end, Direction::Forward),
+                _ => return Ok(rows),
             }
         }
     }
@@ -59,7 +61,7 @@ impl Table {
     ) -> Result<(), E> {
         let mut left = range;
         loop {
-            let (step, end) = self.step(&left)?;
+            let (step, end) = self.step(&left, limits::SCAN_STEP_ROWS)?;
             step.into_iter().try_for_each(|(key, value)| each(key, value))?;
             match end {
                 Some(end) => left = left.behind(end, Direction::Forward),
@@ -68,20 +70,22 @@ impl Table {
         }
     }
 
-    /// The next rows of a range. Also returns the last key that was read, if there may be more.
-    fn step(&self, range: &KeyRange) -> Result<(Vec<Row>, Option<Bytes>), Error> {
-        let limit = Limit { rows: limits::SCAN_STEP_ROWS, bytes: limits::SCAN_STEP_BYTES };
+    /// The next rows of a range, from at most `most` stored ones. Also returns the last key that was read, if there may be
+    /// more.
+    fn step(&self, range: &KeyRange, most: usize) -> Result<(Vec<Row>, Option<Bytes>), Error> {
+        let limit = Limit { rows: most, bytes: limits::SCAN_STEP_BYTES };
         let stored = self.database.scan(range, limit, Direction::Forward)?;
         let end = limit.is_reached_by(&stored).then(|| stored.last().map(|row| row.0.clone())).flatten();
+        if self.staged.is_empty() || range.is_empty() {
+            return Ok((stored, end));
+        }
         let mut rows: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
-        if !range.is_empty() {
-            let staged = self.staged.range::<[u8], _>(range.bounds());
-            for (key, value) in staged.take_while(|(key, _)| end.as_ref().is_none_or(|end| *key <= end)) {
-                match value {
-                    Some(value) => rows.insert(key.clone(), value.clone()),
-                    None => rows.remove(key),
-                };
-            }
+        let staged = self.staged.range::<[u8], _>(range.bounds());
+        for (key, value) in staged.take_while(|(key, _)| end.as_ref().is_none_or(|end| *key <= end)) {
+            match value {
+                Some(value) => rows.insert(key.clone(), value.clone()),
+                None => rows.remove(key),
+            };
         }
         Ok((rows.into_iter().collect(), end))
     }

@@ -11,8 +11,10 @@ use serde_json::json;
 use skerry_api::access::Access;
 use skerry_api::client::Client;
 use skerry_api::listen::{HttpOptions, Listener};
+use skerry_channel::change::Change;
 use skerry_channel::frame;
-use skerry_channel::message::{Answer, Request};
+use skerry_channel::limits::PUSH_CHANGES_MAX;
+use skerry_channel::message::{Answer, Refusal, Request};
 use skerry_model::PluginDigest;
 use skerry_model::engine::Write;
 use skerry_model::problem::ProblemKind;
@@ -28,10 +30,17 @@ use crate::replica::tests::core::Core;
 
 type SharedCore = Arc<Mutex<Core>>;
 
+/// The core refuses a whole push if the key of its first change begins with this.
+const NEVER_TAKEN: &str = "never-taken";
+
 async fn answer(State(core): State<SharedCore>, body: Bytes) -> Bytes {
     let request: Request = frame::decode(&body).unwrap();
     let answer = match request {
         Request::Hello(hello) => Answer::Welcome(core.lock().welcome(&hello)),
+        Request::Push(push) if Change::decode(&push.changes[0]).unwrap().key.as_str().starts_with(NEVER_TAKEN) => {
+            tokio::time::sleep(limits::PULL_PAUSE_DURING_PUSHES / 2).await;
+            Answer::Refused(Refusal { kind: "unavailable".to_owned(), detail: "the disk is full".to_owned() })
+        }
         Request::Push(push) => Answer::Pushed(core.lock().push(&push)),
         Request::Pull(pull) => {
             let mut waited = 0;
@@ -249,4 +258,21 @@ async fn applications_see_changes_and_the_progress_of_their_own() {
     assert!(matches!(changes.next().await, Some(ChangeEvent::Missed(missed)) if missed > 0));
     world.edge.close().await.unwrap();
     while changes.next().await.is_some() {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_gets_news_while_the_core_refuses_its_long_outbox() {
+    let World { core, edge, client, _folder, .. } = world().await;
+    until("it has its copy", async || edge.status().copied).await;
+    edge.set_online(false);
+    until("it is offline", async || !edge.status().connected).await;
+    let (document, any) = (object(json!({"n": 1})), Conditions::default());
+    let places: Vec<_> = (0..=PUSH_CHANGES_MAX).map(|number| at(&format!("{NEVER_TAKEN}-{number}"))).collect();
+    for together in places.chunks(32) {
+        futures::future::try_join_all(together.iter().map(|at| client.put(at, &document, &any))).await.unwrap();
+    }
+    core.lock().write("lamp", &Write::Put(document));
+    edge.set_online(true);
+    until("the edge has the core's write", async || client.get(&at("lamp"), Consistency::Local).await.is_ok()).await;
+    assert_eq!(edge.status().unsent, places.len() as u64);
 }

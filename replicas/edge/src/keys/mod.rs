@@ -63,6 +63,8 @@ enum RowKind {
 
 /// The first byte of every value.
 const FORMAT: u8 = 1;
+/// The initial size of the buffer for encoding a value. Most values fit.
+const USUAL_ROW_BYTES: usize = 1 << 10;
 
 /// A document. It has the id of its collection and not the name, because a later collection may have the same name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -145,7 +147,7 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
 
     #[expect(clippy::unused_self, reason = "the rows say which type the value has")]
     pub(crate) fn encode(&self, value: &V) -> Bytes {
-        value::encode(FORMAT, value, 0)
+        value::encode(FORMAT, value, USUAL_ROW_BYTES)
     }
 
     pub(crate) fn decode(&self, stored: &Bytes) -> Result<V, Error> {

@@ -324,7 +324,7 @@ impl Replica {
         match pending.phase {
             PendingPhase::Accepted => {
                 self.table.delete(keys::accepted::ROWS.key(pending.slot));
-                self.keep(pending.slot, &entry);
+                self.keep(place.collection, pending.slot, &entry);
                 self.forget_pending(place, pending.slot);
             }
             // While a restored core is copied, the published state may still be the lost core's.

@@ -229,7 +229,9 @@ impl Replica {
             let may_be_anothers = self.is_identified_by_number(&entry.place()?);
             if entry.covered && !may_be_anothers { covered.push(waiting) } else { rest.push(waiting) }
         }
-        covered.iter().for_each(|(slot, entry, _)| self.keep(*slot, entry));
+        for (slot, entry, _) in &covered {
+            self.keep(entry.place()?.collection, *slot, entry);
+        }
         let (mut again, mut stranded) = (0, 0);
         let mut documents: BTreeMap<DocumentId, Box<dyn MergeDocument>> = BTreeMap::new();
         let mut reapplied = BTreeMap::<DocumentId, EarlierChanges>::new();

@@ -70,6 +70,8 @@ struct EvaluatedDocument {
     collection: Arc<Collection>,
     head: Head,
     before: Option<Head>,
+    /// The provisional view before the batch.
+    provisional: Option<Provisional>,
     content: Content,
     /// Why the document cannot be written here; `None` if it can.
     withheld: Option<String>,
@@ -205,7 +207,10 @@ impl Replica {
         }
         let joining = self.subscribed.joining.clone();
         self.joins_next = joining.is_some() && !self.joins_next;
-        let wait_ms = if joining.is_some() { 0 } else { wait_ms };
+        // Unsent changes are reapplied only after the cursor reaches a certain version. In a long poll, the core delays batches
+        // that only move the cursor.
+        let awaits_cursor = self.shards.values().any(|shard| !shard.may_send());
+        let wait_ms = if joining.is_some() || awaits_cursor { 0 } else { wait_ms };
         let (role, subscription) = match joining.filter(|_| self.joins_next) {
             Some(joining) => (CursorRole::Joining, joining),
             None => (CursorRole::Main, self.subscribed.held.clone()),
@@ -413,8 +418,8 @@ impl Replica {
         }
         self.set_position(CursorRole::Main, id, FeedPosition { accepted: None, ..standing });
         let is_accepted = |pending: &PendingChange| pending.slot.shard == id && pending.phase == PendingPhase::Accepted;
-        let places = self.pending.iter().filter(|(_, list)| list.iter().any(is_accepted));
-        for place in places.map(|(place, _)| place.clone()).collect::<Vec<_>>() {
+        let places = self.shards.get_mut(&id).map(|shard| std::mem::take(&mut shard.accepted)).unwrap_or_default();
+        for place in places.into_values().collect::<BTreeSet<_>>() {
             let list = self.pending.get(&place).cloned().unwrap_or_default();
             for pending in list.into_iter().filter(is_accepted) {
                 self.release_change(&place, pending)?;
@@ -427,7 +432,7 @@ impl Replica {
     /// Removes an accepted change from the pending ones, and keeps its operation for a while.
     pub(super) fn release_change(&mut self, place: &DocumentId, pending: PendingChange) -> Result<(), Error> {
         let entry = self.entry(pending)?;
-        self.keep(pending.slot, &entry);
+        self.keep(place.collection, pending.slot, &entry);
         self.table.delete(keys::accepted::ROWS.key(pending.slot));
         self.forget_pending(place, pending.slot);
         Ok(())
@@ -468,12 +473,14 @@ impl Replica {
             }
             let document = &*self.with_whole_state(&place, before.as_ref(), document)?;
             let mut withheld = document.withheld.clone();
+            let provisional = self.provisional(&place)?;
             let (content, seen) = match (&document.merge, self.engines.get(&document.collection)) {
                 (Some(state), Some(engine)) => {
                     let apart = match is_repair {
                         true => None,
                         false => {
-                            self.try_unmerged(&place, document, before.as_ref(), state, engine.as_ref(), is_copy)?
+                            let stored = (before.as_ref(), provisional.as_ref());
+                            self.try_unmerged(&place, document, stored, state, engine.as_ref(), is_copy)?
                         }
                     };
                     match apart {
@@ -520,7 +527,7 @@ impl Replica {
                 fallback: document.fallback.clone(),
                 seen,
             };
-            evaluated.push(EvaluatedDocument { place, collection, head, before, content, withheld });
+            evaluated.push(EvaluatedDocument { place, collection, head, before, provisional, content, withheld });
         }
         Ok(evaluated)
     }
@@ -560,7 +567,7 @@ impl Replica {
         &self,
         place: &DocumentId,
         document: &Document,
-        before: Option<&Head>,
+        (before, provisional): (Option<&Head>, Option<&Provisional>),
         state: &MergeState,
         engine: &dyn Engine,
         copying: bool,
@@ -605,7 +612,7 @@ impl Replica {
         }
         let goes_on = !is_whole && of_epoch.is_some() == before.is_some();
         let is_own = goes_on && came == state.deltas.len();
-        let provisional = if is_own { self.provisional(place)? } else { None };
+        let provisional = provisional.filter(|_| is_own);
         // If the changes that stay pending add nothing, a merge must find out which of them the core has.
         let provisional =
             provisional.filter(|provisional| provisional.fallback.is_none() && stays == (provisional.seen != seen));
@@ -613,7 +620,7 @@ impl Replica {
         if stays && !shows {
             return Ok(None);
         }
-        let (replaces, stays) = (is_whole && of_epoch.is_some(), provisional.filter(|_| stays));
+        let (replaces, stays) = (is_whole && of_epoch.is_some(), provisional.filter(|_| stays).cloned());
         let was_saved = state.saved.is_some();
         Ok(Some((UnmergedDocument { history, replaces, was_saved, covered, stays, shows }, seen)))
     }
@@ -647,9 +654,12 @@ impl Replica {
     }
 
     fn install_document(&mut self, evaluated: EvaluatedDocument) -> Result<(), Error> {
-        let EvaluatedDocument { place, collection, head, before, content, withheld } = evaluated;
+        let EvaluatedDocument { place, collection, head, before, provisional, content, withheld } = evaluated;
         self.withhold(&place, withheld);
-        let was_visible = self.shown(&place)?.is_some_and(|shown| shown.view.is_some());
+        let was_visible = match &provisional {
+            Some(provisional) => provisional.view.is_some(),
+            None => before.as_ref().is_some_and(|before| before.view.is_some()),
+        };
         // Unsent changes to a document that the core has never sent are of the first epoch.
         let begins_epoch = before.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
         if begins_epoch {
@@ -667,7 +677,7 @@ impl Replica {
                 if is_audited {
                     self.audit(&collection, &place, &head, document.as_ref());
                 }
-                if begins_epoch && self.awaits_verdicts(&place) && self.provisional(&place)?.is_some() {
+                if begins_epoch && self.awaits_verdicts(&place) && provisional.is_some() {
                     // The document may contain the unsent changes or not. The view is computed when the core has answered.
                     return Ok(());
                 }
@@ -701,8 +711,10 @@ impl Replica {
             }
             Content::Strict => {}
         }
-        self.changed.insert(place.clone());
-        self.table.delete(keys::provisional::ROWS.key(&place));
+        if provisional.is_some() {
+            self.table.delete(keys::provisional::ROWS.key(&place));
+        }
+        self.changed.insert(place);
         self.recount(was_visible, head.view.is_some());
         Ok(())
     }

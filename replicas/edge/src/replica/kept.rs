@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use skerry_channel::change::Change;
-use skerry_model::ShardId;
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
+use skerry_model::{CollectionId, ShardId};
 use skerry_store::{Direction, KeyRange, Limit};
 
 use super::{Error, Replica};
@@ -42,12 +42,11 @@ impl Replica {
     }
 
     /// Keeps the operation of an acknowledged change, so that it can be reapplied.
-    pub(super) fn keep(&mut self, slot: OutboxSlot, entry: &OutboxEntry) {
+    pub(super) fn keep(&mut self, collection: CollectionId, slot: OutboxSlot, entry: &OutboxEntry) {
         let now = self.running.at(self.clock.counted_ms());
         // The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges
         // with later changes instead of replacing them.
-        let engine = entry.place().ok().and_then(|place| self.engines.get(&place.collection));
-        let names_base = engine.is_some_and(|engine| !engine.delta_is_everything());
+        let names_base = self.engines.get(&collection).is_some_and(|engine| !engine.delta_is_everything());
         let row = keys::kept::ROWS.encode(&OutboxEntry {
             change: if names_base { entry.change.clone() } else { without_delta(entry) },
             covered: true,
@@ -56,7 +55,6 @@ impl Replica {
         });
         self.tally.kept_bytes += row.len() as u64;
         self.table.put(keys::kept::ROWS.key((now, slot)), row);
-        self.put_tally();
         self.oldest_kept_ms.get_or_insert(now);
     }
 
@@ -89,7 +87,6 @@ impl Replica {
     pub(super) fn forget_kept(&mut self, key: Bytes, row: &Bytes) {
         self.table.delete(key);
         self.tally.kept_bytes = self.tally.kept_bytes.saturating_sub(row.len() as u64);
-        self.put_tally();
     }
 }
 

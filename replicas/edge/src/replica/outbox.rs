@@ -158,19 +158,21 @@ impl Replica {
         let entries = self.entries(&self.outbox(id), Limit::rows(verdicts.len()))?;
         let last = entries.last().map(|(slot, ..)| slot.position);
         let (mut accepted, mut refused) = (0, 0);
-        let (mut to_rebuild, mut settled) = (BTreeSet::new(), BTreeSet::new());
+        let (mut to_rebuild, mut unwanted) = (BTreeSet::new(), BTreeSet::new());
         let mut forgotten = Vec::new();
         for ((slot, entry, bytes), verdict) in entries.into_iter().zip(verdicts) {
             let change = entry.change()?;
             let place = DocumentId { collection: change.collection, key: change.key };
             self.take_waiting(slot, bytes);
-            settled.insert(place.clone());
+            if self.is_unwanted(&place) {
+                unwanted.insert(place.clone());
+            }
             match verdict {
                 Verdict::Accepted | Verdict::Repeated => {
                     accepted += 1;
                     if self.head(&place)?.is_some_and(|head| head.epoch != change.epoch) {
                         // The document has come in a later epoch, which contains the change.
-                        self.keep(slot, &entry);
+                        self.keep(place.collection, slot, &entry);
                         self.forget_pending(&place, slot);
                         to_rebuild.insert(place);
                     } else {
@@ -203,7 +205,7 @@ impl Replica {
         for place in to_rebuild {
             self.rebuild(&place)?;
         }
-        for place in settled {
+        for place in unwanted {
             self.delete_if_unwanted(&place)?;
         }
         Ok(PushOutcome::Judged { accepted, refused })
@@ -267,7 +269,7 @@ impl Replica {
     /// the view in the meantime.
     pub(super) fn keep_until_published(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {
         if entry.covered || self.known.by_id(place.collection).is_none() {
-            self.keep(slot, entry);
+            self.keep(place.collection, slot, entry);
             return self.forget_pending(place, slot);
         }
         self.table.put(keys::accepted::ROWS.key(slot), keys::accepted::ROWS.encode(entry));
@@ -275,6 +277,9 @@ impl Replica {
         let pending = self.pending.get_mut(place).and_then(|list| list.iter_mut().find(|pending| pending.slot == slot));
         if let Some(pending) = pending {
             *pending = accepted;
+        }
+        if let Some(shard) = self.shards.get_mut(&slot.shard) {
+            shard.accepted.insert(slot.position, place.clone());
         }
     }
 

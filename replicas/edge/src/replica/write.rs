@@ -229,7 +229,6 @@ impl Replica {
     pub(super) fn enqueue(&mut self, shard: ShardId, place: &DocumentId, entry: &OutboxEntry) {
         let slot = OutboxSlot { shard, position: self.tally.next_position };
         self.tally.next_position += 1;
-        self.put_tally();
         if let Some(shard) = self.shards.get_mut(&shard) {
             shard.next_sequence += 1;
         }

@@ -3,6 +3,7 @@
 //! the version that it has reached.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 use skerry_channel::message;
@@ -40,6 +41,26 @@ pub struct Catalog {
     pub when_full: WhenFull,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
+    #[serde(skip)]
+    names: NameIndex,
+}
+
+/// The name of each collection by its id. It is built at the first lookup, and a clone starts without it. The collections must not
+/// change after a lookup.
+#[derive(Debug, Default)]
+struct NameIndex(OnceLock<BTreeMap<CollectionId, CollectionName>>);
+
+impl Clone for NameIndex {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+/// The index follows from the collections, so it never makes two catalogs differ.
+impl PartialEq for NameIndex {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The nodes that the cluster should have, as differences from those with which it was founded.
@@ -249,7 +270,8 @@ impl Catalog {
 
     #[must_use]
     pub fn collection_by_id(&self, id: CollectionId) -> Option<(&CollectionName, &Collection)> {
-        self.collections.iter().find(|(_, collection)| collection.id == id)
+        let index = || self.collections.iter().map(|(name, collection)| (collection.id, name.clone())).collect();
+        self.collections.get_key_value(self.names.0.get_or_init(index).get(&id)?)
     }
 
     /// The collection in which Automerge clients create documents.

@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use skerry_channel::subscription::Subscription;
+use skerry_tests::crowd::Crowd;
 use skerry_tests::processes::{Cluster, Edge, PATIENCE, http, run, until};
 
 use super::requests::{BINARIES, create, read, sync_status, write};
@@ -44,6 +46,24 @@ fn a_subscription_changes_while_the_edge_runs() {
     until("the other documents to be deleted", || (sync_status(&edge, "documents") == 11).then_some(()));
     hold(&edge, &["set", "--all"]).unwrap();
     until("all documents", || (sync_status(&edge, "documents") == 40).then_some(()));
+}
+
+/// With many polls at a node, each one is held for a second and skips the entries of the feed from that time.
+#[test]
+fn an_edge_among_many_gets_each_of_its_documents() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let core = cluster.url(0);
+    create(&core, "items", "lww");
+    let own = |number| Subscription::only(vec![format!("items/idle-{number}-").parse().unwrap()]).unwrap();
+    let _crowd = Crowd::start(&cluster.urls(), 100, own);
+    let edge = Edge::start_with(&cluster, "shop", &["--subscribe", "items/a"]);
+    edge.synced();
+    for number in 0..20 {
+        for letter in ["b", "c", "a", "d"] {
+            assert_eq!(write(&core, "PUT", "items", &format!("{letter}{number}"), &json!({})), 201);
+        }
+    }
+    until("all documents of the subscription", || (sync_status(&edge, "documents") == 20).then_some(()));
 }
 
 #[test]

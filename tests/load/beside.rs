@@ -9,14 +9,12 @@ use skerry_tests::processes::{Binaries, Cluster, Edge, http, until};
 
 use super::clients::{Load, run};
 use super::guest::Guest;
-use super::table::binaries;
 
 const TIME: Duration = Duration::from_secs(10);
 const WRITERS: usize = 8;
 
 fn measure(policy: &str) {
-    let edge = env!("CARGO_BIN_EXE_skerry-edge-under-test");
-    let cluster = Cluster::start(Binaries { edge, ..binaries() }, 3, 1);
+    let cluster = Cluster::start(Binaries::release(), 3, 1);
     let core = cluster.url(cluster.leader());
     let component = cluster.folder().join("slow.wasm");
     std::fs::write(&component, Guest::on_two_conflicts("(loop $ever br $ever)").bytes()).unwrap();

@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use skerry_tests::processes::{Cluster, http};
+use skerry_tests::processes::{Binaries, Cluster, http};
 
 use super::processor::pause;
-use super::table::binaries;
 
 const KILLS: usize = 50;
 /// The pause before a client tries again.
@@ -15,7 +14,7 @@ const RETRY: Duration = Duration::from_millis(10);
 #[test]
 #[ignore = "needs an idle machine: cargo xtask load"]
 fn measure_failover() {
-    let mut cluster = Cluster::start(binaries(), 3, 1);
+    let mut cluster = Cluster::start(Binaries::release(), 3, 1);
     let made = http(&format!("{}/v1/collections/load", cluster.url(0)), "PUT", Some(&json!({ "policy": "strict" })));
     assert!(made.unwrap().0 < 300);
     let mut times = Vec::with_capacity(KILLS);

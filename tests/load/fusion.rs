@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use skerry_tests::processes::Cluster;
+use skerry_tests::processes::{Binaries, Cluster};
 
 use super::clients::{Load, run};
 use super::etcd::Etcd;
-use super::table::binaries;
 
 const KEYS: u32 = 1_000;
 const CONNECTIONS: u32 = 64;
@@ -29,7 +28,7 @@ impl Subject {
 }
 
 fn skerry(name: &'static str, reads: &str) -> (Cluster, Subject) {
-    let cluster = Cluster::start_with(binaries(), 3, 1, &[reads]);
+    let cluster = Cluster::start_with(Binaries::release(), 3, 1, &[reads]);
     cluster.cli(&["collection", "create", "load", "--policy", "strict"]).unwrap();
     let leader = cluster.leader();
     let followers = [1, 2].map(|next| cluster.url((leader + next) % 3));

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skerry_tests::processes::{Process, http, until};
+use skerry_tests::processes::{Binaries, Process, http, until};
 
 use super::processor::{pause, used};
-use super::table::binaries;
 
 const TIME: Duration = Duration::from_secs(30);
 /// The first node of `skerry dev`.
@@ -24,7 +23,7 @@ fn measure_idle() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data").display().to_string();
     let arguments = ["dev", "--data", &data].map(str::to_owned);
-    let mut dev = Process::start(binaries().skerry, &arguments);
+    let mut dev = Process::start(Binaries::release().skerry, &arguments);
     // The example of `skerry dev` has ended when no log grows any more.
     let mut last = None;
     let before = until("the example to end", || {

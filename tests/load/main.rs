@@ -1,4 +1,4 @@
-//! Measures Skerry and etcd on this machine in one run. `cargo xtask load` prints the results. The tests check no
+//! Measures Skerry and its peers on this machine in one run. `cargo xtask load` prints the results. The tests check no
 //! times, and failed requests are printed too.
 
 #[cfg(test)]
@@ -13,6 +13,8 @@ mod etcd;
 mod failover;
 #[cfg(test)]
 mod fusion;
+#[cfg(test)]
+mod growth;
 #[cfg(test)]
 #[path = "../../plugins/runtime/tests/runtime/guest.rs"]
 #[allow(
@@ -29,11 +31,15 @@ mod merges;
 #[cfg(test)]
 mod postgres;
 #[cfg(test)]
+mod pouchdb;
+#[cfg(test)]
 mod processor;
 #[cfg(test)]
 mod restore;
 #[cfg(test)]
-mod table;
+mod speed;
+#[cfg(test)]
+mod sync;
 #[cfg(test)]
 mod time;
 #[cfg(test)]
@@ -42,3 +48,5 @@ mod tokens;
 mod transactions;
 #[cfg(test)]
 mod waiting;
+#[cfg(test)]
+mod writes;

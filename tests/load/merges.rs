@@ -8,7 +8,6 @@ use skerry_runtime::standard::STOCK;
 use skerry_tests::processes::{Binaries, Cluster, Edge, http};
 
 use super::clients::{Load, Report, run};
-use super::table::binaries;
 
 const DOCUMENTS: u32 = 200;
 const TIME: Duration = Duration::from_secs(10);
@@ -21,7 +20,7 @@ fn ask(url: &str, method: &str, at: &str, body: &serde_json::Value) {
 /// Measures writes to documents whose field `remaining` two edges have written at the same time.
 fn measure(policy: &str) -> Report {
     let edge = env!("CARGO_BIN_EXE_skerry-edge-under-test");
-    let cluster = Cluster::start(Binaries { edge, ..binaries() }, 3, 1);
+    let cluster = Cluster::start(Binaries { edge, ..Binaries::release() }, 3, 1);
     let core = cluster.url(cluster.leader());
     let component = cluster.folder().join("stock.wasm");
     std::fs::write(&component, STOCK.component).unwrap();

@@ -11,9 +11,7 @@ use std::time::{Duration, Instant};
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use skerry_tests::processes::{Cluster, Process, free_port, http, run, until};
-
-use super::table::binaries;
+use skerry_tests::processes::{Binaries, Cluster, Process, free_port, http, run, until};
 
 /// The sizes of documents, in bytes.
 const SIZES: [usize; 2] = [200, 2_000];
@@ -60,7 +58,7 @@ fn import(cluster: &Cluster, documents: &Documents) {
 /// The time until the restored node answers a read, and the time of `skerry restore` alone.
 fn restore_skerry(folder: &Path, mebibytes: usize) -> (Duration, Duration) {
     let (first, second) = (documents(folder, 1, mebibytes, &SIZES), documents(folder, 2, mebibytes, &SIZES));
-    let mut cluster = Cluster::start(binaries(), 1, 1);
+    let mut cluster = Cluster::start(Binaries::release(), 1, 1);
     cluster.cli(&["collection", "create", "items", "--policy", "strict"]).unwrap();
     import(&cluster, &first);
     let store = format!("file://{}", cluster.folder().join("archive").display());
@@ -73,10 +71,11 @@ fn restore_skerry(folder: &Path, mebibytes: usize) -> (Duration, Duration) {
     let places = ["--data", &data, "--http", &http_address, "--node-addr", &node_address];
     let began = Instant::now();
     let url = format!("http://{http_address}");
-    run(binaries().skerry, &url, &[&["restore", "--from", &store, "--at", "point"][..], &places].concat()).unwrap();
+    run(Binaries::release().skerry, &url, &[&["restore", "--from", &store, "--at", "point"][..], &places].concat())
+        .unwrap();
     let restored = began.elapsed();
     let serve: Vec<_> = ["serve"].iter().chain(&places).map(ToString::to_string).collect();
-    let _node = Process::start(binaries().skerry, &serve);
+    let _node = Process::start(Binaries::release().skerry, &serve);
     let last = format!("{url}/v1/collections/items/documents/key-{}", second.count - 1);
     until("the restored node to answer", || http(&last, "GET", None).ok().filter(|(status, _)| *status == 200));
     (began.elapsed(), restored)
@@ -218,7 +217,7 @@ fn measure_time_bytes_written_for_a_document() {
         let folder = tempfile::tempdir().unwrap();
         let documents = documents(folder.path(), 1, MEBIBYTES, &[bytes]);
         let mut written = [false, true].map(|is_archived| {
-            let cluster = Cluster::start(binaries(), 1, 1);
+            let cluster = Cluster::start(Binaries::release(), 1, 1);
             cluster.cli(&["collection", "create", "items", "--policy", "strict"]).unwrap();
             let archive = cluster.folder().join("archive");
             if is_archived {

@@ -3,11 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use skerry_tests::processes::{Cluster, http, metrics};
+use skerry_tests::processes::{Binaries, Cluster, http, metrics};
 
 use super::clients::{Load, run};
 use super::processor::pause;
-use super::table::binaries;
 
 const KEYS: u32 = 1_000;
 const CONNECTIONS: u32 = 64;
@@ -16,7 +15,7 @@ const TIME: Duration = Duration::from_secs(15);
 const ROUNDS: usize = 4;
 
 fn cluster() -> Cluster {
-    let cluster = Cluster::start(binaries(), 3, 1);
+    let cluster = Cluster::start(Binaries::release(), 3, 1);
     cluster.cli(&["collection", "create", "load", "--policy", "strict"]).unwrap();
     cluster
 }

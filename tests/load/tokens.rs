@@ -3,10 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use skerry_tests::processes::Cluster;
+use skerry_tests::processes::{Binaries, Cluster};
 
 use super::clients::{Load, run_with};
-use super::table::binaries;
 
 const TOKEN_OPTIONS: [&str; 5] = ["token", "create", "load", "--may", "write:load"];
 const TIME: Duration = Duration::from_secs(2);
@@ -17,7 +16,7 @@ const ROUNDS: usize = 9;
 #[ignore = "needs wrk and a release build: cargo xtask load"]
 fn measure_tokens() {
     let folder = tempfile::tempdir().unwrap();
-    let mut create = Command::new(binaries().skerry);
+    let mut create = Command::new(Binaries::release().skerry);
     assert!(
         create.args(["cluster", "cert", "1=127.0.0.1", "--out"]).arg(folder.path()).output().unwrap().status.success()
     );
@@ -25,9 +24,9 @@ fn measure_tokens() {
         ["node-1.pem", "node-1-key.pem"].map(|name| folder.path().join(name).display().to_string());
     let tls = ["--http-cert", &certificate, "--http-key", &key];
     let clusters = [
-        Cluster::start(binaries(), 1, 1),
-        Cluster::start_with(binaries(), 1, 1, &["--http-plain"]),
-        Cluster::start_secured(binaries(), 1, 1, &tls, &folder.path().join("ca.pem")),
+        Cluster::start(Binaries::release(), 1, 1),
+        Cluster::start_with(Binaries::release(), 1, 1, &["--http-plain"]),
+        Cluster::start_secured(Binaries::release(), 1, 1, &tls, &folder.path().join("ca.pem")),
     ];
     let headers = clusters.each_ref().map(|cluster| {
         let socket = format!("unix:{}", cluster.data(0).join("admin.sock").display());

@@ -9,12 +9,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use skerry_model::ids::shard_of;
-use skerry_tests::processes::{Cluster, http};
+use skerry_tests::processes::{Binaries, Cluster, http};
 
 use super::clients::{Report, wrk};
 use super::etcd::Etcd;
 use super::postgres::Postgres;
-use super::table::binaries;
 
 const TIME: Duration = Duration::from_secs(5);
 const CLIENTS: u32 = 64;
@@ -85,7 +84,7 @@ fn peers() -> Peers {
 }
 
 fn skerry(shards: u16, peers: &Peers) {
-    let cluster = Cluster::start(binaries(), 3, shards);
+    let cluster = Cluster::start(Binaries::release(), 3, shards);
     let url = cluster.url(cluster.leader());
     assert!(http(&format!("{url}/v1/collections/load"), "PUT", Some(&json!({ "policy": "strict" }))).unwrap().0 < 300);
     let accounts = |name: &str, count| {

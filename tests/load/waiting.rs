@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use skerry_tests::processes::{Binaries, Cluster, Edge, page};
 
-use super::table::binaries;
-
 const DOCUMENTS: usize = 1_000_000;
 const CONFLICTS: usize = 10;
 const REQUESTS: usize = 21;
@@ -27,7 +25,7 @@ fn page_times(core: &str) -> (Duration, Duration) {
 #[ignore = "needs a release build and an idle machine: cargo xtask load"]
 fn measure_waiting() {
     let edge = env!("CARGO_BIN_EXE_skerry-edge-under-test");
-    let cluster = Cluster::start(Binaries { edge, ..binaries() }, 1, 1);
+    let cluster = Cluster::start(Binaries { edge, ..Binaries::release() }, 1, 1);
     cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
     cluster.cli(&["collection", "create", "orders", "--policy", "strict"]).unwrap();
     let keys: Vec<_> = (0..CONFLICTS).map(|number| format!("item-{number}")).collect();

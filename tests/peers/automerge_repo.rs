@@ -14,7 +14,7 @@ const BINARIES: Binaries =
 
 /// The release build that SKERRY_BINARY names. Without that variable, the binaries under test.
 pub(super) fn binaries() -> Binaries {
-    std::env::var("SKERRY_BINARY").map_or(BINARIES, |_| super::skerry::binaries())
+    std::env::var("SKERRY_BINARY").map_or(BINARIES, |skerry| Binaries::beside(&skerry))
 }
 
 fn documents(core: &str, collection: &str) -> String {

@@ -8,10 +8,8 @@ use automerge::transaction::Transactable;
 use automerge::{AutoCommit, ObjType, ROOT};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, Edge, http, http_client, memory, until};
-
-use super::counted::Counted;
-use super::skerry::binaries;
+use skerry_tests::counted::Counted;
+use skerry_tests::processes::{Binaries, Cluster, Edge, http, http_client, memory, until};
 
 const EDGES: usize = 10;
 const INCREMENTS: usize = 100_000;
@@ -51,7 +49,7 @@ fn size(folder: &Path) -> u64 {
 #[test]
 #[ignore = "needs a release build as SKERRY_BINARY and an idle machine"]
 fn measure_increments_of_one_counter() {
-    let cluster = Cluster::start(binaries(), 1, 1);
+    let cluster = Cluster::start(Binaries::release(), 1, 1);
     let core = cluster.url(0);
     create(&core, "votes", &json!({ "policy": "counter" }));
     let proxy = Counted::before(core.trim_start_matches("http://").parse().unwrap());
@@ -112,7 +110,7 @@ fn measure_a_paper_through_one_edge() {
     let saved = reference.save().len();
     println!("Automerge alone, all in one change: {:.1} s, {saved} bytes saved", began.elapsed().as_secs_f64());
 
-    let mut cluster = Cluster::start(binaries(), 1, 1);
+    let mut cluster = Cluster::start(Binaries::release(), 1, 1);
     let core = cluster.url(0);
     create(&core, "papers", &json!({ "policy": "json", "template": { "text": "" }, "text": ["/text"] }));
     assert_eq!(

@@ -8,10 +8,9 @@ use skerry_channel::limits::PUSH_CHANGES_MAX;
 use skerry_channel::message::Verdict;
 use skerry_model::engine::{Delta, Write};
 use skerry_tests::liar::{Draft, Liar};
-use skerry_tests::processes::{Cluster, http, memory};
+use skerry_tests::processes::{Binaries, Cluster, http, memory};
 
 use super::figures::create;
-use super::skerry::binaries;
 
 const CHANGES: usize = 1_000_000;
 /// The number of changes in the second part. Each of them builds on the one before, and their author holds the whole
@@ -51,7 +50,7 @@ fn flood(
 #[test]
 #[ignore = "needs a release build as SKERRY_BINARY and an idle machine"]
 fn measure_a_million_tiny_changes() {
-    let mut cluster = Cluster::start(binaries(), 1, 1);
+    let mut cluster = Cluster::start(Binaries::release(), 1, 1);
     let core = cluster.url(0);
     create(&core, "items", &json!({ "policy": "lww" }));
     let mut liar = Liar::new(&core, "liar");

@@ -1,10 +1,8 @@
-//! Compares Skerry's edges with other systems that replicate data (PouchDB, automerge-repo), in one run on this
-//! machine. The tests check no times.
+//! Compares Skerry's edges with automerge-repo, in one run on this machine, and tries them with real data. The tests
+//! check no times.
 
 #[cfg(test)]
 mod automerge_repo;
-#[cfg(test)]
-mod counted;
 #[cfg(test)]
 mod crowd;
 #[cfg(test)]
@@ -15,7 +13,3 @@ mod flood;
 mod friends;
 #[cfg(test)]
 mod long_lived;
-#[cfg(test)]
-mod pouchdb;
-#[cfg(test)]
-mod skerry;

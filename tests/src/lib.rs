@@ -7,6 +7,8 @@
 
 pub mod checkers;
 pub mod core;
+pub mod counted;
+pub mod crowd;
 pub mod edge;
 pub mod liar;
 pub mod processes;

@@ -28,6 +28,27 @@ pub struct Binaries {
     pub edge: &'static str,
 }
 
+impl Binaries {
+    /// The release build that SKERRY_BINARY names. `cargo xtask load` builds it and sets the variable.
+    #[must_use]
+    pub fn release() -> Self {
+        Self::beside(&std::env::var("SKERRY_BINARY").expect("SKERRY_BINARY names a release build of skerry"))
+    }
+
+    /// This `skerry`, and the `skerry-edge` in its folder.
+    #[must_use]
+    pub fn beside(skerry: &str) -> Self {
+        let edge = Path::new(skerry).with_file_name("skerry-edge").display().to_string();
+        Self { skerry: skerry.to_owned().leak(), edge: edge.leak() }
+    }
+}
+
+/// Waits until processes without requests have given their memory back.
+#[expect(clippy::disallowed_methods, reason = "a process is idle only after some time without requests")]
+pub fn settle_down() {
+    std::thread::sleep(Duration::from_secs(5));
+}
+
 /// A process and its output on stderr.
 pub struct Process {
     child: Child,
@@ -553,6 +574,11 @@ impl Edge {
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
+    }
+
+    #[must_use]
+    pub fn data(&self) -> &Path {
+        &self.data
     }
 
     /// Waits until the edge has copied all documents and sent all changes.

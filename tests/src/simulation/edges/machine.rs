@@ -9,9 +9,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use skerry_channel::subscription::{Entry, Subscription};
 use skerry_edge::replica::{Options, Resolvers};
 use skerry_edge::{Edge, Parts, RunsOn};
 use skerry_model::policy::{MergePolicy, Resolver};
+use skerry_model::request::Address;
 use skerry_model::{Origin, PluginDigest};
 use skerry_store::disk::DiskMonitor;
 use skerry_store::simulated::{Disk, SimulatedLog};
@@ -19,7 +21,9 @@ use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, 
 use tokio::runtime::Runtime;
 
 use super::super::machine::{SimulatedClock, SimulatedRandom};
+use super::super::transactions::lists;
 use super::wire::EdgeWire;
+use super::writers::documents;
 
 pub(crate) struct EdgeMachine {
     pub(crate) replica: Origin,
@@ -32,6 +36,7 @@ pub(crate) struct EdgeMachine {
     disk: Disk,
     fuse: Fuse,
     cores: Vec<String>,
+    subscription: Subscription,
     seed: u64,
     process: Option<(Runtime, Edge)>,
 }
@@ -48,6 +53,12 @@ struct Stop {
     kept: bool,
 }
 
+/// Only the documents that the checkers compare. The core lets an edge with this subscription skip all others in the feed.
+fn only_checked() -> Subscription {
+    let entry = |at: Address| Entry { collection: at.collection, prefix: at.key.to_string() };
+    Subscription::only(documents().chain(lists()).map(entry).collect()).expect("there are few of them")
+}
+
 impl EdgeMachine {
     /// A machine with an empty disk, turned off.
     pub(crate) fn new(number: usize, seed: u64, cores: Vec<String>) -> Self {
@@ -60,6 +71,7 @@ impl EdgeMachine {
             disk: Disk::new(seed),
             fuse: Fuse::default(),
             cores,
+            subscription: if number.is_multiple_of(2) { only_checked() } else { Subscription::All },
             seed,
             process: None,
         }
@@ -81,7 +93,7 @@ impl EdgeMachine {
             replica: Options {
                 replica: self.replica.clone(),
                 core: self.cores[0].clone(),
-                subscription: None,
+                subscription: Some(self.subscription.clone()),
                 database: Arc::new(Fused { log: self.disk.log(), disk: self.disk.clone(), fuse: self.fuse.clone() }),
                 clock: Arc::new(SimulatedClock::new(&self.now_us, &self.skew_ms)),
                 random: Arc::new(SimulatedRandom::new(random)),

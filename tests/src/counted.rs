@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Passes connections on to a server until it is dropped.
-pub(super) struct Counted {
+pub struct Counted {
     address: SocketAddr,
     up: Arc<AtomicU64>,
     down: Arc<AtomicU64>,
@@ -19,10 +19,14 @@ pub(super) struct Counted {
 }
 
 impl Counted {
-    pub(super) fn before(server: SocketAddr) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let address = listener.local_addr().unwrap();
+    pub fn before(server: SocketAddr) -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime can be had");
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port is free");
+        let address = listener.local_addr().expect("it is bound");
         let (up, down) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
         let counters = (Arc::clone(&up), Arc::clone(&down));
         runtime.spawn(async move {
@@ -40,12 +44,12 @@ impl Counted {
         Self { address, up, down, _runtime: runtime }
     }
 
-    pub(super) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// The bytes sent to the server and received from it since the last call.
-    pub(super) fn take(&self) -> (u64, u64) {
+    pub fn take(&self) -> (u64, u64) {
         (self.up.swap(0, Ordering::Relaxed), self.down.swap(0, Ordering::Relaxed))
     }
 }

@@ -1,4 +1,4 @@
-//! The same steps as in the measurements of other systems, with one edge and one core node.
+//! The same steps as in the measurement of PouchDB, with one edge and one core node.
 
 use std::fmt::Write as _;
 use std::io::{Read, Write as _};
@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Binaries, Cluster, Edge, http, memory, run, until};
+use skerry_tests::counted::Counted;
+use skerry_tests::processes::{Binaries, Cluster, Edge, http, memory, run, settle_down, until};
 
-use super::counted::Counted;
-
-/// The result of one step. The scripts for other systems print it in the same form.
+/// The result of one step. The script for PouchDB prints it in the same form.
 #[derive(Debug, Clone, serde::Deserialize)]
 pub(super) struct Step {
     pub(super) step: String,
@@ -28,13 +27,6 @@ impl Step {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes_up + self.bytes_down
     }
-}
-
-/// The release build named by SKERRY_BINARY, and `skerry-edge` in the same folder.
-pub(super) fn binaries() -> Binaries {
-    let skerry = std::env::var("SKERRY_BINARY").expect("SKERRY_BINARY names a release build of skerry");
-    let edge = Path::new(&skerry).with_file_name("skerry-edge").display().to_string();
-    Binaries { skerry: skerry.leak(), edge: edge.leak() }
 }
 
 const WORDS: &str = "amber basin candle delta ember fallow garnet harbor island juniper kettle lantern meadow nectar orchard \
@@ -87,14 +79,10 @@ fn documents(folder: &Path, name: &str, count: usize) -> PathBuf {
     file
 }
 
-fn status(edge: &Edge) -> Option<Value> {
-    http(&format!("{}/v1/sync/status", edge.url()), "GET", None).ok().map(|(_, status)| status)
-}
-
 /// Waits until the edge's sync status fulfils `holds`. Returns how long that took.
 fn waits(edge: &Edge, what: &str, holds: impl Fn(&Value) -> bool) -> Duration {
     let began = Instant::now();
-    until(what, || status(edge).filter(&holds));
+    until(what, || edge.status().filter(&holds));
     began.elapsed()
 }
 
@@ -120,20 +108,15 @@ fn in_sync(edge: &Edge, proxy: &Counted, step: &str) -> Step {
     Step::new(step, times[times.len() / 2], (up / TIMES, down / TIMES))
 }
 
-#[expect(clippy::disallowed_methods, reason = "a process is idle only after some time without requests")]
-pub(super) fn settle_down() {
-    std::thread::sleep(Duration::from_secs(5));
-}
-
 /// Runs all steps. Also returns the memory of an idle edge with `count` documents, in bytes.
-pub(super) fn measure(count: usize) -> (Vec<Step>, u64) {
-    let cluster = Cluster::start(binaries(), 1, 1);
+pub(super) fn measure(binaries: Binaries, count: usize) -> (Vec<Step>, u64) {
+    let cluster = Cluster::start(binaries, 1, 1);
     let core = cluster.url(0);
     let (status_code, answer) =
         http(&format!("{core}/v1/collections/items"), "PUT", Some(&json!({ "policy": "lww" }))).unwrap();
     assert!(status_code < 300, "{answer}");
     let file = documents(cluster.folder(), "first", count);
-    run(binaries().skerry, &core, &["import", "items", file.to_str().unwrap()]).unwrap();
+    run(binaries.skerry, &core, &["import", "items", file.to_str().unwrap()]).unwrap();
     let proxy = Counted::before(core.trim_start_matches("http://").parse().unwrap());
     let mut steps = Vec::new();
 
@@ -158,14 +141,15 @@ pub(super) fn measure(count: usize) -> (Vec<Step>, u64) {
     assert!(edge.process().stop(), "{}", edge.process().said());
     edge.restart_offline();
     let file = documents(cluster.folder(), "second", count);
-    run(binaries().skerry, &edge.url(), &["import", "items", file.to_str().unwrap()]).unwrap();
+    run(binaries.skerry, &edge.url(), &["import", "items", file.to_str().unwrap()]).unwrap();
     assert!(edge.process().stop(), "{}", edge.process().said());
     proxy.take();
     let began = Instant::now();
     edge.restart();
     waits(&edge, "the push", |status| status["connected"] == true && status["unsent"] == 0);
     steps.push(Step::new("push", began.elapsed(), proxy.take()));
-    waits(&edge, "its documents to come back from the core", |status| status["documents"] == count);
+    assert_eq!(http(&format!("{}/v1/sync", edge.url()), "POST", None).unwrap().0, 200);
+    steps.push(Step::new("the same, and back", began.elapsed(), proxy.take()));
     steps.push(in_sync(&edge, &proxy, "already-in-sync-push"));
     (steps, idle)
 }

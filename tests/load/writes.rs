@@ -17,23 +17,17 @@ const CONNECTIONS: u32 = 64;
 const TIME: Duration = Duration::from_secs(10);
 const TIME_UNIQUE: Duration = Duration::from_secs(60);
 
-/// The binary to measure. `cargo xtask load` builds it for release and sets SKERRY_BINARY.
-pub(super) fn binaries() -> Binaries {
-    let skerry = std::env::var("SKERRY_BINARY").expect("SKERRY_BINARY names a release build: cargo xtask load does it");
-    Binaries { skerry: Box::leak(skerry.into_boxed_str()), edge: "" }
-}
-
 /// The results for one system.
-struct Figures {
-    puts: Report,
-    cpu_per_put: Duration,
-    syncs_per_put: Option<f64>,
-    gets: Report,
-    single_puts: Report,
-    single_gets: Report,
-    unique: Report,
+pub(super) struct Figures {
+    pub(super) puts: Report,
+    pub(super) cpu_per_put: Duration,
+    pub(super) syncs_per_put: Option<f64>,
+    pub(super) gets: Report,
+    pub(super) single_puts: Report,
+    pub(super) single_gets: Report,
+    pub(super) unique: Report,
     /// The puts in the slowest second, divided by the average of all seconds.
-    slowest: f64,
+    pub(super) slowest: f64,
 }
 
 /// A system under load.
@@ -91,8 +85,8 @@ impl Subject<'_> {
     }
 }
 
-fn skerry(shards: u16) -> Figures {
-    let mut cluster = Cluster::start(binaries(), 3, shards);
+pub(super) fn skerry(binaries: Binaries) -> Figures {
+    let mut cluster = Cluster::start(binaries, 3, 1);
     let made = http(&format!("{}/v1/collections/load", cluster.url(0)), "PUT", Some(&json!({ "policy": "strict" })));
     assert!(made.unwrap().0 < 300);
     let (url, urls) = (cluster.url(cluster.leader()), cluster.urls());
@@ -104,68 +98,10 @@ fn skerry(shards: u16) -> Figures {
     Subject { system: "skerry", url, processes, committed, syncs }.measure()
 }
 
-fn etcd() -> Figures {
+pub(super) fn etcd() -> Figures {
     let etcd = Etcd::start();
     let url = etcd.leader();
     let at = url.clone();
     let committed = Box::new(move || metric(&at, "etcd_server_proposals_committed_total"));
     Subject { system: "etcd", url, processes: etcd.processes(), committed, syncs: Box::new(|| None) }.measure()
-}
-
-#[test]
-#[ignore = "needs etcd, wrk and an idle machine: cargo xtask load"]
-fn measure_against_etcd() {
-    const HEADINGS: [&str; 15] = [
-        "puts/s",
-        "ratio",
-        "p50 ms",
-        "p99 ms",
-        "gets/s",
-        "ratio",
-        "p50 ms",
-        "p99 ms",
-        "1c put/s",
-        "ratio",
-        "1c get/s",
-        "unique/s",
-        "ratio",
-        "slowest",
-        "cpu us/put",
-    ];
-    let cells = |name: &str, cells: &[String]| {
-        println!("{name:<14}{}", cells.iter().map(|cell| format!("{cell:>11}")).collect::<String>());
-    };
-    cells("", &HEADINGS.map(str::to_owned));
-    let peer = etcd();
-    let row = |name: &str, figures: &Figures| {
-        let ratio = |of: fn(&Figures) -> &Report| format!("{:.2}", of(figures).per_second() / of(&peer).per_second());
-        let rate = |report: &Report| format!("{:.0}", report.per_second());
-        let millis = |micros: u64| format!("{:.2}", micros as f64 / 1_000.0);
-        cells(
-            name,
-            &[
-                rate(&figures.puts),
-                ratio(|f| &f.puts),
-                millis(figures.puts.p50_micros),
-                millis(figures.puts.p99_micros),
-                rate(&figures.gets),
-                ratio(|f| &f.gets),
-                millis(figures.gets.p50_micros),
-                millis(figures.gets.p99_micros),
-                rate(&figures.single_puts),
-                ratio(|f| &f.single_puts),
-                rate(&figures.single_gets),
-                rate(&figures.unique),
-                ratio(|f| &f.unique),
-                format!("{:.2}", figures.slowest),
-                figures.cpu_per_put.as_micros().to_string(),
-            ],
-        );
-        if let Some(syncs) = figures.syncs_per_put {
-            println!("{:<14}{syncs:.3} fsyncs on all nodes per put at {CONNECTIONS} connections", "");
-        }
-    };
-    row("etcd", &peer);
-    row("1 shard", &skerry(1));
-    row("4 shards", &skerry(4));
 }

@@ -395,8 +395,9 @@ pub(super) async fn restore(
         }
         output.warn(&format!("a backup is damaged, so the one before it is used: {error}"));
     };
-    // Nothing was written between the last record and the wanted moment.
-    Ok((archive, Recovered { scn: to.unwrap_or(restored.scn), ..restored }))
+    // Nothing was written between a shard's last record and the wanted moment, or the end that all shards reach.
+    let scn = to.or_else(|| archive.last()).unwrap_or(restored.scn);
+    Ok((archive, Recovered { scn, ..restored }))
 }
 
 /// Finds the timeline and the SCN of a moment, and tells them to the operator.

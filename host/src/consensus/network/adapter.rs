@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use futures::stream::FuturesOrdered;
 use futures::{Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
@@ -18,8 +19,10 @@ use openraft::raft::{
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, StorageError};
 use skerry_model::{NodeId, ShardId, Term};
+use tokio::time::{Instant, sleep_until};
 
 use super::message::{Lane, Request, Response};
+use super::notices::Notices;
 use super::peers::{self, Peers};
 use crate::consensus::snapshot::{self, Failure, Part, Snapshot, SnapshotHandle};
 use crate::env::executor::Executor;
@@ -108,6 +111,7 @@ struct Pipeline<S> {
     lease: Arc<dyn Lease>,
     input: S,
     ended: bool,
+    notices: Notices<AppendEntriesRequest<TypeConfig>>,
     waiting: FuturesOrdered<BoxFuture<'static, Rpc<StreamAppendResult<TypeConfig>>>>,
     peers: Arc<Peers>,
     target: NodeId,
@@ -121,36 +125,51 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
     async fn next(mut self) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Option<Self>)> {
         loop {
             let may_send = !self.ended && self.waiting.len() < PIPELINE_DEPTH;
-            tokio::select! {
+            let due = self.notices.due().filter(|_| may_send);
+            let request = tokio::select! {
                 biased;
                 Some(answer) = self.waiting.next() => {
                     let goes_on = matches!(answer, Ok(Ok(_)));
                     return Some((answer, goes_on.then_some(self)));
                 }
                 request = self.input.next(), if may_send => match request {
+                    Some(request) if request.entries.is_empty() => self.notices.notice(request, Instant::now()),
                     Some(request) => {
-                        let behind = request.prev_log_id.map_or(0, |prev| prev.index);
-                        if behind < self.cut.load(Ordering::Relaxed) {
-                            let reason = std::io::Error::other("the next entries for this peer are being purged");
-                            return Some((Err(RPCError::Network(NetworkError::new(&reason))), None));
-                        }
-                        let (lease, target) = (Arc::clone(&self.lease), self.target);
-                        let (term, at) = (Term::new(request.vote.leader_id.term), lease.now());
-                        let request = Request::Append(request);
-                        let sent = self.peers.send(self.target, Lane::Append, self.shard, request).await;
-                        self.waiting.push_back(Box::pin(async move {
-                            let answer = answer(sent).await;
-                            if matches!(answer, Ok(Ok(_))) {
-                                lease.answered(target, term, at);
-                            }
-                            answer
-                        }));
+                        self.notices.entries(Instant::now());
+                        Some(request)
                     }
-                    None => self.ended = true,
+                    None => {
+                        self.ended = true;
+                        self.notices.release()
+                    }
                 },
+                Some(()) = OptionFuture::from(due.map(sleep_until)) => self.notices.release(),
                 else => return None,
+            };
+            if let Some(request) = request
+                && let Err(error) = self.send(request).await
+            {
+                return Some((Err(error), None));
             }
         }
+    }
+
+    async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Rpc<()> {
+        if request.prev_log_id.map_or(0, |prev| prev.index) < self.cut.load(Ordering::Relaxed) {
+            let reason = std::io::Error::other("the next entries for this peer are being purged");
+            return Err(RPCError::Network(NetworkError::new(&reason)));
+        }
+        let (lease, target) = (Arc::clone(&self.lease), self.target);
+        let (term, at) = (Term::new(request.vote.leader_id.term), lease.now());
+        let sent = self.peers.send(self.target, Lane::Append, self.shard, Request::Append(request)).await;
+        self.waiting.push_back(Box::pin(async move {
+            let answer = answer(sent).await;
+            if matches!(answer, Ok(Ok(_))) {
+                lease.answered(target, term, at);
+            }
+            answer
+        }));
+        Ok(())
     }
 }
 
@@ -214,6 +233,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             lease: Arc::clone(&self.lease),
             input,
             ended: false,
+            notices: Notices::new(),
             waiting: FuturesOrdered::new(),
             peers: Arc::clone(&self.peers),
             target: self.target,

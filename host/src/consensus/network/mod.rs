@@ -14,4 +14,5 @@ pub mod refusals;
 pub mod server;
 pub mod transaction;
 
+mod notices;
 pub(crate) mod wire;

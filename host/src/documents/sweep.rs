@@ -14,6 +14,8 @@ use crate::limits::{
     REJOIN_WINDOW, STEER_PAUSE,
 };
 use crate::node::{Node, Shard};
+use crate::shard::format::Format;
+use crate::shard::keys::head;
 use crate::shard::keys::horizon::{self, Horizon};
 use crate::shard::read::{self, NextEntries};
 use crate::shard::record::Effect;
@@ -84,11 +86,19 @@ fn is_scarce(DiskSpace { free, total }: DiskSpace) -> bool {
 /// Deletes the changes of epochs that have ended. Also deletes the documents of deleted collections, once nobody can read
 /// them any more, not even as of an earlier moment.
 async fn forget_unused(node: &Node, shard: &Shard) -> Result<(), read::Error> {
+    // Until a compaction, a scan must skip each deleted row. So the search continues where it has stopped.
+    let mut heads = head::all();
     loop {
-        let rows = shard.state.store();
+        let (rows, catalog) = (shard.state.store(), shard.state.catalog());
         let horizon = horizon::read::<read::Error>(&rows)?.deleted;
-        let effect = match read::deleted_collection(&rows, &shard.state.catalog(), horizon)? {
-            Some(collection) => Effect::ForgetCollection(collection),
+        let effect = match read::first_of_deleted_collection(&rows, &catalog, horizon, heads.clone())? {
+            Some((collection, key)) => {
+                heads = heads.starting_at(head::key(collection, &key));
+                match catalog.format >= Format::TRANSACTIONS {
+                    true => Effect::ForgetCollectionFrom(collection, key),
+                    false => Effect::ForgetCollection(collection),
+                }
+            }
             None => match read::ended_epoch(&rows)? {
                 Some(end) => Effect::ForgetEpoch(end),
                 None => return Ok(()),

@@ -71,6 +71,7 @@ impl LogEnd {
                     | Effect::Archived { .. }
                     | Effect::Forget(_)
                     | Effect::ForgetCollection(_)
+                    | Effect::ForgetCollectionFrom(..)
                     | Effect::ForgetEpoch(_)
                     | Effect::IndexConflicts
                     | Effect::ForgetFeed { .. }

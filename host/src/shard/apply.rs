@@ -172,10 +172,11 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             }
             holds
         }
-        Effect::ForgetCollection(collection) => {
+        effect @ (Effect::ForgetCollection(collection) | Effect::ForgetCollectionFrom(collection, _)) => {
             let holds = known.collection_by_id(*collection).is_none();
+            let first = if let Effect::ForgetCollectionFrom(_, key) = effect { Some(key) } else { None };
             if holds {
-                forget_documents(&mut batch, header, rows, *collection)?;
+                forget_documents(&mut batch, header, rows, *collection, first)?;
             }
             holds
         }
@@ -334,10 +335,14 @@ fn forget_documents(
     header: &Header,
     rows: &dyn OrderedStore,
     collection: CollectionId,
+    first: Option<&DocumentKey>,
 ) -> Result<(), Error> {
     let mut left = DOCUMENT_ROWS_FORGOTTEN;
-    let heads =
-        rows.scan(&head::range(collection, ""), Limit::rows(left), Direction::Forward).map_err(read::Error::from)?;
+    let mut heads = head::range(collection, "");
+    if let Some(first) = first {
+        heads = heads.starting_at(head::key(collection, first));
+    }
+    let heads = rows.scan(&heads, Limit::rows(left), Direction::Forward).map_err(read::Error::from)?;
     for (head_key, row) in heads {
         let (_, key) = head::decode_key(&head_key).map_err(read::Error::from)?;
         let head = head::decode(&row).map_err(read::Error::from)?;
@@ -632,6 +637,22 @@ mod tests {
         let mut stale = change("b", 3);
         stale.documents[0].expected = Some(VersionId::ZERO);
         assert_eq!(first(vec![change("a", 1), stale, change("c", 1)]), [Some(0), None, Some(1)]);
+    }
+
+    #[test]
+    fn the_deletion_of_a_collection_continues_at_the_named_key() {
+        let rows = Disk::new(0).state().keyspace("0").unwrap();
+        let heads_after = |index, effect| {
+            let (header, catalog, intents) = Default::default();
+            let shard = ShardView { header: &header, catalog: &catalog, intents: &intents, rows: &*rows };
+            let record = Record::new(Format::TRANSACTIONS, Scn::at_millis(index), effect);
+            rows.commit(apply(shard, index, &record).unwrap().batch).unwrap();
+            rows.scan(&head::all(), Limit::rows(10), Direction::Forward).unwrap().len()
+        };
+        assert_eq!(heads_after(1, Effect::Documents(vec![change("a", 1), change("b", 1), change("c", 1)])), 3);
+        let collection = CollectionId::new(1);
+        assert_eq!(heads_after(2, Effect::ForgetCollectionFrom(collection, DocumentKey::new("b").unwrap())), 1);
+        assert_eq!(heads_after(3, Effect::ForgetCollection(collection)), 0);
     }
 
     #[test]

@@ -24,7 +24,7 @@ impl Format {
     pub const OLDEST: Self = Self(8);
     /// Shards have an index of open conflicts, and nodes tell each other their health.
     pub const CONSOLE: Self = Self(9);
-    /// Logs and rows have transactions and idempotency keys.
+    /// Logs and rows have transactions and idempotency keys. The deletion of a collection names the key where it continues.
     pub const TRANSACTIONS: Self = Self(10);
 
     /// The newest format that this program can read.

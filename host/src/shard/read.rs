@@ -330,23 +330,23 @@ pub fn ended_epoch(rows: &dyn OrderedStore) -> Result<Option<VersionId>, Error> 
     Ok(first.first().map(|(key, _)| ended::decode_key(key)).transpose()?)
 }
 
-/// A collection that still has documents, but was deleted at `before` or earlier.
+/// The first document in a `range` of heads whose collection was deleted at `before` or earlier.
 ///
 /// # Errors
 /// [`Error`].
-pub fn deleted_collection(
+pub fn first_of_deleted_collection(
     rows: &dyn OrderedStore,
     known: &Catalog,
     before: Scn,
-) -> Result<Option<CollectionId>, Error> {
+    mut range: KeyRange,
+) -> Result<Option<(CollectionId, DocumentKey)>, Error> {
     let present: BTreeSet<CollectionId> = known.collections().map(|(_, collection)| collection.id).collect();
-    let mut range = head::all();
     while let Some((key, _)) = rows.scan(&range, Limit::rows(1), Direction::Forward)?.first() {
-        let (collection, _) = head::decode_key(key)?;
+        let (collection, key) = head::decode_key(key)?;
         let deleted =
             if present.contains(&collection) { None } else { catalog::deleted_at::<Error>(rows, collection)? };
         if deleted.is_some_and(|deleted| deleted <= before) {
-            return Ok(Some(collection));
+            return Ok(Some((collection, key)));
         }
         range = head::after(collection);
     }

@@ -69,8 +69,10 @@ pub enum Effect {
     },
     /// The horizon rises. Versions that were replaced up to the SCN [`Horizon::deleted`] are deleted.
     Forget(Horizon),
-    /// Rows of the next documents of a deleted collection are deleted.
+    /// Rows of the first documents of a deleted collection are deleted.
     ForgetCollection(CollectionId),
+    /// The same, from this key on. The search then need not skip the documents that earlier records have deleted.
+    ForgetCollectionFrom(CollectionId, DocumentKey),
     /// Changes of the epoch that ended with this version are deleted.
     ForgetEpoch(VersionId),
     /// Feed entries up to this SCN are deleted. An edge that has read less of the feed compares all its documents with
@@ -144,6 +146,7 @@ impl Effect {
             Self::Found { .. } | Self::Documents(_) | Self::Changes(_) | Self::Catalog { .. } => true,
             Self::Forget(_)
             | Self::ForgetCollection(_)
+            | Self::ForgetCollectionFrom(..)
             | Self::ForgetEpoch(_)
             | Self::ForgetDecisions(_)
             | Self::ForgetAnswers { .. }
@@ -174,6 +177,7 @@ impl Effect {
             | Self::ReceiptSecret(_) => true,
             Self::Forget(_)
             | Self::ForgetCollection(_)
+            | Self::ForgetCollectionFrom(..)
             | Self::ForgetEpoch(_)
             | Self::ForgetDecisions(_)
             | Self::ForgetAnswers { .. }
@@ -348,6 +352,7 @@ impl Record {
             | Effect::Catalog { .. }
             | Effect::Forget(_)
             | Effect::ForgetCollection(_)
+            | Effect::ForgetCollectionFrom(..)
             | Effect::ForgetEpoch(_)
             | Effect::ForgetDecisions(_)
             | Effect::ForgetAnswers { .. }

@@ -284,7 +284,7 @@ pub struct Replica {
     /// Documents whose provisional view was computed without its plugin, which was missing or could not run.
     unsettled: BTreeSet<DocumentId>,
     /// Deleted collections that still have rows.
-    vanished: BTreeSet<CollectionId>,
+    vanished: BTreeMap<CollectionId, upkeep::RowsLeft>,
     /// Documents that can be read but not written here, with the reason.
     withheld: BTreeMap<DocumentId, String>,
     /// Plugins whose components are stored.
@@ -492,7 +492,7 @@ impl Replica {
             live: LiveDocuments::new(),
             stale: BTreeSet::new(),
             unsettled: BTreeSet::new(),
-            vanished: BTreeSet::new(),
+            vanished: BTreeMap::new(),
             withheld: BTreeMap::new(),
             components: BTreeSet::new(),
             audit: Audit::default(),

@@ -105,6 +105,12 @@ impl KeyRange {
         self
     }
 
+    /// The part of the range from `key` on. `key` must not come before the range.
+    #[must_use]
+    pub fn starting_at(self, key: Bytes) -> Self {
+        Self { start: Bound::Included(key), ..self }
+    }
+
     /// The part of the range up to `key` in `direction`, with `key`.
     pub(crate) fn up_to(mut self, key: Bytes, direction: Direction) -> Self {
         match direction {

@@ -17,6 +17,7 @@ use skerry_store::Limit;
 
 use super::known::ClusterView;
 use super::stranded::COLLECTION_GONE;
+use super::upkeep::RowsLeft;
 use super::{Error, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
@@ -83,10 +84,13 @@ impl Replica {
         self.replace_catalog(&catalog)?;
         // The restored core may have collections that were deleted later.
         let known = self.known.clone();
-        self.vanished.retain(|id| known.by_id(*id).is_none());
+        self.vanished.retain(|id, _| known.by_id(*id).is_none());
         // Their rows are deleted at once, because their ids may now belong to other collections.
         for id in lost {
-            while self.drop_rows(id)? > 0 {}
+            let mut left = RowsLeft::all(id);
+            while let Some(rest) = self.drop_rows(id, left)? {
+                left = rest;
+            }
         }
         for list in self.pending.values_mut() {
             list.sort_by_key(|pending| pending.slot.position);

@@ -10,12 +10,25 @@ use serde::de::DeserializeOwned;
 use skerry_channel::message::Catalog;
 use skerry_model::policy::Policy;
 use skerry_model::{CollectionId, PluginDigest, PluginName};
-use skerry_store::{KeyRange, Limit};
+use skerry_store::{Direction, KeyRange, Limit};
 
 use super::known::ClusterView;
 use super::{Error, PendingPhase, Replica};
 use crate::keys::{self, DocumentId, Rows};
 use crate::limits;
+
+/// Where the deletion of a collection's rows continues. A scan from the beginning would have to skip all deleted rows again.
+pub(super) enum RowsLeft {
+    /// These provisional views, and then all heads.
+    Provisional(KeyRange),
+    Heads(KeyRange),
+}
+
+impl RowsLeft {
+    pub(super) fn all(collection: CollectionId) -> Self {
+        Self::Provisional(keys::provisional::ROWS.within(&collection))
+    }
+}
 
 impl Replica {
     /// Reads the rows that upkeep needs in memory.
@@ -35,7 +48,7 @@ impl Replica {
         let mut vanished = self.collections_in(&keys::head::ROWS)?;
         vanished.extend(self.collections_in(&keys::provisional::ROWS)?);
         vanished.retain(|collection| self.known.by_id(*collection).is_none());
-        self.vanished = vanished;
+        self.vanished = vanished.into_iter().map(|id| (id, RowsLeft::all(id))).collect();
         Ok(())
     }
 
@@ -60,7 +73,7 @@ impl Replica {
     pub(super) fn catalog_changed(&mut self, before: &ClusterView) -> Result<(), Error> {
         let known = self.known.clone();
         let gone = before.collections().map(|collection| collection.id).filter(|id| known.by_id(*id).is_none());
-        self.vanished.extend(gone);
+        self.vanished.extend(gone.map(|id| (id, RowsLeft::all(id))));
         let changed = |id: CollectionId| match (before.by_id(id), known.by_id(id)) {
             (Some(old), Some(new)) => old.policy != new.policy || old.plugin != new.plugin,
             (None, _) | (_, None) => false,
@@ -150,42 +163,45 @@ impl Replica {
             let Some(place) = self.stale.pop_first() else { break };
             self.rebuild(&place)?;
         }
-        if let Some(collection) = self.vanished.first().copied()
-            && self.drop_rows(collection)? == 0
+        if let Some((collection, left)) = self.vanished.pop_first()
+            && let Some(left) = self.drop_rows(collection, left)?
         {
-            self.vanished.remove(&collection);
+            self.vanished.insert(collection, left);
         }
         let (kept, leaving) = (self.delete_old_kept()?, self.delete_unwanted()?);
         Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving)
     }
 
-    /// Deletes some rows of a deleted collection. Returns their number, 0 if there were none left.
-    pub(super) fn drop_rows(&mut self, collection: CollectionId) -> Result<usize, Error> {
+    /// Deletes some rows of a deleted collection. Returns `None` if there were none left.
+    pub(super) fn drop_rows(&mut self, collection: CollectionId, left: RowsLeft) -> Result<Option<RowsLeft>, Error> {
         let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
-        let rows = self.table.scan(&keys::provisional::ROWS.within(&collection), limit)?;
-        let mut dropped = rows.len();
-        for (key, value) in rows {
-            let place = keys::provisional::ROWS.decode_key(&key)?;
-            let beneath = self.head(&place)?.is_some_and(|head| head.view.is_some());
-            self.recount(keys::provisional::ROWS.decode(&value)?.view.is_some(), beneath);
-            self.live.forget(&place);
-            self.stale.remove(&place);
-            self.unsettled.remove(&place);
-            self.table.delete(key);
+        let (RowsLeft::Provisional(range) | RowsLeft::Heads(range)) = &left;
+        let rows = self.table.scan(range, limit)?;
+        let rest = rows.last().map(|(last, _)| range.clone().behind(last.clone(), Direction::Forward));
+        match left {
+            RowsLeft::Provisional(_) => {
+                for (key, value) in rows {
+                    let place = keys::provisional::ROWS.decode_key(&key)?;
+                    let beneath = self.head(&place)?.is_some_and(|head| head.view.is_some());
+                    self.recount(keys::provisional::ROWS.decode(&value)?.view.is_some(), beneath);
+                    self.live.forget(&place);
+                    self.stale.remove(&place);
+                    self.unsettled.remove(&place);
+                    self.table.delete(key);
+                }
+                Ok(Some(rest.map_or(RowsLeft::Heads(keys::head::ROWS.within(&collection)), RowsLeft::Provisional)))
+            }
+            RowsLeft::Heads(_) => {
+                for (key, value) in rows {
+                    let (place, head) = (keys::head::ROWS.decode_key(&key)?, keys::head::ROWS.decode(&value)?);
+                    self.recount(head.view.is_some(), false);
+                    self.live.forget(&place);
+                    // Head and history are deleted together. Otherwise a later collection with the same id could build on an
+                    // old history.
+                    self.forget_published(&place, head.epoch);
+                }
+                Ok(rest.map(RowsLeft::Heads))
+            }
         }
-        if dropped > 0 {
-            return Ok(dropped);
-        }
-        let rows = self.table.scan(&keys::head::ROWS.within(&collection), limit)?;
-        dropped += rows.len();
-        for (key, value) in rows {
-            let (place, head) = (keys::head::ROWS.decode_key(&key)?, keys::head::ROWS.decode(&value)?);
-            self.recount(head.view.is_some(), false);
-            self.live.forget(&place);
-            // Head and history are deleted together. Otherwise a later collection with the same id could build on an
-            // old history.
-            self.forget_published(&place, head.epoch);
-        }
-        Ok(dropped)
     }
 }

@@ -80,6 +80,12 @@ impl Feed<'_> {
     /// # Errors
     /// If rows cannot be read.
     pub fn entries_after(&self, after: VersionId) -> Result<Option<Vec<(VersionId, feed::Entry)>>, Error> {
+        let entries = self.next_entries(after)?;
+        Ok(self.has_all_after(after)?.then_some(entries))
+    }
+
+    /// The next [`FEED_STEP`] entries up to the resolved SCN, or all that are left.
+    fn next_entries(&self, after: VersionId) -> Result<Vec<(VersionId, feed::Entry)>, Error> {
         let mut entries = Vec::new();
         for (key, row) in self.rows.scan(&feed::after(after), Limit::rows(FEED_STEP), Direction::Forward)? {
             let version = feed::decode_key(&key)?;
@@ -88,7 +94,7 @@ impl Feed<'_> {
             }
             entries.push((version, feed::decode(&row)?));
         }
-        Ok(self.has_all_after(after)?.then_some(entries))
+        Ok(entries)
     }
 
     /// Whether a position is at the end of the feed. Cheaper than reading a batch.
@@ -232,14 +238,9 @@ impl Feed<'_> {
         let mut seen = BTreeSet::new();
         let mut batch = BatchBuilder::to(self.bytes_target);
         'steps: for _ in 0..PULL_STEPS_MAX {
-            let entries = self.rows.scan(&feed::after(to), Limit::rows(FEED_STEP), Direction::Forward)?;
+            let entries = self.next_entries(to)?;
             let is_last = entries.len() < FEED_STEP;
-            for (key, row) in entries {
-                let version = feed::decode_key(&key)?;
-                if version.scn > self.progress.resolved {
-                    break 'steps;
-                }
-                let feed::Entry { collection, key, .. } = feed::decode(&row)?;
+            for (version, feed::Entry { collection, key, .. }) in entries {
                 let wanted = self.covers(subscription, collection, &key) && seen.insert((collection, key.clone()));
                 if wanted && let Some(head) = read::head(self.rows, collection, &key)? {
                     batch.add(self.document(collection, &key, &head, after)?);

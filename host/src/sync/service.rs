@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::SyncService;
 use super::feed::Feed;
+use super::watchers::Skipped;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::state_machine::Progress;
 use crate::env::executor::compute;
@@ -250,17 +251,7 @@ impl SyncService {
             }
             let Some(watcher) = watcher else { continue };
             let skipped = self.unless_ending(watcher.hold(deadline)).await?;
-            for batch in batches {
-                let at = usize::from(batch.to.shard.get());
-                (pull.cursors[at], has_moved) = (batch.to, true);
-            }
-            for (cursor, skipped) in pull.cursors.iter_mut().zip(skipped) {
-                if let (Position::Feed { after }, Some(skipped)) = (&mut cursor.position, skipped)
-                    && *after < skipped
-                {
-                    (*after, has_moved) = (skipped, true);
-                }
-            }
+            has_moved = skip_ahead(&mut pull.cursors, batches, skipped);
         }
     }
 
@@ -406,6 +397,24 @@ impl SyncService {
         }
         Ok((batches, too_old, folds))
     }
+}
+
+/// Moves cursors past entries of the feed that are outside the subscription: those in `empty` batches, and those that a watcher
+/// has skipped. Returns whether a cursor has moved.
+fn skip_ahead(cursors: &mut [Cursor], empty: Vec<message::Batch>, skipped: Skipped) -> bool {
+    let mut has_moved = !empty.is_empty();
+    for batch in empty {
+        let at = usize::from(batch.to.shard.get());
+        cursors[at] = batch.to;
+    }
+    for (cursor, skipped) in cursors.iter_mut().zip(skipped) {
+        if let (Position::Feed { after }, Some(skipped)) = (&mut cursor.position, skipped)
+            && *after < skipped
+        {
+            (*after, has_moved) = (skipped, true);
+        }
+    }
+    has_moved
 }
 
 /// Makes an answer that was read from the cursors `moved` begin at the cursors `sent`. The entries between them are outside the

@@ -21,9 +21,9 @@ impl JsonDocument {
     pub(super) fn first_version(mut self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
         let changes = Changes::decode(delta).ok()?;
         let [chunk] = &changes.chunks[..] else { return None };
-        let has_more =
+        let needs_merge =
             self.settings.genesis.is_some() || !changes.deletes.is_empty() || !changes.corrections.is_empty();
-        if has_more || chunk::look_through(chunk).ok()? > PLAIN_OPERATIONS_MAX {
+        if needs_merge || chunk::look_through(chunk).ok()? > PLAIN_OPERATIONS_MAX {
             return None;
         }
         let admitted = self.admit(&changes.chunks, Some(UntrustedSender { author: Some(author), now_ms })).ok()?;
@@ -50,15 +50,15 @@ fn content(change: &Change) -> Option<Map<String, Value>> {
 }
 
 /// The value that an operation writes, while its content is collected. Items and characters are in reverse order.
-enum Content {
+enum PartialValue {
     Scalar(Value),
     Map(Map<String, Value>),
     List(Vec<Value>),
     Text(Vec<char>),
 }
 
-struct Node {
-    content: Content,
+struct ValueNode {
+    content: PartialValue,
     /// The number of containers around it.
     depth: usize,
     /// The counter of the operation that has appended its last item.
@@ -68,12 +68,12 @@ struct Node {
 /// Puts the values of all operations together. Node 0 is the root, and node n belongs to the operation with counter n.
 fn assemble(operations: &[Op]) -> Option<Map<String, Value>> {
     let mut nodes = Vec::with_capacity(operations.len() + 1);
-    nodes.push(Node { content: Content::Map(Map::new()), depth: 0, last_item: None });
+    nodes.push(ValueNode { content: PartialValue::Map(Map::new()), depth: 0, last_item: None });
     for (counter, operation) in (1..).zip(operations) {
         let container = nodes.get_mut(container_of(operation)?)?;
         let is_new = match (&container.content, &operation.key) {
-            (Content::Map(_), Key::Map(_)) => !operation.insert,
-            (Content::List(_) | Content::Text(_), Key::Seq(after)) => {
+            (PartialValue::Map(_), Key::Map(_)) => !operation.insert,
+            (PartialValue::List(_) | PartialValue::Text(_), Key::Seq(after)) => {
                 let after = match after {
                     ElementId::Head => None,
                     ElementId::Id(id) => Some(id.counter()),
@@ -86,22 +86,22 @@ fn assemble(operations: &[Op]) -> Option<Map<String, Value>> {
         if !is_new || !operation.pred.is_empty() || depth > DOCUMENT_DEPTH_MAX {
             return None;
         }
-        nodes.push(Node { content: written(operation)?, depth, last_item: None });
+        nodes.push(ValueNode { content: written(operation)?, depth, last_item: None });
     }
     // An operation comes after the one that creates its container. So, from the end, each value is complete in its turn.
     for operation in operations.iter().rev() {
         let value = nodes.pop()?.content.into_value();
         match (&mut nodes.get_mut(container_of(operation)?)?.content, &operation.key) {
-            (Content::Map(fields), Key::Map(name)) if !fields.contains_key(name.as_str()) => {
+            (PartialValue::Map(fields), Key::Map(name)) if !fields.contains_key(name.as_str()) => {
                 fields.insert(name.to_string(), value);
             }
-            (Content::List(items), _) => items.push(value),
-            (Content::Text(characters), _) => characters.push(character(operation)?),
+            (PartialValue::List(items), _) => items.push(value),
+            (PartialValue::Text(characters), _) => characters.push(character(operation)?),
             _ => return None,
         }
     }
     match nodes.pop()?.content {
-        Content::Map(fields) if !operations.is_empty() => Some(fields),
+        PartialValue::Map(fields) if !operations.is_empty() => Some(fields),
         _ => None,
     }
 }
@@ -115,14 +115,14 @@ fn container_of(operation: &Op) -> Option<usize> {
 }
 
 /// The value that an operation writes, if JSON has its type.
-fn written(operation: &Op) -> Option<Content> {
+fn written(operation: &Op) -> Option<PartialValue> {
     use ScalarValue::{Boolean, F64, Int, Null, Str};
     match &operation.action {
-        OpType::Make(ObjType::Map) => Some(Content::Map(Map::new())),
-        OpType::Make(ObjType::List) => Some(Content::List(Vec::new())),
-        OpType::Make(ObjType::Text) => Some(Content::Text(Vec::new())),
+        OpType::Make(ObjType::Map) => Some(PartialValue::Map(Map::new())),
+        OpType::Make(ObjType::List) => Some(PartialValue::List(Vec::new())),
+        OpType::Make(ObjType::Text) => Some(PartialValue::Text(Vec::new())),
         OpType::Put(scalar @ (Null | Boolean(_) | Int(_) | F64(_) | Str(_))) => {
-            Some(Content::Scalar(table::from_scalar(scalar)))
+            Some(PartialValue::Scalar(table::from_scalar(scalar)))
         }
         _ => None,
     }
@@ -136,7 +136,7 @@ fn character(operation: &Op) -> Option<char> {
     }
 }
 
-impl Content {
+impl PartialValue {
     fn into_value(self) -> Value {
         match self {
             Self::Scalar(value) => value,

@@ -237,8 +237,9 @@ impl Wire for Http {
             let address = tag.map(|tag| format!("{url}/v1/sync/frames/{}", tag.trim_matches('"')));
             let rest = |from| address.as_ref().map(|address| self.client.get(format!("{address}?from={from}")));
             let answer = self.read(url, response, channel_limits::FRAME_BYTES_MAX, rest).await?;
-            if let Ok(short) = frame::decode_within(&answer, limits::SHORT_ANSWER_BYTES_MAX) {
-                return Ok(short);
+            match frame::decode_within(&answer, limits::SHORT_ANSWER_BYTES_MAX) {
+                Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {}
+                short => return Ok(short?),
             }
             // Decompressing megabytes would block the threads that serve requests.
             let decoded = tokio::task::spawn_blocking(move || frame::decode(&answer)).await;

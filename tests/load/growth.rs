@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use skerry_channel::subscription::Subscription;
 use skerry_tests::crowd::Crowd;
-use skerry_tests::processes::{Binaries, Cluster, Edge, Process, http, memory, settle_down, until};
+use skerry_tests::processes::{Binaries, Cluster, Edge, Process, http, memory, until};
 
 use super::clients::{Load, run};
+use super::processor::pause;
 
 /// The number of documents in the smallest case. A scan and a first copy read about as many in every case.
 const DOCUMENTS: u32 = 100_000;
@@ -56,6 +57,19 @@ fn disk_bytes(path: &Path) -> u64 {
         Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
         // A compaction may have deleted the file meanwhile.
         Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
+}
+
+/// Waits until the files in a folder have kept their size for two seconds.
+fn await_compactions(folder: &Path) {
+    // Heartbeats and timers keep writing a few rows.
+    const UNCHANGED_BYTES_MAX: u64 = 1 << 16;
+    loop {
+        let before = disk_bytes(folder);
+        pause(Duration::from_secs(2));
+        if disk_bytes(folder).abs_diff(before) <= UNCHANGED_BYTES_MAX {
+            return;
+        }
     }
 }
 
@@ -134,7 +148,7 @@ fn first_answer(replica: &mut impl Replica, documents: u32) -> f64 {
 }
 
 fn measure(replica: &mut impl Replica, documents: u32) -> Figures {
-    settle_down();
+    await_compactions(&replica.folder());
     let url = replica.url();
     let rate = |operation| {
         run(Load { system: "skerry", url: &url, operation, keys: documents, connections: 64, time: TIME }).per_second()

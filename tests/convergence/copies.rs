@@ -171,6 +171,35 @@ proptest! {
     }
 }
 
+/// Machines 2 and 3 have the same unsent increment, and machine 2 sends it under another number. Machine 1 has used its first
+/// number. The next increment of machine 3 must not build on that of machine 1.
+#[test]
+fn an_increment_does_not_build_on_another_one_with_the_same_number() {
+    let (copy, write) = (|who| Event::Copy { who }, |who| Event::Write { who, key: 0 });
+    let push = |who| Event::Push { who, lose: false };
+    let events = [copy(0), write(0), copy(1), write(2), copy(2), write(1), push(0), write(3), push(2)];
+    let mut world = World::after(Policy::Counter, 308, &events, |_| Write::Operation(json!({"inc": 1})));
+    assert_eq!(world.shown(0), vec![json!({"value": 4}); 5]);
+}
+
+/// Another copy has sent the addition under a new number. This copy gets a name of its own before its feed brings the item.
+#[test]
+fn a_removal_waits_for_the_addition_that_another_copy_has_sent() {
+    let mut world = World::after(Policy::Set, 4_000, &[], |_| Write::Delete);
+    let (core, original) = (&mut world.core, &mut world.machines[0]);
+    let mut sender = original.copy(2);
+    sender.write(&at(0), Write::Operation(json!({"add": "rope"}))).unwrap();
+    let mut remover = sender.copy(3);
+    remover.write(&at(0), Write::Operation(json!({"remove": "rope"}))).unwrap();
+    original.write(&at(0), Write::Operation(json!({"add": "sail"}))).unwrap();
+    original.settle(core);
+    sender.settle(core);
+    remover.push(core, false, false);
+    remover.enrol("till");
+    remover.settle(core);
+    assert_eq!(world.shown(0)[0], json!({"items": ["sail"]}));
+}
+
 /// An edge patches a document and then replaces it. Both changes are applied again after others have changed the text.
 #[test]
 fn a_put_after_a_patch_keeps_what_others_have_typed() {

@@ -418,9 +418,7 @@ impl Replica {
     /// [`Error`].
     pub fn enrol(options: Options) -> Result<Self, Error> {
         let mut enrolled = Self::open_as(options, true)?;
-        for id in enrolled.shards.keys().copied().collect::<Vec<_>>() {
-            enrolled.reapply_unsent(id)?;
-        }
+        enrolled.reapply_all_unsent()?;
         enrolled.commit()?;
         Ok(enrolled)
     }

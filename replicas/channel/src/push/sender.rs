@@ -30,8 +30,10 @@ pub struct Confirmed {
 /// What the core says after a fork about an unsent change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForkedChange {
-    /// The core has the change.
+    /// The core has the change under its present number.
     Taken,
+    /// The core has the change under another number, because another copy of the folder has sent it.
+    Renumbered,
     /// The core does not have it.
     Missing,
     /// The core does not have it, but has another change with the same incarnation and number. This happens if the
@@ -259,9 +261,10 @@ impl Sender {
                 before.sequence + 1 == waiting[0].sequence && marks.any(|mark| mark != run.mark)
             });
             found.extend(waiting.iter().map(|change| match &change.original {
-                Some(original) if runs.has(&original.incarnation, original.sequence) => ForkedChange::Taken,
+                _ if !differs && run.is_some_and(|run| change.sequence <= run.mark.sequence) => ForkedChange::Taken,
+                Some(original) if runs.has(&original.incarnation, original.sequence) => ForkedChange::Renumbered,
                 _ if differs => ForkedChange::Apart,
-                _ if runs.has(&change.incarnation, change.sequence) => ForkedChange::Taken,
+                _ if runs.has(&change.incarnation, change.sequence) => ForkedChange::Renumbered,
                 _ => ForkedChange::Missing,
             }));
         }
@@ -452,7 +455,7 @@ mod tests {
         // Reapplied under the third incarnation, while another copy sent the same changes.
         let written = |sequence| Original { replica: sender().replica, incarnation: waiting[0].incarnation, sequence };
         let again = |sequence| UnsentChange { original: Some(written(sequence)), ..waiting[5].clone() };
-        assert_eq!(sender().find(&[again(4), again(5)], &runs, &third), [taken, missing]);
+        assert_eq!(sender().find(&[again(4), again(5)], &runs, &third), [ForkedChange::Renumbered, missing]);
     }
 
     fn push(outbox: &[UnsentChange]) -> Push {

@@ -283,7 +283,15 @@ mod testing {
     pub(crate) fn entry() -> OutboxEntry {
         let (incarnation, change) = (incarnation(), "frame".into());
         let operation = Operation::Delete;
-        OutboxEntry { incarnation, change, operation, covered: false, replayed: false, recreates: false }
+        OutboxEntry {
+            incarnation,
+            change,
+            operation,
+            covered: false,
+            replayed: false,
+            recreates: false,
+            withdrawn: None,
+        }
     }
 
     pub(crate) fn place() -> DocumentId {

@@ -68,6 +68,20 @@ pub(crate) struct OutboxEntry {
     /// the core has forgotten the old document by now, the operation is applied to an empty one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) recreates: bool,
+    /// Set after a fork if the change must not be sent again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) withdrawn: Option<Withdrawal>,
+}
+
+/// Why a change is not sent again after a fork, although the core does not have it under its number. Later changes to the
+/// document name that number, and another copy of the folder may have used it too. So the change stays in the outbox until
+/// they are reapplied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Withdrawal {
+    /// The core has the change under another number.
+    Renumbered,
+    /// The core no longer knows whether it has the change.
+    Forgotten,
 }
 
 impl OutboxEntry {
@@ -101,6 +115,7 @@ mod tests {
             change: "frame".into(),
             operation,
             covered: false,
+            withdrawn: None,
             replayed: false,
             recreates: false,
         };

@@ -29,12 +29,12 @@ use skerry_store::Limit;
 use super::document::object;
 use super::outbox::PushOutcome;
 use super::restate::{Overlap, may_have_seen};
-use super::stranded::COLLECTION_GONE;
+use super::stranded::{COLLECTION_GONE, RESTORED};
 use super::write::candidates;
 use super::{Answer, Error, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
-use crate::keys::outbox::{Operation, OutboxEntry};
-use crate::keys::{self, DocumentId};
+use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
+use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits;
 
 /// The version that a reapplied operation starts from.
@@ -102,7 +102,8 @@ impl Replica {
         let mut refused = BTreeSet::new();
         for ((slot, mut entry, bytes), found) in entries.into_iter().zip(found) {
             let place = entry.place()?;
-            if found == ForkedChange::Taken {
+            let is_by_number = self.is_identified_by_number(&place);
+            if found == ForkedChange::Taken || (found == ForkedChange::Renumbered && !is_by_number) {
                 self.take_waiting(slot, bytes);
                 match runs.refusal(&entry.incarnation, entry.change()?.sequence) {
                     Some(refusal) => {
@@ -114,23 +115,16 @@ impl Replica {
                 }
                 continue;
             }
-            if found == ForkedChange::Missing
-                && self.is_identified_by_number(&place)
-                && !runs.remembers(&entry.incarnation)
-            {
-                let detail =
-                    "The core no longer knows whether it has this change: repeat it if it is missing.".to_owned();
-                self.take_waiting(slot, bytes);
-                self.forget_pending(&place, slot);
-                self.strand(slot, entry, Refusal { kind: ProblemKind::Refused.name().to_owned(), detail });
-                refused.insert(place);
-                continue;
-            }
             let before = entry.clone();
             // `covered` is known from the change's number alone, and another copy may have used that number.
-            entry.covered &= !self.is_identified_by_number(&place);
-            if found == ForkedChange::Apart {
-                entry.change = self.with_unique_original(&entry)?;
+            entry.covered &= !is_by_number;
+            match found {
+                ForkedChange::Renumbered => entry.withdrawn = Some(Withdrawal::Renumbered),
+                ForkedChange::Missing if is_by_number && !runs.remembers(&entry.incarnation) => {
+                    entry.withdrawn = Some(Withdrawal::Forgotten);
+                }
+                ForkedChange::Apart => entry.change = self.with_unique_original(&entry)?,
+                ForkedChange::Missing | ForkedChange::Taken => {}
             }
             if entry != before {
                 self.replace_waiting(slot, bytes, &entry);
@@ -190,7 +184,13 @@ impl Replica {
             return Ok(());
         }
         self.take_name(None)?;
-        self.shards.keys().copied().collect::<Vec<_>>().into_iter().try_for_each(|id| self.reapply_unsent(id).map(drop))
+        self.reapply_all_unsent()
+    }
+
+    /// Reapplies the unsent changes of all shards. A shard that waits for its feed after a fork does so when the feed arrives.
+    pub(super) fn reapply_all_unsent(&mut self) -> Result<(), Error> {
+        let ready = self.shards.iter().filter(|(_, shard)| shard.standing.reapply_after.is_none());
+        ready.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().try_for_each(|id| self.reapply_unsent(id).map(drop))
     }
 
     /// Reapplies the unsent changes of a shard under the present incarnation, on top of what the core has published and
@@ -226,7 +226,7 @@ impl Replica {
         let (mut covered, mut rest) = (Vec::new(), Vec::new());
         for waiting in entries {
             let entry = &waiting.1;
-            let may_be_anothers = self.is_identified_by_number(&entry.place()?);
+            let may_be_anothers = entry.withdrawn.is_some() || self.is_identified_by_number(&entry.place()?);
             if entry.covered && !may_be_anothers { covered.push(waiting) } else { rest.push(waiting) }
         }
         for (slot, entry, _) in &covered {
@@ -235,10 +235,21 @@ impl Replica {
         let (mut again, mut stranded) = (0, 0);
         let mut documents: BTreeMap<DocumentId, Box<dyn MergeDocument>> = BTreeMap::new();
         let mut reapplied = BTreeMap::<DocumentId, EarlierChanges>::new();
+        // The states of unsent operations may contain a lost one, and another copy may have used its number since.
+        for place in self.stranded_by_restore(id)? {
+            reapplied.entry(place).or_default().numbers.end();
+        }
         for (slot, entry, _) in rest {
             let place = entry.place()?;
             let Change { time_ms, delta, .. } = entry.change()?;
             let earlier = reapplied.entry(place.clone()).or_default();
+            if let Some(reason) = entry.withdrawn {
+                // The states of later operations contain this one, so they cannot be sent as they were written.
+                earlier.numbers.end();
+                stranded += usize::from(reason == Withdrawal::Forgotten);
+                self.withdraw(&place, slot, entry, reason);
+                continue;
+            }
             let base = ReapplyOn::Seen(&mut *earlier);
             match self.reapply(id, &place, (documents.get(&place).map(AsRef::as_ref), base), &entry, time_ms)? {
                 ReapplyResult::Made(document, made) => {
@@ -259,7 +270,7 @@ impl Replica {
                 {
                     stranded += 1;
                     let detail = "the restored core does not have the document: retry if another edge brings it back";
-                    self.strand(slot, entry, Refusal { kind: "restored".to_owned(), detail: detail.to_owned() });
+                    self.strand(slot, entry, Refusal { kind: RESTORED.to_owned(), detail: detail.to_owned() });
                 }
                 ReapplyResult::Moot => {
                     tracing::info!(shard = id.get(), key = %place.key, "a reapplied change has no effect");
@@ -274,6 +285,17 @@ impl Replica {
             self.rebuild(&place)?;
         }
         Ok(PushOutcome::Reapplied { again, stranded })
+    }
+
+    fn withdraw(&mut self, place: &DocumentId, slot: OutboxSlot, entry: OutboxEntry, reason: Withdrawal) {
+        match reason {
+            Withdrawal::Renumbered => self.keep(place.collection, slot, &entry),
+            Withdrawal::Forgotten => {
+                let detail =
+                    "The core no longer knows whether it has this change: repeat it if it is missing.".to_owned();
+                self.strand(slot, entry, Refusal { kind: ProblemKind::Refused.name().to_owned(), detail });
+            }
+        }
     }
 
     /// Whether the documents of a collection know changes by their numbers alone. Another copy of this folder may have
@@ -401,7 +423,15 @@ impl Replica {
         Ok(match framed {
             Ok(Some((change, operation))) => {
                 let incarnation = self.identity.incarnation;
-                let entry = OutboxEntry { incarnation, change, operation, covered: false, replayed: false, recreates };
+                let entry = OutboxEntry {
+                    incarnation,
+                    change,
+                    operation,
+                    covered: false,
+                    replayed: false,
+                    recreates,
+                    withdrawn: None,
+                };
                 ReapplyResult::Made(scratch, entry)
             }
             Ok(None) => ReapplyResult::Moot,

@@ -51,6 +51,7 @@ impl Replica {
             change: if names_base { entry.change.clone() } else { without_delta(entry) },
             covered: true,
             replayed: false,
+            withdrawn: None,
             ..entry.clone()
         });
         self.tally.kept_bytes += row.len() as u64;

@@ -1,5 +1,6 @@
 //! Stranded changes: people can list them, retry them, or discard them. Nothing else removes them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ use crate::limits::STRANDED_PAGE_BYTES;
 
 /// The kind of the refusal of a change whose collection was deleted or lost.
 pub(super) const COLLECTION_GONE: &str = "collection-gone";
+/// The kind of the refusal of a change that a restored core lacks.
+pub(super) const RESTORED: &str = "restored";
 
 /// The id of a stranded change: its shard and its position in the edge's order, as in `3.17`. It is never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,6 +115,19 @@ impl Replica {
     pub fn stranded_one(&self, id: StrandedId) -> Result<StrandedChange, RequestError> {
         let found = self.stranded_in(&KeyRange::prefix(keys::stranded::ROWS.key(OutboxSlot::from(id))), 1)?.pop();
         Ok(found.ok_or_else(|| unknown(id))?)
+    }
+
+    /// The documents of a shard with changes that are stranded because a restored core lacks them.
+    pub(super) fn stranded_by_restore(&self, shard: ShardId) -> Result<BTreeSet<DocumentId>, Error> {
+        let mut places = BTreeSet::new();
+        self.table.for_each(keys::stranded::ROWS.within(&shard), |_, row| {
+            let Stranded { entry, refusal, .. } = keys::stranded::ROWS.decode(&row)?;
+            if refusal.kind == RESTORED {
+                places.insert(entry.place()?);
+            }
+            Ok::<_, Error>(())
+        })?;
+        Ok(places)
     }
 
     fn stranded_in(&self, range: &KeyRange, limit: usize) -> Result<Vec<StrandedChange>, Error> {

@@ -16,12 +16,12 @@ use skerry_model::{CollectionId, ShardId};
 use skerry_store::Limit;
 
 use super::known::ClusterView;
-use super::stranded::COLLECTION_GONE;
+use super::stranded::{COLLECTION_GONE, RESTORED};
 use super::upkeep::RowsLeft;
 use super::{Error, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
-use crate::keys::outbox::OutboxEntry;
+use crate::keys::outbox::{OutboxEntry, Withdrawal};
 use crate::keys::{self, DocumentId};
 use crate::limits;
 
@@ -138,10 +138,11 @@ impl Replica {
                 let place = entry.place()?;
                 touched.insert(place.clone());
                 if let RestoredChange::Past | RestoredChange::OfAnotherName = fate {
-                    // The change was covered by the published state of the lost core.
+                    // The restored core may lack a change that the lost core had.
+                    let withdrawn = entry.withdrawn.filter(|reason| *reason != Withdrawal::Renumbered);
                     self.table.put(
                         keys::outbox::ROWS.key(slot),
-                        keys::outbox::ROWS.encode(&OutboxEntry { covered: false, ..entry }),
+                        keys::outbox::ROWS.encode(&OutboxEntry { covered: false, withdrawn, ..entry }),
                     );
                     continue;
                 }
@@ -192,7 +193,7 @@ impl Replica {
                     touched.insert(place.clone());
                 }
             }
-            let strand = |detail: &str| Refusal { kind: "restored".to_owned(), detail: detail.to_owned() };
+            let strand = |detail: &str| Refusal { kind: RESTORED.to_owned(), detail: detail.to_owned() };
             match fate {
                 RestoredChange::InCore => {}
                 RestoredChange::Refused(refusal) => self.strand(slot, entry, refusal),

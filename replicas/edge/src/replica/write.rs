@@ -169,7 +169,8 @@ impl Replica {
         };
         let recreates = self.recreates(&target.place, head.as_ref(), shown)?;
         let incarnation = self.identity.incarnation;
-        let entry = OutboxEntry { incarnation, change, operation, covered: false, replayed: false, recreates };
+        let entry =
+            OutboxEntry { incarnation, change, operation, covered: false, replayed: false, recreates, withdrawn: None };
         self.enqueue(target.shard, &target.place, &entry);
         let base = head.map(|head| head.version);
         let provisional = self.put_provisional(&target.place, base, document.as_ref(), outcome);

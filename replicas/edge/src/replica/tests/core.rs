@@ -13,6 +13,7 @@ use skerry_channel::push::receiver::{Judgement, Watermark, judge};
 use skerry_channel::push::sender::Confirmed;
 use skerry_channel::rights::Rights;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
+use skerry_model::engine::state::{self, StateEngine};
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{Chooser, Policy, Resolver};
@@ -170,7 +171,11 @@ impl Core {
     }
 
     fn scratch(&self, place: &Place) -> Box<dyn MergeDocument> {
-        let empty = || JsonEngine::new(JsonSettings::default()).unwrap().empty();
+        let collection = self.catalog.collections.iter().find(|collection| collection.id == place.0);
+        let empty = || match collection.and_then(|collection| state::built_in(&collection.policy)) {
+            Some(policy) => StateEngine::new(policy).empty(),
+            None => JsonEngine::new(JsonSettings::default()).unwrap().empty(),
+        };
         self.documents.get(place).map_or_else(empty, |held| held.document.scratch())
     }
 

@@ -4,6 +4,7 @@ use serde_json::json;
 use skerry_channel::limits::PUSH_BYTES_TARGET;
 use skerry_model::Timeline;
 use skerry_model::engine::Write;
+use skerry_model::env::Random as _;
 use skerry_model::policy::Policy;
 use skerry_model::request::VersionState;
 
@@ -62,6 +63,28 @@ fn changes_lost_by_the_core_are_stranded_and_unsent_ones_are_sent() {
     edge.sync(&mut restored);
     assert_eq!(restored.view("before"), Some(json!({"n": 1, "more": 2})));
     assert_eq!(edge.replica().counts().stranded, 0);
+}
+
+/// The state of the unsent increment contains the lost one, whose number another copy of the folder uses after the restore.
+#[test]
+fn an_unsent_increment_does_not_replace_that_of_another_copy() {
+    let mut core = Core::new(1);
+    core.set_collection(1, "items", Policy::Counter, None);
+    let add = |edge: &mut Machine, inc| drop(edge.try_write("sold", Write::Operation(json!({"inc": inc}))).unwrap());
+    let (mut one, mut other) = (enrolled("shop", &mut core), enrolled("shop", &mut core));
+    let mut restored = core.restored(7, false);
+    // Otherwise both machines would draw the same nonce for their second incarnation.
+    let _ = other.random.id();
+    other.restart();
+    add(&mut other, 1);
+    other.sync(&mut core);
+    add(&mut other, 1);
+    one.come_back(&mut restored);
+    assert_eq!(one.replica().counts().incarnation, other.replica().counts().incarnation);
+    add(&mut one, 5);
+    one.sync(&mut restored);
+    other.come_back(&mut restored);
+    assert_eq!((restored.view("sold"), other.replica().counts().stranded), (Some(json!({"value": 6})), 1));
 }
 
 /// The time that a machine is off does not count for [`KEPT_MS`](crate::limits::KEPT_MS).

@@ -46,8 +46,8 @@ impl Renumbering {
         })
     }
 
-    /// Notes that an operation could not be renumbered.
-    pub(super) fn end(&mut self) {
+    /// Notes that an operation could not be renumbered, or is not sent.
+    pub fn end(&mut self) {
         self.dots = None;
     }
 }

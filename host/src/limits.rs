@@ -128,7 +128,8 @@ pub const NODE_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const NODE_APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a busy leader waits for new entries before it sends the commit index alone. The timer may add a millisecond.
 pub const COMMIT_NOTICE_DELAY_MAX: Duration = Duration::from_millis(1);
-/// A leader counts as busy once new entries have followed this many commit notices in a row within that time.
+/// A leader is busy once this many commit notices in a row were each followed by entries within
+/// [`COMMIT_NOTICE_DELAY_MAX`].
 pub const COMMIT_NOTICES_BEFORE_DELAY: u32 = 16;
 /// Bytes of the first frame on a connection. The limit is small because anybody can send this frame.
 pub const NODE_HELLO_BYTES_MAX: usize = 64 << 10;

@@ -1,8 +1,8 @@
 //! A commit notice is an append without entries: it only tells a follower how far the log is committed. A client that sends
-//! one write after the other causes a notice after each write, just before the entries of the next one. These carry the
-//! commit index too. So while entries keep following closely, a notice is held back, and dropped when they arrive.
+//! one write after the other causes a notice after each write, just before the entries of the next write. An append with
+//! entries carries the commit index too. So a busy leader holds a notice back, and drops it when entries arrive.
 //!
-//! Invariant: a notice is delayed by at most [`COMMIT_NOTICE_DELAY_MAX`].
+//! Invariant: a held notice is due after at most [`COMMIT_NOTICE_DELAY_MAX`].
 
 use tokio::time::Instant;
 

@@ -75,7 +75,7 @@ pub(crate) struct OutboxEntry {
 
 /// Why a change is not sent again after a fork, although the core does not have it under its number. Later changes to the
 /// document name that number, and another copy of the folder may have used it too. So the change stays in the outbox until
-/// they are reapplied.
+/// the later changes are reapplied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Withdrawal {
     /// The core has the change under another number.

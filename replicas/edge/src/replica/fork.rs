@@ -235,7 +235,8 @@ impl Replica {
         let (mut again, mut stranded) = (0, 0);
         let mut documents: BTreeMap<DocumentId, Box<dyn MergeDocument>> = BTreeMap::new();
         let mut reapplied = BTreeMap::<DocumentId, EarlierChanges>::new();
-        // The states of unsent operations may contain a lost one, and another copy may have used its number since.
+        // The state in an unsent change may contain an operation that a restore has lost. Another copy of the folder may
+        // have used the number of the lost operation since.
         for place in self.stranded_by_restore(id)? {
             reapplied.entry(place).or_default().numbers.end();
         }
@@ -244,7 +245,7 @@ impl Replica {
             let Change { time_ms, delta, .. } = entry.change()?;
             let earlier = reapplied.entry(place.clone()).or_default();
             if let Some(reason) = entry.withdrawn {
-                // The states of later operations contain this one, so they cannot be sent as they were written.
+                // Later changes to the document contain the effect of the withdrawn change, so they cannot be renumbered.
                 earlier.numbers.end();
                 stranded += usize::from(reason == Withdrawal::Forgotten);
                 self.withdraw(&place, slot, entry, reason);

@@ -63,6 +63,7 @@ pub(crate) fn an_edge_that_only_reads_shows_no_buttons(browser: &Browser) {
     operator(&cluster, r#"put items rope {"price":1}"#);
     let token = operator(&cluster, "token create sign --may read:items");
     let edge = Edge::start_guarded(&cluster, "sign", &[], Some(&token));
+    edge.synced();
     browser.open(&page(&edge.url(), "rope"));
     browser.sees("price: 1");
     assert_eq!(browser.count("main button, textarea"), 0);

@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: "A plugin gave different results on two nodes: roll it back, and try its saved inputs"
       - alert: SkerryEdgeBehind
-        expr: skerry_replica_lag_seconds > 3600 and skerry_replica_silent_seconds > 3600
+        expr: skerry_replica_behind_seconds > 3600 and skerry_replica_silent_seconds > 3600
         labels: { severity: ticket }
         annotations:
           summary: "The edge {{ $labels.replica }} has not synced for an hour: check its connection"

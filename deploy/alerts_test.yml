@@ -94,7 +94,7 @@ tests:
               summary: "A plugin gave different results on two nodes: roll it back, and try its saved inputs"
   - interval: 1m
     input_series:
-      - series: 'skerry_replica_lag_seconds{replica="shop-1"}'
+      - series: 'skerry_replica_behind_seconds{replica="shop-1"}'
         values: '4000x20'
       - series: 'skerry_replica_silent_seconds{replica="shop-1"}'
         values: '4000x20'
@@ -166,7 +166,7 @@ tests:
         values: '0x1600'
       - series: 'skerry_plugin_divergence_total'
         values: '0x1600'
-      - series: 'skerry_replica_lag_seconds{replica="shop-1"}'
+      - series: 'skerry_replica_behind_seconds{replica="shop-1"}'
         values: '0x1600'
       - series: 'skerry_replica_silent_seconds{replica="shop-1"}'
         values: '0x1600'

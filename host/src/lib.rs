@@ -13,6 +13,7 @@ pub mod env;
 pub mod evaluate;
 pub mod fusion;
 pub mod limits;
+pub mod links;
 pub mod lost_quorum;
 pub mod membership;
 pub mod node;

@@ -19,7 +19,7 @@ const RATE: usize = 150_000;
 const LASTS: Duration = Duration::from_secs(1);
 
 /// A proxy in front of a node. It passes each connection to `carry`, together with a connection to the node.
-fn proxy(node: &str, carry: fn(TcpStream, TcpStream)) -> String {
+pub(super) fn proxy(node: &str, carry: fn(TcpStream, TcpStream)) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let node = node.trim_start_matches("http://").to_owned();
@@ -33,7 +33,7 @@ fn proxy(node: &str, carry: fn(TcpStream, TcpStream)) -> String {
 }
 
 /// A line that carries [`RATE`] bytes per second and breaks off after [`LASTS`].
-fn slow(client: TcpStream, server: TcpStream) {
+pub(super) fn slow(client: TcpStream, server: TcpStream) {
     let until = Instant::now() + LASTS;
     let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
     thread::spawn(move || pass_slowly(back.0, back.1, until));
@@ -57,7 +57,7 @@ fn pass_slowly(mut from: TcpStream, mut to: TcpStream, until: Instant) {
 }
 
 /// A proxy that refuses bodies above 32 KiB.
-fn short_bodies(client: TcpStream, mut server: TcpStream) {
+pub(super) fn short_bodies(client: TcpStream, mut server: TcpStream) {
     const BODY_MAX: usize = 32 << 10;
     let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
     thread::spawn(move || std::io::copy(&mut from, &mut to));
@@ -88,7 +88,7 @@ fn short_bodies(client: TcpStream, mut server: TcpStream) {
 }
 
 /// A document that cannot be compressed.
-fn large(bytes: usize, seed: u64) -> Value {
+pub(super) fn large(bytes: usize, seed: u64) -> Value {
     let random = StdRng::seed_from_u64(seed).sample_iter(Alphanumeric);
     json!({ "scan": random.take(bytes).map(char::from).collect::<String>() })
 }

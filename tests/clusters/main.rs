@@ -41,6 +41,8 @@ mod hostile;
 #[cfg(test)]
 mod lines;
 #[cfg(test)]
+mod links;
+#[cfg(test)]
 mod membership;
 #[cfg(test)]
 mod network;

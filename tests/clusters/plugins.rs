@@ -17,7 +17,7 @@ fn file(cluster: &Cluster, name: &str, component: &[u8]) -> PathBuf {
     path
 }
 
-fn deploy(cluster: &Cluster, component: &[u8], options: &[&str]) -> Result<Value, String> {
+pub(super) fn deploy(cluster: &Cluster, component: &[u8], options: &[&str]) -> Result<Value, String> {
     let file = file(cluster, "deployed", component);
     let arguments = [&["plugin", "deploy", "shop", file.to_str().unwrap(), "--json"], options].concat();
     cluster.cli(&arguments).map(|text| serde_json::from_str(&text).unwrap())

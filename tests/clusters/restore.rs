@@ -9,7 +9,7 @@ use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
 use super::requests::{BINARIES, create, read, write};
 
 /// Archives the cluster in a folder, and returns its URL.
-fn archive(cluster: &Cluster) -> String {
+pub(super) fn archive(cluster: &Cluster) -> String {
     let url = format!("file://{}", cluster.folder().join("archive").display());
     let said = cluster.cli(&["backup", "archive", &url]).unwrap();
     assert!(said.contains("can be restored"), "{said}");
@@ -17,7 +17,7 @@ fn archive(cluster: &Cluster) -> String {
 }
 
 /// Restores an archive into a new folder, and starts a node on it.
-fn restored(cluster: &Cluster, url: &str, at: &str, options: &[&str]) -> (Process, String) {
+pub(super) fn restored(cluster: &Cluster, url: &str, at: &str, options: &[&str]) -> (Process, String) {
     let folder = cluster.folder().join(format!("restored-{at}"));
     let (http_address, node_address) = (format!("127.0.0.1:{}", free_port()), format!("127.0.0.1:{}", free_port()));
     let data = folder.to_str().unwrap();

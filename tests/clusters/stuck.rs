@@ -78,6 +78,7 @@ fn options(node: NodeId, members: &[(NodeId, NodeAddress)], disk: &Disk) -> Opti
         listen,
         bootstrap: node == members[0].0,
         serves_caches: true,
+        authority: None,
         shards: 1,
         thresholds: Thresholds::default(),
         audit: AuditOptions::default(),
@@ -147,6 +148,7 @@ fn a_leader_with_a_stuck_disk_stays_the_leader() {
         text: Vec::new(),
         settle: false,
         inbox: None,
+        local: false,
     };
     until("the collection", || {
         let step = step.clone();

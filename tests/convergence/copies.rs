@@ -77,7 +77,15 @@ impl World {
         let name = "items".parse().unwrap();
         let text = if policy == Policy::Json { vec!["/body".to_owned()] } else { Vec::new() };
         let is_text = !text.is_empty();
-        core.step(&CatalogStep::CreateCollection { name, policy, template: None, text, settle: false, inbox: None });
+        core.step(&CatalogStep::CreateCollection {
+            name,
+            policy,
+            template: None,
+            text,
+            settle: false,
+            inbox: None,
+            local: false,
+        });
         for key in (0..KEYS).filter(|_| is_text) {
             let empty = json!({"body": ""}).as_object().cloned().unwrap();
             core.write(&at(key), Write::Put(empty)).unwrap();
@@ -212,6 +220,7 @@ fn a_put_after_a_patch_keeps_what_others_have_typed() {
         text,
         settle: false,
         inbox: None,
+        local: false,
     });
     let fields = |value: Value| value.as_object().unwrap().clone();
     core.write(&at(0), Write::Put(fields(json!({"body": "one"})))).unwrap();

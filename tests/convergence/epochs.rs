@@ -279,6 +279,7 @@ fn text_that_was_typed_before_the_document_arrived_is_kept() {
         text: vec!["/text".to_owned()],
         settle: false,
         inbox: None,
+        local: false,
     });
     world.settle();
     let insert = |text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": 0, "insert": text}]}));

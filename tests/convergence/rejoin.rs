@@ -52,6 +52,7 @@ fn core(shards: u16, documents: usize) -> Core {
             text: Vec::new(),
             settle: false,
             inbox: None,
+            local: false,
         });
     }
     (0..documents).for_each(|number| put(&mut core, &format!("k{number:02}"), &json!({"n": number})));

@@ -111,6 +111,7 @@ impl World {
                 text: text.to_vec(),
                 settle: false,
                 inbox: None,
+                local: false,
             });
         }
         // One clock is years behind, the other one years ahead.

@@ -15,6 +15,8 @@ mod folders;
 #[cfg(test)]
 mod guarded;
 #[cfg(test)]
+mod links;
+#[cfg(test)]
 mod machines;
 #[cfg(test)]
 mod monitoring;

@@ -76,6 +76,14 @@ GET    /v1/audit                                        admin
 POST   /v1/enrol                                        -
 GET    /v1/replicas                                     monitor
 GET    /v1/replicas/none                                monitor
+POST   /v1/replicas                                     admin
+DELETE /v1/replicas/none                                admin
+POST   /v1/replicas/none/pause                          admin
+POST   /v1/replicas/none/resume                         admin
+POST   /v1/replicas/none/recopy                         admin
+POST   /v1/link                                         peer
+PUT    /v1/cluster/name                                 admin
+PUT    /v1/collections/items/home                       admin
 POST   /v1/replicas/none/block                          admin
 POST   /v1/replicas/none/unblock                        admin
 POST   /v1/sync                                         some
@@ -97,7 +105,7 @@ POST   /v1/stranded                                     admin
 GET    /v1/stranded/none                                admin
 ";
 
-const PRINCIPALS: [&str; 9] = [
+const PRINCIPALS: [&str; 10] = [
     "read",
     "write",
     "read:items",
@@ -106,6 +114,7 @@ const PRINCIPALS: [&str; 9] = [
     "write:items/ab",
     "read:orders write:items/b",
     "monitor",
+    "peer",
     "admin",
 ];
 

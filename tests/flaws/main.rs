@@ -25,6 +25,8 @@ mod v07_deadlock_search;
 #[cfg(test)]
 mod v08_increments;
 #[cfg(test)]
+mod v09_minority;
+#[cfg(test)]
 mod v10_watermarks;
 #[cfg(test)]
 mod v11_shard_hash;

@@ -75,6 +75,7 @@ impl Wire for InProcess {
         let answer = match frame::decode(&frame).unwrap() {
             Request::Hello(_) => Answer::Welcome(self.core.lock().welcome()),
             Request::Pull(pull) => Answer::Pulled(self.core.lock().pull(&pull)),
+            Request::Lookup(_) => unreachable!("this core is never restored"),
             Request::Push(push) => {
                 self.pushes.lock().push(push.clone());
                 Answer::Pushed(self.core.lock().push(&push))
@@ -120,6 +121,7 @@ fn core() -> Core {
         text: Vec::new(),
         settle: false,
         inbox: None,
+        local: false,
     });
     core
 }

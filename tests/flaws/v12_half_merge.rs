@@ -160,6 +160,7 @@ impl Skerry {
             text: Vec::new(),
             settle: false,
             inbox: None,
+            local: false,
         });
         core.write(&at(), raise(1)).unwrap();
         Self { core, on_step, edges: 0 }

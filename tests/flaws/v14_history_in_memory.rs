@@ -16,7 +16,7 @@ use skerry_api::client::Client;
 use skerry_model::request::{Address, Conditions, Consistency, Moment};
 use skerry_tests::processes::{Binaries, Cluster, memory};
 
-const BINARIES: Binaries =
+pub(super) const BINARIES: Binaries =
     Binaries { skerry: env!("CARGO_BIN_EXE_skerry-under-test"), edge: env!("CARGO_BIN_EXE_skerry-edge-under-test") };
 const EXTRA_BYTES_MAX: u64 = 64 << 20;
 const VERSIONS: u64 = 70_000;

@@ -6,6 +6,8 @@ mod beside;
 #[cfg(test)]
 mod clients;
 #[cfg(test)]
+mod clusters;
+#[cfg(test)]
 mod deadlocks;
 #[cfg(test)]
 mod etcd;

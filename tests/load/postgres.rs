@@ -18,10 +18,16 @@ pub(super) struct Postgres {
     _server: Process,
     _folder: tempfile::TempDir,
     url: String,
+    pub(super) port: String,
 }
 
 impl Postgres {
     pub(super) fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Starts a server with settings such as `--wal-level=logical`.
+    pub(super) fn start_with(settings: &[&str]) -> Self {
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
         std::fs::set_permissions(folder.path(), Permissions::from_mode(0o777)).unwrap();
         let data = folder.path().join("data").display().to_string();
@@ -35,8 +41,16 @@ impl Postgres {
         assert!(made.ended(), "{}", made.said());
         // Without this setting, the server would log every transfer that it refuses.
         let quiet = "--log-min-messages=fatal";
-        let server = start(&[&program("postgres"), "-D", &data, "-p", &port, "-k", "", quiet]);
-        Self { _server: server, _folder: folder, url: format!("postgresql://load@127.0.0.1:{port}/postgres") }
+        let server = start(&[&[&program("postgres"), "-D", &data, "-p", &port, "-k", "", quiet], settings].concat());
+        Self { _server: server, _folder: folder, url: format!("postgresql://load@127.0.0.1:{port}/postgres"), port }
+    }
+
+    /// Runs statements as soon as they succeed, and returns what the last one prints.
+    pub(super) fn sql(&self, statements: &str) -> String {
+        let run = || Command::new(program("psql")).args([&self.url, "-Atc", statements]).output().unwrap();
+        let what = std::fmt::from_fn(|f| write!(f, "{statements} to succeed: {:?}", run()));
+        let output = until(what, || Some(run()).filter(|output| output.status.success()));
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
     /// Runs `transfer.sql`, with as many tries as each transfer needs. Returns the transfers per second.
@@ -45,15 +59,7 @@ impl Postgres {
             "DROP TABLE IF EXISTS accounts; CREATE TABLE accounts (id int PRIMARY KEY, balance int); \
              INSERT INTO accounts SELECT id, id FROM generate_series(0, {accounts} - 1) id"
         );
-        until("PostgreSQL to start", || {
-            Command::new(program("psql"))
-                .args([&self.url, "-c", &fill])
-                .output()
-                .unwrap()
-                .status
-                .success()
-                .then_some(())
-        });
+        self.sql(&fill);
         let mut pgbench = Command::new(program("pgbench"));
         pgbench.args([
             "-n",

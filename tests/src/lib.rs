@@ -6,6 +6,7 @@
 #![recursion_limit = "256"]
 
 pub mod checkers;
+pub mod cities;
 pub mod core;
 pub mod counted;
 pub mod crowd;

@@ -2,6 +2,7 @@
 //! them alone.
 
 mod audit;
+pub(crate) mod clusters;
 pub mod edges;
 mod receipts;
 mod tickets;
@@ -15,7 +16,7 @@ use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use parking_lot::Mutex;
 use skerry_api::access::{Freshness, Principal, Principals, Proof};
-use skerry_channel::rights::Rights;
+use skerry_channel::rights::{Right, Rights};
 use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::TokenName;
 use skerry_model::env::Random;
@@ -31,6 +32,7 @@ use crate::node::Node;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
+use crate::shard::format::Format;
 use crate::shard::keys::Unreadable;
 use crate::shard::keys::token::{self, Enrols, StoredToken};
 use crate::shard::read;
@@ -112,6 +114,9 @@ impl AccessService {
     /// # Errors
     /// A problem if the name or the token is in use, or if the outcome is unknown.
     pub async fn create(&self, grant: Grant, given: Option<Token>) -> Result<(Token, StoredToken), Problem> {
+        if Vec::from(grant.rights.clone()).contains(&Right::Peer) {
+            self.0.node.await_format(Format::LINKS, "tokens with the right peer").await?;
+        }
         let token = given.unwrap_or_else(|| Token::new(&*self.0.random));
         let created_ms = self.0.node.clock().now_ms();
         let lifetime = grant.lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
@@ -216,7 +221,7 @@ impl AccessService {
                 ));
             }
             Proof::Operator => None,
-            Proof::Nothing | Proof::Edge(_) | Proof::Session { .. } => {
+            Proof::Nothing | Proof::Edge(_) | Proof::Cluster(_) | Proof::Session { .. } => {
                 return Err(refused("edges and sessions of the console get no tickets: use a token"));
             }
         };
@@ -351,6 +356,9 @@ impl Principals for AccessService {
                 let name = format!("{owner} in the console").into();
                 return Ok(Some(Principal { name, proof: Proof::Session { token, expires_ms }, ..owner }));
             }
+            if let Some(cluster) = self.linked_sender(text).await? {
+                return Ok(Some(cluster));
+            }
             let (expires_ms, principal) = match text.parse::<Token>() {
                 Ok(token) => match self.valid_token(&token, hash).await? {
                     Some(stored) if stored.enrols.is_some() => return Err(only_enrols()),
@@ -376,6 +384,7 @@ impl Principals for AccessService {
                 let stored = self.find_here(*id)?;
                 Ok(!stored.is_some_and(|stored| stored.is_valid_at(now) && stored.rights == *principal.rights))
             }
+            Proof::Cluster(cluster) => Ok(self.0.node.catalog_shard().state.catalog().links.other(*cluster).is_err()),
             Proof::Edge(proof) => self.has_lost_rights(proof, &principal.rights),
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => Ok(false),
         }

@@ -6,15 +6,17 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use openraft::async_runtime::WatchReceiver;
-use skerry_api::bodies::{Cluster, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer};
+use skerry_api::bodies::{
+    Cluster, ClusterName, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer,
+};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
-use skerry_model::NodeId;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{NodeId, Origin};
 
 use crate::consensus::network::message::HealthReport;
 use crate::evaluate::storage_problem;
@@ -23,7 +25,8 @@ use crate::limits::READY_STALENESS;
 use crate::membership::MembershipService;
 use crate::node::members::answer_of_removed;
 use crate::node::{self, Node};
-use crate::shard::catalog::MemberStep;
+use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::{CatalogStep, MemberStep};
 use crate::shard::keys::feed;
 use crate::shard::raft::NodeAddress;
 use crate::shard::read;
@@ -38,6 +41,7 @@ pub(super) fn routes(node: Node, membership: MembershipService) -> Router {
         .merge(
             Router::new()
                 .route("/v1/cluster", get(show))
+                .route("/v1/cluster/name", put(set_name))
                 .route("/v1/cluster/hot", get(hot))
                 .route("/readyz", get(ready))
                 .with_state(node),
@@ -46,6 +50,7 @@ pub(super) fn routes(node: Node, membership: MembershipService) -> Router {
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/v1/cluster", "Describes the nodes and shards").answers::<Cluster>(200);
+    api.put("/v1/cluster/name", "Names this cluster for the linked ones").takes::<ClusterName>().answers_empty(204);
     let mut hot = api.get("/v1/cluster/hot", "Lists documents for which requests have waited within the last minute");
     hot.answers::<Vec<HotDocument>>(200);
     api.post("/v1/cluster/members/{id}", "Adds a node").takes::<NewMember>().answers_empty(202);
@@ -59,12 +64,27 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/readyz", "Succeeds once this node has caught up with all shards").answers_empty(204);
 }
 
+async fn set_name(
+    State(node): State<Node>,
+    JsonBody(ClusterName { name }): JsonBody<ClusterName>,
+) -> Result<StatusCode, ProblemResponse> {
+    if name == Origin::core() {
+        return Err(Problem::new(ProblemKind::Refused, "the name core is reserved: choose another one").into());
+    }
+    node.change_catalog(CatalogStep::Links(LinkStep::Name(name))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse> {
+    Ok(Json(describe(&node).await?))
+}
+
+pub(super) async fn describe(node: &Node) -> Result<Cluster, Problem> {
     let founding = node.peers().founding();
     let (reachable, reports) = tokio::join!(node.reachable(), node.health_of_all());
     // All peers refuse a removed node, so it would report them as down.
     if node.is_removed() {
-        return Err(Problem::unavailable(Outcome::NotProposed, answer_of_removed(node.id())).into());
+        return Err(Problem::unavailable(Outcome::NotProposed, answer_of_removed(node.id())));
     }
     let drained = node.shards()[0].state.catalog().members.drained.clone();
     let members = node.members_now();
@@ -111,14 +131,15 @@ async fn show(State(node): State<Node>) -> Result<Json<Cluster>, ProblemResponse
             feed_from: feed_from.bits(),
         })
     });
-    Ok(Json(Cluster {
+    Ok(Cluster {
+        name: node.catalog_shard().state.catalog().links.name.clone(),
         cluster: founding.cluster,
         timeline: founding.timeline,
         node: node.id(),
         format: node.catalog_shard().state.catalog().format.to_string(),
         members: members.collect(),
         shards: shards.collect::<Result<_, Problem>>()?,
-    }))
+    })
 }
 
 fn health(report: &HealthReport, all: &BTreeMap<NodeId, HealthReport>) -> NodeHealth {

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_api::bodies::{Collection, CollectionSpec, Collections};
+use skerry_api::bodies::{Collection, CollectionSpec, Collections, NewHome};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
@@ -20,16 +20,20 @@ use skerry_model::{CollectionName, document::pointer};
 
 use crate::documents::DocumentService;
 use crate::documents::requests::NOW;
+use crate::links::LinkService;
 use crate::node::Node;
+use crate::shard::catalog::shared::Sharing;
 use crate::shard::catalog::{self, Catalog, CatalogStep};
 
 /// The largest request body: a template and the other settings of a collection.
 const BODY_BYTES_MAX: usize = 2 * TEMPLATE_BYTES_MAX;
 
-pub(super) fn routes(node: Node, documents: DocumentService) -> Router {
+pub(super) fn routes(node: Node, documents: DocumentService, links: LinkService) -> Router {
     Router::new()
         .route("/v1/collections", get(list))
         .route("/v1/collections/{collection}", get(show).put(put).delete(delete))
+        .route("/v1/collections/{collection}/home", axum::routing::put(set_home))
+        .layer(Extension(links))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(Extension(documents))
         .with_state(node)
@@ -37,14 +41,18 @@ pub(super) fn routes(node: Node, documents: DocumentService) -> Router {
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::CollectionNotFound];
+    const NOT_HOME: &[ProblemKind] = &[ProblemKind::NotWritableHere];
     const ONE: &str = "/v1/collections/{collection}";
     api.get("/v1/collections", "Lists all collections").answers::<Collections>(200);
     let mut show = api.get(ONE, "Describes a collection");
     show.query::<ShowParameters>().answers::<Collection>(200).problems(NOT_FOUND).problems(&[ProblemKind::PastHorizon]);
     let mut put = api.put(ONE, "Creates a collection, or changes its policy");
     put.takes::<CollectionSpec>().answers::<Collection>(200).answers::<Collection>(201);
-    put.problems(&[ProblemKind::CollectionExists, ProblemKind::PluginNotFound]);
-    api.delete(ONE, "Deletes a collection with all its documents").answers_empty(204).problems(NOT_FOUND);
+    put.problems(&[ProblemKind::CollectionExists, ProblemKind::PluginNotFound]).problems(NOT_HOME);
+    let mut delete = api.delete(ONE, "Deletes a collection with all its documents");
+    delete.answers_empty(204).problems(NOT_FOUND).problems(NOT_HOME);
+    let mut home = api.put("/v1/collections/{collection}/home", "Hands a collection over to a linked cluster");
+    home.takes::<NewHome>().answers::<Collection>(200).problems(NOT_FOUND).problems(NOT_HOME);
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -86,13 +94,17 @@ async fn put(
     }
     let catalog = node.newest_catalog().await?;
     let known = catalog.collection(&name);
+    let has_form = |known: &catalog::Collection| {
+        (&known.template, &known.text, &known.inbox, known.sharing == Sharing::Local)
+            == (&template, &spec.text, &spec.inbox, spec.local)
+    };
     let step = match known {
-        Some(known) if known.template == template && known.text == spec.text && known.inbox == spec.inbox => {
+        Some(known) if has_form(known) => {
             CatalogStep::SetPolicy { name: name.clone(), policy: spec.policy, settle: spec.settle }
         }
         _ => {
-            let CollectionSpec { policy, text, settle, inbox, .. } = spec;
-            CatalogStep::CreateCollection { name: name.clone(), policy, template, text, settle, inbox }
+            let CollectionSpec { policy, text, settle, inbox, local, .. } = spec;
+            CatalogStep::CreateCollection { name: name.clone(), policy, template, text, settle, inbox, local }
         }
     };
     let status = if known.is_some() { StatusCode::OK } else { StatusCode::CREATED };
@@ -101,6 +113,17 @@ async fn put(
     let catalog = node.catalog_shard().state.catalog();
     let known = crate::node::steps::known(&catalog, &name)?;
     Ok((status, Json(describe(&catalog, &name, known))))
+}
+
+async fn set_home(
+    State(node): State<Node>,
+    Extension(links): Extension<LinkService>,
+    Named(name): Named<CollectionName>,
+    JsonBody(NewHome { home }): JsonBody<NewHome>,
+) -> Result<Json<Collection>, ProblemResponse> {
+    links.set_home(name.clone(), &home).await?;
+    let catalog = node.catalog_shard().state.catalog();
+    Ok(Json(describe(&catalog, &name, crate::node::steps::known(&catalog, &name)?)))
 }
 
 async fn delete(State(node): State<Node>, Named(name): Named<CollectionName>) -> Result<StatusCode, ProblemResponse> {
@@ -125,6 +148,12 @@ fn template(spec: &CollectionSpec) -> Result<Option<View>, Problem> {
 fn describe(catalog: &Catalog, name: &CollectionName, known: &catalog::Collection) -> Collection {
     let template = known.template.as_ref().and_then(|template| template.object().ok());
     let (policy, text) = (known.policy.clone(), known.text.clone());
-    let spec = CollectionSpec { policy, template, text, settle: known.settle, inbox: known.inbox.clone() };
-    Collection { name: name.clone(), spec, plugin: catalog.digest(&known.policy), world: catalog.world(&known.policy) }
+    let local = known.sharing == Sharing::Local;
+    Collection {
+        name: name.clone(),
+        spec: CollectionSpec { policy, template, text, settle: known.settle, inbox: known.inbox.clone(), local },
+        plugin: catalog.digest(&known.policy),
+        world: catalog.world(&known.policy),
+        home: known.shared().map(|shared| catalog.links.name_of(shared.home)),
+    }
 }

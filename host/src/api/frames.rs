@@ -1,4 +1,4 @@
-//! Sync frames that need several HTTP requests, because a connection is slow or unstable, or a proxy rejects large
+//! Decodes frames, and keeps those that need several HTTP requests, because a connection is slow or unstable, or a proxy rejects large
 //! bodies. An edge sends a long frame in parts, and asks for the rest of an answer that was cut off.
 
 use std::sync::Arc;
@@ -8,11 +8,55 @@ use axum::body::Bytes;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
-use tokio::time::Instant;
+use serde::de::DeserializeOwned;
+use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
+use skerry_channel::frame;
+use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout};
 
+use crate::env::executor::compute;
 use crate::limits::{
-    FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, SLOWEST_LINE_BYTES_PER_SECOND,
+    FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, LARGE_FRAMES_MAX,
+    SLOWEST_LINE_BYTES_PER_SECOND,
 };
+use crate::node::Node;
+
+/// One permit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
+static LARGE_FRAMES: Semaphore = Semaphore::const_new(LARGE_FRAMES_MAX);
+
+/// Decodes a frame of at most `bytes_max` bytes. A large one comes with a permit, which the caller keeps while it needs the
+/// memory.
+pub(super) async fn decode<T: DeserializeOwned + Send + 'static>(
+    node: &Node,
+    body: Bytes,
+    bytes_max: usize,
+) -> Result<(T, Option<SemaphorePermit<'static>>), Problem> {
+    let (request, turn) = match frame::decode_within(&body, LARGE_REQUEST_BYTES_MIN) {
+        // Decodes large frames on other threads, so that heartbeats are not delayed.
+        Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {
+            let busy = |_elapsed| {
+                Problem::new(ProblemKind::Overloaded, "this node is processing too many large frames: try again")
+            };
+            let turn = timeout(MEMORY_TIMEOUT, LARGE_FRAMES.acquire()).await.map_err(busy)?;
+            let decoded = compute(node.readers(), move || frame::decode_within(&body, bytes_max)).await;
+            (decoded.ok_or_else(failed)?, turn.ok())
+        }
+        decoded => (decoded, None),
+    };
+    let request = request.map_err(|error| {
+        let kind = match error {
+            frame::Error::TooLarge { .. } | frame::Error::Bomb { .. } | frame::Error::Values => ProblemKind::TooLarge,
+            _ => ProblemKind::Malformed,
+        };
+        Problem::new(kind, error.to_string())
+    })?;
+    Ok((request, turn))
+}
+
+pub(super) fn failed() -> Problem {
+    Problem::new(ProblemKind::Internal, "this node failed to process the frame, which is a bug")
+}
 
 /// Unfinished frames and recent answers, by their digest. Abandoned frames are dropped when a new frame is added. If
 /// the memory is full, the least used frames are dropped too. The edge of a dropped frame starts again.

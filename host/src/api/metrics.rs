@@ -29,14 +29,14 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn show(State((services, metrics)): State<(Services, Metrics)>) -> Result<Response, ProblemResponse> {
-    let Services { node, documents, plugins, archive, sync, .. } = services.clone();
+    let Services { node, documents, plugins, archive, sync, links, .. } = services.clone();
     metrics.census().refresh(&node);
     let edges = sync.contacts_of_all().await;
     let turn = RENDERING.acquire().await;
     // On a thread of its own, because it reads a row for each edge and must also work when the node is overloaded.
     let render = move || {
         let _turn = turn;
-        metrics.render(&node, &documents, &plugins, &archive, &sync, &edges)
+        metrics.render(&node, &documents, &plugins, &archive, (&sync, &edges), &links)
     };
     let page = compute_apart(services.node.readers(), render).await;
     let page = page.ok_or_else(|| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded"))?;

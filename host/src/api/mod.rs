@@ -12,6 +12,7 @@ mod console;
 mod events;
 mod frames;
 mod history;
+mod links;
 mod metrics;
 mod openapi;
 mod plugins;
@@ -20,6 +21,7 @@ mod rights;
 mod sync;
 mod tokens;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -37,6 +39,7 @@ use skerry_model::problem::{Outcome, Problem};
 use crate::access::AccessService;
 use crate::archive::{self, ArchiveService};
 use crate::documents::DocumentService;
+use crate::links::LinkService;
 use crate::membership::MembershipService;
 use crate::node::Node;
 use crate::plugins::PluginService;
@@ -57,6 +60,7 @@ pub struct Services {
     pub access: AccessService,
     /// Serves edges and Automerge clients.
     pub sync: SyncService,
+    pub links: LinkService,
 }
 
 impl Services {
@@ -64,12 +68,15 @@ impl Services {
         documents: DocumentService,
         audit: AuditOptions,
         archive: archive::Options,
+        authority: Option<PathBuf>,
         answers: &'static Memory,
         random: Arc<dyn Random>,
     ) -> Self {
         let node = documents.node().clone();
+        let plugins = PluginService::new(node.clone(), documents.clone(), audit);
         Self {
-            plugins: PluginService::new(node.clone(), documents.clone(), audit),
+            links: LinkService::new(documents.clone(), plugins.clone(), Arc::clone(&random), authority),
+            plugins,
             membership: MembershipService::new(node.clone()),
             archive: ArchiveService::new(node.clone(), archive),
             transactions: TransactionService::new(documents.clone(), Arc::clone(&random)),
@@ -108,10 +115,10 @@ pub fn router(
     allowed: Allowed,
     access: Access,
 ) -> Router {
-    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync } =
+    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links } =
         services.clone();
     let administration = Router::new()
-        .merge(collections::routes(node.clone(), documents.clone()))
+        .merge(collections::routes(node.clone(), documents.clone(), links.clone()))
         .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
         .merge(backups::routes(archive))
@@ -121,7 +128,8 @@ pub fn router(
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
     let router = Router::new()
-        .merge(routes::documents_and_transactions(documents.clone(), transactions))
+        .merge(routes::of_core(documents.clone(), transactions, links))
+        .merge(links::routes(services.clone()))
         .merge(history::routes(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
         .merge(changes::routes(documents))

@@ -7,13 +7,13 @@ use skerry_api::routes;
 use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
-    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, metrics, plugins,
-    replicas, rights, sync, tokens,
+    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, links, metrics,
+    plugins, replicas, rights, sync, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
     let mut api = OpenApi::new(access, rights::needed);
-    // `{name}` is a token, a plugin, an edge or a restore point.
+    // `{name}` is a token, a plugin, a replica or a restore point.
     api.segment::<CollectionName>("collection").segment::<DocumentKey>("key").segment::<Origin>("name");
     api.segment::<NodeId>("id").segment::<PluginDigest>("digest");
     routes::describe_routes(&mut api);
@@ -29,6 +29,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     replicas::describe_routes(&mut api);
     audit::describe_routes(&mut api);
     sync::describe_routes(&mut api);
+    links::describe_routes(&mut api);
     events::describe_routes(&mut api);
     automerge::describe_routes(&mut api);
     metrics::describe_routes(&mut api);

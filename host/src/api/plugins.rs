@@ -51,11 +51,12 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut show = api.get("/v1/plugins/{name}", "Describes a plugin, or sends its component");
     show.query::<ShowParameters>().answers::<Plugin>(200).answers_as(200, WASM).problems(NOT_FOUND);
     let mut deploy = api.put("/v1/plugins/{name}", "Deploys a component, or says what that would change");
-    deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200);
+    deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200).problems(&[ProblemKind::NotWritableHere]);
     let mut trial = api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts");
     trial.takes::<Trial>().answers::<TrialResult>(200).problems(NOT_FOUND);
     let mut roll_back = api.post("/v1/plugins/{name}/rollback", "Returns to an earlier version");
     roll_back.takes::<Rollback>().without_body().answers::<RolledBack>(200).problems(NOT_FOUND);
+    roll_back.problems(&[ProblemKind::NotWritableHere]);
 }
 
 /// Answer of `PUT /v1/plugins/{name}`.

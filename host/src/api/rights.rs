@@ -16,6 +16,7 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "enrol"] | ["v1", "console", "session"]) => return Ok(Needed::Nothing),
         (false, ["v1", "console", "ticket"]) => return Ok(Needed::Credentials),
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
+        (false, ["v1", "link"]) => Right::Peer,
         (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),
         (true, ["v1", "plugins"] | ["v1", "sync", "events"]) => Right::Read(None),
         // Edges run the plugins of their collections.

@@ -13,7 +13,6 @@ use serde::Deserialize;
 use skerry_api::access::{Principal, Tenure};
 use skerry_api::bodies::FrameReceived;
 use skerry_api::extract::Parameters;
-use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
 use skerry_api::memory::{REQUESTS, Reserved};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{RawBody, unreadable};
@@ -25,18 +24,13 @@ use skerry_channel::message::{Answer, Pull, Request};
 use skerry_channel::subscription::Subscription;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
-use super::frames::{self, Frames};
+use super::frames::{self, Frames, failed};
 use crate::env::executor::compute;
-use crate::limits::{ANSWER_HELD_BYTES_MIN, LARGE_FRAMES_MAX, VERSION_CHARS_MAX};
+use crate::limits::{ANSWER_HELD_BYTES_MIN, VERSION_CHARS_MAX};
 use crate::node::Node;
 use crate::sync::SyncService;
 use crate::telemetry::metrics::Metrics;
-
-/// One permit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
-static LARGE_FRAMES: Semaphore = Semaphore::const_new(LARGE_FRAMES_MAX);
 
 pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics) -> Router {
     let route = Router::new().route("/v1/sync", post(sync));
@@ -51,12 +45,13 @@ pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics) -> Rout
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const GONE: &[ProblemKind] = &[ProblemKind::CursorGone];
+    const PAUSED: &[ProblemKind] = &[ProblemKind::Paused];
     const FRAMES: &str = "/v1/sync/frames/{digest}";
     let mut frame = api.post("/v1/sync", "Syncs with an edge: takes a frame and answers with one");
-    frame.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(GONE);
+    frame.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(GONE).problems(PAUSED);
     let mut part = api.put(FRAMES, "Takes a part of a long frame; the last part gets the answer to the frame");
     part.query::<PartParameters>().takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE);
-    part.answers::<FrameReceived>(202).problems(GONE);
+    part.answers::<FrameReceived>(202).problems(GONE).problems(PAUSED);
     let mut rest = api.get(FRAMES, "Sends the rest of an answer that was cut off");
     rest.query::<RestParameters>().answers_as(200, frame::MEDIA_TYPE).problems(GONE);
 }
@@ -146,7 +141,7 @@ async fn sync(
     match &answered {
         Ok((Answer::Pushed(pushed), _)) => metrics.pushed(pushed),
         Ok((Answer::Refused(refusal), _)) => metrics.refused(&refusal.kind),
-        Ok((Answer::Welcome(_) | Answer::Pulled(_), _)) => {}
+        Ok((Answer::Welcome(_) | Answer::Pulled(_) | Answer::Contained(_), _)) => {}
         Err(problem) => metrics.refused(problem.kind.name()),
     }
     let (answer, reserved) = answered?;
@@ -174,25 +169,7 @@ async fn answer(
     (sender, tenure): (&Principal, Option<Extension<Tenure>>),
     body: Bytes,
 ) -> Result<(Answer, Option<Reserved>), Problem> {
-    let (request, mut turn) = match frame::decode_within(&body, LARGE_REQUEST_BYTES_MIN) {
-        // Decodes large frames on other threads, so that heartbeats are not delayed.
-        Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {
-            let busy = |_elapsed| {
-                Problem::new(ProblemKind::Overloaded, "this node is processing too many large frames: try again")
-            };
-            let turn = timeout(MEMORY_TIMEOUT, LARGE_FRAMES.acquire()).await.map_err(busy)?;
-            let decoded = compute(node.readers(), move || frame::decode_within(&body, REQUEST_BYTES_MAX)).await;
-            (decoded.ok_or_else(failed)?, turn.ok())
-        }
-        decoded => (decoded, None),
-    };
-    let mut request = request.map_err(|error| {
-        let kind = match error {
-            frame::Error::TooLarge { .. } | frame::Error::Bomb { .. } | frame::Error::Values => ProblemKind::TooLarge,
-            _ => ProblemKind::Malformed,
-        };
-        Problem::new(kind, error.to_string())
-    })?;
+    let (mut request, mut turn) = frames::decode(node, body, REQUEST_BYTES_MAX).await?;
     if let Request::Pull(pull) = &mut request {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
         if is_small(pull) {
@@ -224,8 +201,4 @@ fn is_small(pull: &Pull) -> bool {
     };
     let has_short_version = pull.report.as_ref().is_none_or(|report| report.version.len() <= VERSION_CHARS_MAX);
     has_short_prefixes && has_short_version && pull.manifests.is_empty()
-}
-
-fn failed() -> Problem {
-    Problem::new(ProblemKind::Internal, "this node failed to process the frame, which is a bug")
 }

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use skerry_api::bodies::{self, NewMember, Replacement, Transfer};
 use skerry_api::cli::{Output, Table, patiently};
 use skerry_api::client::{self, Client};
-use skerry_model::{NodeId, ShardId};
+use skerry_model::{NodeId, Origin, ShardId};
 
 use super::certificates::{self, Certificates};
 use crate::node::members::answer_of_removed;
@@ -27,6 +27,12 @@ pub(super) enum Cluster {
     /// Show all nodes and shards, as seen by the node that answers
     #[command(after_help = "Example:\n  skerry cluster status")]
     Status,
+    /// Set the name under which linked clusters list this one
+    #[command(after_help = "Example:\n  skerry cluster name berlin")]
+    Name {
+        /// The name
+        name: Origin,
+    },
     /// Show the documents for which reads and writes have waited within the last minute
     #[command(after_help = "Example:\n  skerry cluster hot")]
     Hot,
@@ -113,6 +119,10 @@ impl Cluster {
             Self::Status => {
                 let cluster = patiently("asking", client.cluster()).await?;
                 Ok(output.show(&cluster, status)?)
+            }
+            Self::Name { name } => {
+                patiently("naming", client.name_cluster(name.clone())).await?;
+                Ok(output.line(&format!("this cluster is called {name}"))?)
             }
             Self::Hot => {
                 let documents = patiently("asking", client.hot_documents()).await?;
@@ -254,7 +264,8 @@ fn hot(documents: &[bodies::HotDocument]) -> String {
 const NO_LEADER: &str = "\n\nA shard without a leader takes no writes: start the nodes that do not answer.";
 
 fn status(cluster: &bodies::Cluster) -> String {
-    let bodies::Cluster { cluster: id, timeline, node, format, members, shards } = cluster;
+    let bodies::Cluster { name, cluster: id, timeline, node, format, members, shards } = cluster;
+    let id = name.as_ref().map_or_else(|| id.to_string(), |name| format!("{name} ({id})"));
     let mut nodes = Table::new(&["NODE", "HTTP", "NODE PORT", "STATE", "LEADS", "VERSION"]);
     for member in members {
         let leads = shards.iter().filter(|shard| shard.leader == Some(member.id)).count();

@@ -13,7 +13,7 @@ use skerry_model::limits::TEMPLATE_BYTES_MAX;
 use skerry_model::policy::Policy;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::Consistency;
-use skerry_model::{CollectionName, document};
+use skerry_model::{CollectionName, Origin, document};
 
 use super::digest::{self, PolicyText};
 
@@ -43,6 +43,15 @@ pub(super) enum Collection {
         collection: CollectionName,
         /// The new policy: strict, lww, json, counter, set, plugin:NAME or plugin:NAME@DIGEST
         policy: PolicyText,
+    },
+    /// Hand a collection over to a linked cluster, which then decides about it and takes its strict writes
+    #[command(after_help = "Example:\n  skerry collection set-home stock munich")]
+    SetHome {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+        /// Name of the cluster
+        home: Origin,
     },
     /// Delete a collection with all its documents. Asks first if it has any
     #[command(after_help = "Example:\n  skerry collection delete stock")]
@@ -78,6 +87,9 @@ pub(super) struct Create {
     /// Accept new documents that Automerge clients create, under keys that begin with this prefix
     #[arg(long, value_name = "PREFIX")]
     inbox: Option<Inbox>,
+    /// Keep the collection in this cluster. Otherwise all linked clusters get it
+    #[arg(long)]
+    local: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -121,6 +133,10 @@ impl Collection {
                     |changed: &bodies::Collection| format!("{collection} has policy {}", changed.spec.policy);
                 output.show(&changed, sentence)?;
             }
+            Self::SetHome { collection, home } => {
+                let changed = patiently("changing", client.set_home(collection, home.clone())).await?;
+                output.show(&changed, |_| format!("{home} is the home of {collection}"))?;
+            }
             Self::Delete { collection, yes } => {
                 if !yes {
                     confirm(client, collection).await?;
@@ -142,7 +158,14 @@ impl Create {
             None => None,
         };
         let (policy, text) = (self.policy.resolve(client).await?, self.text.clone());
-        let spec = CollectionSpec { policy, template, text, settle: self.settle, inbox: self.inbox.clone() };
+        let spec = CollectionSpec {
+            policy,
+            template,
+            text,
+            settle: self.settle,
+            inbox: self.inbox.clone(),
+            local: self.local,
+        };
         match client.collection(&self.collection).await {
             Ok(found) if found.spec == spec => Ok(found),
             Ok(found) => Err(Error::Exists { name: found.name, policy: found.spec.policy }),
@@ -191,6 +214,12 @@ fn show(collection: &bodies::Collection) -> String {
     let mut table = Table::default();
     table.row([&"collection", &collection.name]);
     table.row([&"policy", &collection.spec.policy]);
+    if let Some(home) = &collection.home {
+        table.row([&"home", home]);
+    }
+    if collection.spec.local {
+        table.row([&"local", &"linked clusters do not get it"]);
+    }
     if let Some(digest) = &collection.plugin {
         table.row([&"plugin", &short(digest)]);
     }

@@ -1,30 +1,78 @@
-//! `skerry replica`: the edges of the cluster.
+//! `skerry replica`: the nodes of the cluster, its edges, and the clusters that are linked with it.
+
+use std::fmt::Display;
+use std::path::PathBuf;
 
 use clap::Subcommand;
-use skerry_api::bodies::{Replica as Edge, Replicas};
-use skerry_api::cli::{self, Output, Table, patiently, utc};
-use skerry_api::client::Client;
+use skerry_api::bodies::{self, HeldDocument, NewLink, ReplicaKind, Replicas};
+use skerry_api::cli::{self, Output, Table, TokenFile, patiently, text_in, utc};
+use skerry_api::client::{Client, ReplicaCommand};
 use skerry_model::Origin;
 
-/// The edges of the cluster
+/// Nodes, edges and linked clusters
 #[derive(Debug, Clone, Subcommand)]
 pub(super) enum Replica {
-    /// List the edges, with their last contact and how far they are behind
+    /// List all replicas, with their state and how far they are behind
     #[command(visible_alias = "ls", after_help = "Example:\n  skerry replica list")]
     List,
-    /// Show one edge, with its rights
+    /// Show one replica, and what it needs from a person
     #[command(after_help = "Example:\n  skerry replica show shop-1")]
     Show {
-        /// Name of the edge
+        /// Name of the replica
         name: Origin,
     },
-    /// Refuse an edge from now on, for example because the device was stolen
+    /// Link this cluster with another one, and with all that are linked with that one
+    ///
+    /// Only this cluster must be able to connect. Run the command again to give it other URLs.
+    #[command(after_help = "Example:\n  skerry replica link https://berlin.example:7400 --peer-token @berlin.token")]
+    Link {
+        /// Base URLs of the other cluster's nodes, or of a proxy before them
+        #[arg(required = true, value_name = "URL")]
+        urls: Vec<String>,
+        /// File with a token of the other cluster that has the right peer. It is used once
+        #[arg(long, value_name = "@FILE")]
+        peer_token: Option<TokenFile>,
+        /// PEM file of the authority that signs the other cluster's certificates [default: the public ones]
+        #[arg(long, value_name = "FILE")]
+        peer_ca: Option<PathBuf>,
+        /// Link a cluster that was removed. What it has written since then arrives too
+        #[arg(long)]
+        again: bool,
+    },
+    /// Stop the replication with an edge or a cluster, which then works alone. A node only gives up leadership
+    #[command(after_help = "Example:\n  skerry replica pause munich")]
+    Pause {
+        /// Name of the replica
+        name: Origin,
+    },
+    /// End a pause
+    #[command(after_help = "Example:\n  skerry replica resume munich")]
+    Resume {
+        /// Name of the replica
+        name: Origin,
+    },
+    /// Let an edge or a cluster compare all its documents with this cluster, and get those that differ
+    #[command(after_help = "Example:\n  skerry replica recopy shop-1")]
+    Recopy {
+        /// Name of the edge or cluster
+        name: Origin,
+    },
+    /// Remove a replica. The name of a node or an edge cannot be used again
+    #[command(after_help = "Example:\n  skerry replica remove munich --home berlin")]
+    Remove {
+        /// Name of the replica
+        name: Origin,
+        /// The new home for the collections of a removed cluster
+        #[arg(long, value_name = "CLUSTER")]
+        home: Option<Origin>,
+    },
+    /// Refuse the key of an edge from now on, for example because the device was stolen
     #[command(after_help = "Example:\n  skerry replica block shop-1")]
     Block {
         /// Name of the edge
         name: Origin,
     },
-    /// Admit a blocked edge again. It then sends what it has written meanwhile
+    /// Accept the key of a blocked edge again. It then sends what it has written meanwhile
     #[command(after_help = "Example:\n  skerry replica unblock shop-1")]
     Unblock {
         /// Name of the edge
@@ -34,50 +82,112 @@ pub(super) enum Replica {
 
 impl Replica {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
-        match self {
+        let (name, command, done) = match self {
             Self::List => {
                 let text = |listed: &Replicas| table(&listed.replicas).to_string();
-                Ok(output.show(&patiently("listing", client.replicas()).await?, text)?)
+                return Ok(output.show(&patiently("listing", client.replicas()).await?, text)?);
             }
-            Self::Show { name } => {
-                let text = |edge: &Edge| {
-                    let may = edge.may.as_deref().map(|may| may.iter().map(ToString::to_string).collect::<Vec<_>>());
-                    let may = may.map_or_else(|| "as its token says".to_owned(), |may| may.join(" "));
-                    format!("{}\nmay: {may}", table(std::slice::from_ref(edge)))
-                };
-                Ok(output.show(&patiently("asking", client.replica(name)).await?, text)?)
+            Self::Show { name } => return Ok(output.show(&patiently("asking", client.replica(name)).await?, show)?),
+            Self::Link { urls, peer_token, peer_ca, again } => {
+                let token = peer_token.as_ref().map(TokenFile::read).transpose()?;
+                let authority = peer_ca.as_deref().map(text_in).transpose()?;
+                let link = NewLink { urls: urls.clone(), token, authority, again: *again };
+                let text = |other: &bodies::Replica| format!("linked with {}", other.name);
+                return Ok(output.show(&patiently("linking", client.link(&link)).await?, text)?);
             }
-            Self::Block { name } => {
-                patiently("blocking", client.block_replica(name, true)).await?;
-                Ok(output.line(&format!("blocked {name}: `skerry replica unblock {name}` admits it again"))?)
+            Self::Remove { name, home } => return remove(client, output, name, home.as_ref()).await,
+            Self::Pause { name } => {
+                (name, ReplicaCommand::Pause, format!("paused {name}: `skerry replica resume {name}` ends that"))
             }
-            Self::Unblock { name } => {
-                patiently("unblocking", client.block_replica(name, false)).await?;
-                Ok(output.line(&format!("unblocked {name}"))?)
-            }
-        }
+            Self::Resume { name } => (name, ReplicaCommand::Resume, format!("resumed {name}")),
+            Self::Recopy { name } => (name, ReplicaCommand::Recopy, format!("{name} will compare all its documents")),
+            Self::Block { name } => (
+                name,
+                ReplicaCommand::Block,
+                format!("blocked {name}: `skerry replica unblock {name}` admits it again"),
+            ),
+            Self::Unblock { name } => (name, ReplicaCommand::Unblock, format!("unblocked {name}")),
+        };
+        patiently("changing", client.steer_replica(name, command)).await?;
+        Ok(output.line(&done)?)
     }
 }
 
-fn table(edges: &[Edge]) -> Table {
-    let mut table = Table::new(&["NAME", "LAST CONTACT", "BEHIND", "UNSENT", "STRANDED", "DOCUMENTS", "VERSION"]);
-    for edge in edges {
-        let contact = match edge.last_contact {
-            _ if edge.blocked => "blocked".to_owned(),
-            Some(time) => utc(time),
-            None => "unknown".to_owned(),
+async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Origin>) -> Result<(), cli::Error> {
+    let replica = patiently("asking", client.replica(name)).await?;
+    patiently("removing", client.remove_replica(name, home)).await?;
+    let lacks = match (replica.kind, replica.lag_changes) {
+        (ReplicaKind::Cluster, Some(0)) => ", which had received all changes of this cluster".to_owned(),
+        (ReplicaKind::Cluster, Some(changes)) => format!(", which never received {changes} of this cluster's changes"),
+        (ReplicaKind::Cluster, None) => "; no node knows how much it had received".to_owned(),
+        _ => String::new(),
+    };
+    Ok(output.line(&format!("removed {name}{lacks}"))?)
+}
+
+fn show(replica: &bodies::Replica) -> String {
+    let mut lines = vec![table(std::slice::from_ref(replica)).to_string()];
+    if replica.kind == ReplicaKind::Edge {
+        lines.push(format!("may: {}", replica.may.as_ref().map_or_else(|| "as its token says".to_owned(), words)));
+    }
+    if let Some(link) = &replica.link {
+        lines.push(match link.connects_to.as_slice() {
+            [] => format!("connections: opened by {}", replica.name),
+            urls => format!("connections: to {}", words(urls)),
+        });
+        lines.push(format!(
+            "changes that it lacks, by shard: {}",
+            words(link.lag_by_shard.iter().copied().map(or_dash))
+        ));
+        lines.extend((!link.home_of.is_empty()).then(|| format!("home of: {}", words(&link.home_of))));
+        lines.extend(link.first_held.iter().map(|HeldDocument { collection, key, reason }| match key {
+            Some(key) => format!("held: {collection}/{key}: {reason}"),
+            None => format!("held: {collection}: {reason}"),
+        }));
+    }
+    lines.extend(replica.advice.iter().map(|advice| format!("note: {advice}")));
+    lines.join("\n")
+}
+
+fn words(all: impl IntoIterator<Item = impl Display>) -> String {
+    all.into_iter().map(|one| one.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn table(replicas: &[bodies::Replica]) -> Table {
+    let mut table = Table::new(&[
+        "NAME",
+        "KIND",
+        "STATE",
+        "BEHIND",
+        "LAST CONTACT",
+        "UNSENT",
+        "STRANDED",
+        "HELD",
+        "DOCUMENTS",
+        "VERSION",
+    ]);
+    for replica in replicas {
+        let behind = match (replica.lag_ms.map(|lag| lag / 1_000), replica.lag_changes) {
+            (Some(seconds), Some(changes @ 1..)) => format!("{seconds} s, {changes} changes"),
+            (Some(seconds), _) => format!("{seconds} s"),
+            (None, changes) => or_dash(changes.map(|changes| format!("{changes} changes"))),
         };
-        let behind = edge.lag_ms.map_or_else(|| "-".to_owned(), |lag| format!("{} s", lag / 1_000));
-        let report = edge.report.as_ref();
-        let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+        let report = replica.report.as_ref();
         table.row([
-            &edge.name,
-            &contact,
+            &replica.name,
+            &replica.kind,
+            &replica.state,
             &behind,
-            &number(report.map(|report| report.unsent)),
-            &number(report.map(|report| report.stranded)),
-            &number(report.map(|report| report.documents)),
-            &report.map_or("-", |report| &report.version),
+            &or_dash(replica.last_contact.map(utc)),
+            &or_dash(report.map(|report| report.unsent)),
+            &or_dash(report.map(|report| report.stranded)),
+            &or_dash(replica.link.as_ref().map(|link| link.held)),
+            &or_dash(report.map(|report| report.documents)),
+            &or_dash(report.map(|report| &report.version).or(replica.release.as_ref())),
         ]);
     }
     table

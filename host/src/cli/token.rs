@@ -23,8 +23,8 @@ pub(super) enum Token {
         /// Name of the token
         #[arg(required_unless_present = "enrol")]
         name: Option<TokenName>,
-        /// What its owner may do: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor or admin.
-        /// Repeat the option for more rights
+        /// What its owner may do: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or
+        /// admin. Repeat the option for more rights
         #[arg(long, required = true, value_name = "RIGHT")]
         may: Vec<Right>,
         /// Number of days after which the token expires [default: it does not expire]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use skerry_api::cli::{Output, Source, Table, patiently, plain};
+use skerry_api::cli::{Output, Source, Table, Wait, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::transactions::{CommittedBody, TransactionBody};
 use skerry_model::env::{Random as _, SystemRandom};
@@ -24,6 +24,8 @@ pub(super) struct Txn {
     /// A name for this transaction. For 24 hours, the same command gets the same answer and changes nothing
     #[arg(long, value_name = "KEY")]
     key: Option<IdempotencyKey>,
+    #[command(flatten)]
+    wait: Wait,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +49,7 @@ impl Error {
 
 impl Txn {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        let transaction = self.read()?;
+        let (transaction, client) = (self.read()?, self.wait.apply(client));
         // With a key of its own, the command can send the transaction again if an answer is lost.
         let key = self.key.clone().unwrap_or_else(|| Nonce::from_bytes(SystemRandom.id()).into());
         let committed = match patiently("committing", client.run(&transaction, Some(&key))).await {

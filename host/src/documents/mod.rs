@@ -13,7 +13,7 @@ pub mod sweep;
 pub(crate) mod turns;
 pub(crate) mod worker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skerry_model::engine::{Author, MergeDocument};
@@ -22,11 +22,14 @@ use skerry_store::Batch;
 
 use crate::env::slots::{HeldSlot, Slots};
 use crate::evaluate::plugins::Evaluator;
-use crate::evaluate::{Context, RenewalRule};
+use crate::evaluate::{Context, RenewalRule, WorkingDocument};
+use crate::node::propose::Proposed;
+use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
 use crate::shard::keys::fold::{self, Fold};
 use crate::shard::live::{Live, LiveDocuments};
+use crate::shard::record::{DocumentEffect, Documents};
 use queues::Queues;
 use recent::RecentReads;
 use turns::ShardLocks;
@@ -111,6 +114,38 @@ impl DocumentService {
         document: Box<dyn MergeDocument>,
     ) {
         self.live.put(shard, place.0, place.1, version, document);
+    }
+
+    /// Proposes the new versions of documents whose slots the caller holds, and keeps their merge documents in memory. Returns
+    /// `false` if a precondition no longer held.
+    pub(crate) async fn install(
+        &self,
+        shard: &Shard,
+        documents: Documents,
+        working: Vec<WorkingDocument>,
+    ) -> Result<bool, Refused> {
+        let mut made = 0;
+        let last_position = |effect: &DocumentEffect| {
+            made += u32::try_from(effect.versions.len()).expect("a record has few versions");
+            ((effect.collection, effect.key.clone()), made - 1)
+        };
+        let positions: BTreeMap<_, _> = documents.documents.iter().map(last_position).collect();
+        let first = match (positions.is_empty(), &documents.push) {
+            (true, None) => VersionId::ZERO,
+            _ => match self.node.propose_documents(shard, documents).await? {
+                Proposed::Installed(first) => first,
+                Proposed::Stale => return Ok(false),
+            },
+        };
+        for working in working {
+            let place = working.place();
+            let made = positions.get(&place).map(|&position| worker::behind(first, position));
+            let version = made.or_else(|| working.head().map(|head| head.version));
+            if let (Some(version), Some(document)) = (version, working.into_merge()) {
+                self.keep_live(shard.id, place, version, document);
+            }
+        }
+        Ok(true)
     }
 
     /// Saves a fold on this node, so that the next load of the document is short. Nothing is lost if this fails.

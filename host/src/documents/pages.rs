@@ -38,6 +38,9 @@ impl DocumentService {
         let as_of = as_of.map(VersionId::last_of);
         let shard = self.node.catalog_shard();
         let (catalog, rows) = (shard.state.catalog(), shard.state.store());
+        if let Some(known) = catalog.collection(name) {
+            catalog.links.check_read(name, known, self.node.timeline())?;
+        }
         let collection = match as_of {
             None => known(&catalog, name)?.id,
             Some(version) => collection_at(&rows, &catalog, name, version)?.id,

@@ -37,6 +37,7 @@ impl Documents for DocumentService {
         let read = match as_of {
             None => {
                 let collection = known(&catalog, &at.collection)?;
+                catalog.links.check_read(&at.collection, collection, self.node.timeline())?;
                 let state =
                     DocumentState { collection: collection.id, key: at.key.clone(), changes, catalog: catalog.version };
                 self.recent.get(state, || {

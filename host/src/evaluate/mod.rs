@@ -2,6 +2,7 @@
 //! read rows and return a record. If one fails or panics, only its own request is affected.
 
 mod base;
+mod link;
 pub mod plugins;
 mod push;
 mod renew;
@@ -27,6 +28,7 @@ use crate::shard::read;
 
 use plugins::Health;
 
+pub use link::{LinkEvaluation, evaluate_linked};
 pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
 pub use renew::RenewalRule;
 pub use review::{diverges, review};
@@ -119,7 +121,8 @@ pub fn automerge_id(
     epoch: Epoch,
 ) -> Option<AutomergeId> {
     let is_theirs = catalog.engine(&collection.policy) == EngineKind::Json;
-    is_theirs.then(|| AutomergeId::of(cluster, collection.id, collection.inbox.as_ref(), key, epoch))
+    let (cluster, id) = collection.birthplace(cluster);
+    is_theirs.then(|| AutomergeId::of(cluster, id, collection.inbox.as_ref(), key, epoch))
 }
 
 fn not_now(why: String) -> Problem {

@@ -420,6 +420,7 @@ mod tests {
             text: Vec::new(),
             settle: false,
             inbox: None,
+            local: false,
         }
     }
 

@@ -63,8 +63,11 @@ pub(super) fn most_writers_are_gone(
 }
 
 /// Makes the last new version of a document the first one of a new epoch if its past is too long. Readers see no
-/// difference.
+/// difference. A shared document keeps its epoch, because a linked cluster may have accepted changes in it.
 pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, working: &mut WorkingDocument) {
+    if collection.shared().is_some() {
+        return;
+    }
     let (Some(last), Some(view)) = (working.versions.last(), &working.view) else { return };
     let (conflicts, length) = (last.conflicts, view.bytes().len());
     let Some(document) = working.merge.as_mut() else { return };

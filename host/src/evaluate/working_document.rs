@@ -18,7 +18,7 @@ use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::{Head, StoredSize};
 use crate::shard::live::Live;
 use crate::shard::read::{self, NewestState};
-use crate::shard::record::{DocumentEffect, MergeEffect, VersionEffect};
+use crate::shard::record::{DocumentEffect, MergeEffect, SharedVersion, VersionEffect};
 
 pub struct WorkingDocument {
     collection_id: CollectionId,
@@ -28,6 +28,10 @@ pub struct WorkingDocument {
     pub(super) automerge: Option<AutomergeId>,
     /// The epoch after the new versions.
     pub(super) epoch: Epoch,
+    /// The epoch before them.
+    first_epoch: Epoch,
+    /// The [`Head::revision`] of the next new version.
+    pub(super) revision: u64,
     head: Option<Head>,
     plugin: Option<PluginDigest>,
     fallback: Option<String>,
@@ -134,11 +138,14 @@ impl WorkingDocument {
         seen: Option<read::VersionedView>,
         merge: Option<Box<dyn MergeDocument>>,
     ) -> Self {
+        let epoch = head.map_or(Epoch::default(), |head| head.epoch);
         Self {
             collection_id: collection.id,
             key: key.clone(),
             automerge: None,
-            epoch: head.map_or(Epoch::new(0), |head| head.epoch),
+            epoch,
+            first_epoch: epoch,
+            revision: head.map_or(0, |head| head.revision),
             plugin: seen.as_ref().and_then(|seen| seen.version.plugin),
             fallback: seen.as_ref().and_then(|seen| seen.version.fallback.clone()),
             exists: head.is_some_and(|head| head.live),
@@ -151,6 +158,14 @@ impl WorkingDocument {
             merge,
             versions: Vec::new(),
             bytes: 0,
+        }
+    }
+
+    /// Lets a document that never existed here begin in the epoch that it has in a linked cluster.
+    pub(super) fn create_in_epoch(&mut self, context: &Context, collection: &Collection, epoch: Epoch) {
+        if epoch != self.epoch {
+            (self.epoch, self.first_epoch) = (epoch, epoch);
+            self.automerge = context.automerge_id(collection, &self.key, epoch);
         }
     }
 
@@ -276,6 +291,7 @@ impl WorkingDocument {
             conflicts: new.conflicts,
             fallback: new.fallback,
             merge,
+            shared: SharedVersion { received: None, revision: self.revision },
         };
         self.bytes += version.approximate_bytes();
         self.versions.push(version);
@@ -329,7 +345,7 @@ impl WorkingDocument {
         (!versions.is_empty()).then(|| DocumentEffect {
             collection: self.collection_id,
             key: self.key.clone(),
-            epoch: self.head.map_or(Epoch::default(), |head| head.epoch),
+            epoch: self.first_epoch,
             expected: self.head.map(|head| head.version),
             automerge: self.automerge,
             versions,

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
+use skerry_model::Scn;
 use skerry_model::document::{self, View};
 use skerry_model::engine::{self, Delta, Open, Settlement, Version, Write, WriteContext};
 use skerry_model::policy::Resolver;
@@ -87,6 +88,10 @@ pub(super) fn evaluate(
     working: &mut WorkingDocument,
     request: &WriteRequest,
 ) -> Result<EvaluatedWrite, Problem> {
+    let is_shared_strict = !collection.policy.merges() && collection.shared().is_some();
+    if is_shared_strict && let Some((name, _)) = context.catalog.collection_by_id(collection.id) {
+        context.catalog.links.check_write(name, collection, context.timeline)?;
+    }
     request.conditions.check(working.etag(context).as_ref())?;
     if request.write == Write::Delete && !working.exists {
         return Err(Problem::new(
@@ -106,7 +111,7 @@ pub(super) fn evaluate(
     let existed = working.exists;
     let changed = match collection.policy.merges() {
         true => merge(context, collection, working, &based.write, based.base.as_ref())?,
-        false => strict(context, working, &request.write)?,
+        false => strict(context, collection, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
         _ if !changed => DocumentChange::Unchanged,
@@ -117,7 +122,12 @@ pub(super) fn evaluate(
     Ok(EvaluatedWrite { change, position: working.versions.len().checked_sub(1) })
 }
 
-fn strict(context: &Context, working: &mut WorkingDocument, write: &Write) -> Result<bool, Problem> {
+fn strict(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    write: &Write,
+) -> Result<bool, Problem> {
     let view = match write {
         Write::Put(object) => Some(View::of(object)?),
         Write::Patch(patch) => Some(View::of(&patched(seen(working)?, patch)?)?),
@@ -133,6 +143,10 @@ fn strict(context: &Context, working: &mut WorkingDocument, write: &Write) -> Re
             return Err(Problem::new(ProblemKind::Refused, "documents of policy strict are not Automerge documents"));
         }
     };
+    if collection.shared().is_some() {
+        // With the time in it, a revision is also higher than those that a lost or restored home has given out.
+        working.revision = working.revision.saturating_add(1).max(Scn::at_millis(context.now_ms).bits());
+    }
     let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
     working.push(&context.core, context.time_ms(), new, None);
     Ok(true)
@@ -209,7 +223,9 @@ pub(super) fn settled_view(
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     deltas.extend(merge.join(&context.core, context.time_ms()));
     let new = new_view(context, collection, working, resolver)?;
-    let (true, 1.., None) = (collection.settle, new.conflicts, &new.fallback) else { return Ok(new) };
+    let (true, 1.., None) = (collection.settles_at(context.cluster), new.conflicts, &new.fallback) else {
+        return Ok(new);
+    };
     let Ok(Some(open)) = working.open(context, collection) else { return Ok(new) };
     let times = open.conflicts.iter().flat_map(|open| &open.conflict.candidates).map(|candidate| candidate.time);
     // Not the present time: a write that was made in the meantime and is still on its way must not look older than this

@@ -10,6 +10,7 @@ use skerry_model::{CatalogVersion, ClusterId, NodeId, Scn, Secret, ShardId, Time
 use super::{AccessList, Choices, Error, Shard, Survivor};
 use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
+use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{CatalogStep, MemberStep};
 use crate::shard::raft::{Entry, LogId, Membership, NodeAddress, Vote};
 use crate::shard::record::{Effect, Record};
@@ -67,6 +68,10 @@ pub(super) fn plan(
     steps.extend(still_wanted.map(|node| CatalogStep::Members(MemberStep::Remove(*node))));
     if choices.new_cluster.is_some() && reached.archive.is_some() {
         steps.push(CatalogStep::SetArchive(None));
+    }
+    if reached.links.own.is_some_and(|own| (own.cluster, own.timeline) != (sole.cluster, timeline)) {
+        let (cluster, pauses) = (sole.cluster, secret.is_some());
+        steps.push(CatalogStep::Links(LinkStep::Restored { cluster, timeline, pauses }));
     }
     let credentials = &catalog.reached.credentials;
     let revocations =

@@ -74,6 +74,8 @@ impl LogEnd {
                     | Effect::ForgetCollectionFrom(..)
                     | Effect::ForgetEpoch(_)
                     | Effect::IndexConflicts
+                    | Effect::IndexAutomergeIds
+                    | Effect::Pulled(_)
                     | Effect::ForgetFeed { .. }
                     | Effect::Nothing
                     | Effect::Token { .. }

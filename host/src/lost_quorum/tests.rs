@@ -82,7 +82,15 @@ fn id(term: u64, index: u64) -> LogId {
 
 fn create(name: &str) -> CatalogStep {
     let (name, policy) = (name.parse().unwrap(), "strict".parse().unwrap());
-    CatalogStep::CreateCollection { name, policy, template: None, text: Vec::new(), settle: false, inbox: None }
+    CatalogStep::CreateCollection {
+        name,
+        policy,
+        template: None,
+        text: Vec::new(),
+        settle: false,
+        inbox: None,
+        local: false,
+    }
 }
 
 fn step(version: u64, step: CatalogStep) -> Effect {

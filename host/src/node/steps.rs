@@ -16,8 +16,10 @@ use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::{json_engine, storage_problem};
-use crate::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT};
+use crate::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::shard::catalog::links::{self, LinkStep};
 use crate::shard::catalog::{Catalog, CatalogStep, Collection, Error};
+use crate::shard::format::Format;
 use crate::shard::keys::Unreadable;
 use crate::shard::keys::catalog as rows;
 use crate::shard::read;
@@ -47,6 +49,21 @@ impl From<Error> for Problem {
             | Error::IdUsed(_)
             | Error::OtherAddress { .. }
             | Error::NoNode(_) => ProblemKind::Refused,
+            Error::Link(error) => return error.clone().into(),
+        };
+        Self::new(kind, error.to_string())
+    }
+}
+
+impl From<links::Error> for Problem {
+    fn from(error: links::Error) -> Self {
+        let kind = match error {
+            links::Error::CatchingUp(_) | links::Error::Restoring => {
+                return Self::unavailable(Outcome::NotProposed, error.to_string());
+            }
+            links::Error::NotHome { .. } => ProblemKind::NotWritableHere,
+            links::Error::Malformed(_) => ProblemKind::Malformed,
+            _ => ProblemKind::Refused,
         };
         Self::new(kind, error.to_string())
     }
@@ -58,6 +75,9 @@ impl Node {
     /// # Errors
     /// A problem that says why the step was refused, or that its outcome is unknown.
     pub async fn change_catalog(&self, step: CatalogStep) -> Result<(), Problem> {
+        if step.needs_links_format() {
+            self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
+        }
         let shard = self.catalog_shard();
         let here = || self.step_here(shard, step.clone());
         let request = || Request::Catalog(step.clone());
@@ -67,6 +87,23 @@ impl Node {
         };
         let version = self.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
         self.await_catalog(version).await
+    }
+
+    /// Waits until the cluster writes a format. A new cluster does so once all its nodes have met. `what` names the features
+    /// that need it, in the plural.
+    pub(crate) async fn await_format(&self, format: Format, what: &str) -> Result<(), Problem> {
+        let has_format = |shard: &Shard| shard.state.catalog().format >= format;
+        for shard in self.shards().iter().filter(|shard| !has_format(shard)) {
+            let mut progress = shard.state.watch();
+            if !matches!(timeout(READ_TIMEOUT, progress.wait_for(|_| has_format(shard))).await, Ok(Ok(_))) {
+                let detail = format!(
+                    "{what} work once all nodes have run this release at the same time: upgrade, start or remove the \
+                     other nodes"
+                );
+                return Err(Problem::unavailable(Outcome::NotProposed, detail));
+            }
+        }
+        Ok(())
     }
 
     /// The catalog with every step that was answered before the call.
@@ -179,21 +216,29 @@ fn check_template(step: &CatalogStep) -> Result<(), Problem> {
             json_engine(template.as_ref(), text)?;
             Ok(())
         }
+        CatalogStep::Links(LinkStep::Collection { settings, .. }) if settings.policy.merges() => {
+            json_engine(settings.template.as_ref(), &settings.text)?;
+            Ok(())
+        }
         _ => Ok(()),
     }
 }
 
 /// Checks that a version that becomes active is still stored. Old versions are deleted once no collection names them.
 fn check_component(shard: &Shard, step: &CatalogStep) -> Result<(), Problem> {
-    let digest = match step {
-        CatalogStep::ActivatePlugin { version, .. } => version.digest,
-        CatalogStep::RollBackPlugin { to, .. } => *to,
+    let digests = match step {
+        CatalogStep::ActivatePlugin { version, .. } => vec![version.digest],
+        CatalogStep::RollBackPlugin { to, .. } => vec![*to],
+        CatalogStep::Links(step) => step.components(),
         _ => return Ok(()),
     };
-    let stored = read::has_plugin(&shard.state.store(), digest).map_err(|error| storage_problem(&error))?;
-    let missing =
-        || Problem::new(ProblemKind::Refused, format!("version {digest} is no longer stored: deploy it again"));
-    if stored { Ok(()) } else { Err(missing()) }
+    for digest in digests {
+        if !read::has_plugin(&shard.state.store(), digest).map_err(|error| storage_problem(&error))? {
+            let detail = format!("version {digest} is no longer stored: deploy it again");
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+    }
+    Ok(())
 }
 
 /// Finds a collection by name. If it does not exist, the client gets a problem.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::json;
 use skerry_model::engine::MergeDocument;
+use skerry_model::request::Address;
 use skerry_model::{CollectionName, PluginDigest, VersionId};
 use skerry_store::{Direction, Limit};
 
@@ -116,6 +117,22 @@ impl PluginService {
             self.audit.divergences.fetch_add(1, Ordering::Relaxed);
             tracing::error!(collection = %name, %key, %digest, %version, "a plugin's result differs from the leader's");
             self.keep_input(&name, digest, version, input.flatten());
+        }
+    }
+
+    /// Raises the alarm for a document whose view differs from that of the same version in a linked cluster.
+    pub(crate) async fn report_other_view(&self, at: &Address) {
+        tracing::error!(document = %at, "a linked cluster has another view of the same version");
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let (context, rows, key) = (self.documents.context(shard), shard.state.store(), at.key.clone());
+        let Some(collection) = context.catalog.collection(&at.collection).cloned() else { return };
+        let Some(digest) = context.catalog.digest(&collection.policy) else { return };
+        let job = move || {
+            let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None).ok()?;
+            Some((working.head()?.version, working.document().and_then(input)))
+        };
+        if let Some(Some((version, input))) = compute(self.node.executor(), job).await {
+            self.keep_input(&at.collection, digest, version, input);
         }
     }
 

@@ -48,7 +48,8 @@ impl PluginService {
                 let catalog = shard.state.catalog();
                 done.retain(|id, _| catalog.collection_by_id(*id).is_some());
                 for (name, collection) in catalog.collections().filter(|(_, collection)| is_judged(collection)) {
-                    let (policy, settle) = (catalog.describe(&collection.policy), collection.settle);
+                    let settle = collection.settles_at(self.node.peers().founding().cluster);
+                    let policy = catalog.describe(&collection.policy);
                     let judge = Judge { policy, settle, term: shard.term() };
                     if done.get(&collection.id) == Some(&judge) {
                         continue;
@@ -171,6 +172,12 @@ impl PluginService {
                     self.documents.evaluator().health().forget(digest);
                 }
                 let Some(reason) = self.documents.evaluator().health().complaint(digest) else { continue };
+                if let Err(not_home) = catalog.check_plugin_home(name) {
+                    if stuck.insert(digest) {
+                        tracing::error!(plugin = %name, %digest, reason, %not_home, "only its home rolls a plugin back");
+                    }
+                    continue;
+                }
                 let step = plugin.before().map(|to| {
                     let reason = Some(reason.clone());
                     CatalogStep::RollBackPlugin { name: name.clone(), from: digest, to, reason }

@@ -37,7 +37,7 @@ pub(super) struct Duties {
 }
 
 pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties) {
-    let Services { node, transactions, membership, plugins, archive, sync, .. } = services;
+    let Services { node, transactions, membership, plugins, archive, sync, links, .. } = services;
     let Duties { identities, identity, own_address, submitted, wait, retention } = duties;
     tasks.spawn(introduce(node.clone(), identities, identity));
     tasks.spawn(promise(node.clone()));
@@ -46,6 +46,9 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(membership.clone().raise_format());
     tasks.spawn(plugins.clone().watch_plugins());
     tasks.spawn(archive.clone().make_bases());
+    tasks.spawn(links.clone().connect());
+    tasks.spawn(links.clone().share_reports());
+    tasks.spawn(links.clone().keep_described());
     for (shard, submitted) in node.shards().iter().zip(submitted) {
         tasks.spawn(node.clone().gather(Arc::clone(shard), submitted));
         tasks.spawn(node.clone().keep_grant(Arc::clone(shard)));
@@ -61,6 +64,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(transactions.clone().end_intents(Arc::clone(shard)));
         tasks.spawn(transactions.clone().forget_old(Arc::clone(shard)));
         tasks.spawn(transactions.clone().watch_locks(Arc::clone(shard)));
+        tasks.spawn(links.clone().index_automerge_ids(Arc::clone(shard)));
         if shard.id.get() > 0 {
             tasks.spawn(node.clone().carry_catalog(Arc::clone(shard)));
         }

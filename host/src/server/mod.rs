@@ -292,6 +292,7 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
         listen: options.node_address.clone(),
         bootstrap: options.bootstrap,
         serves_caches: options.tls.is_some() || options.http.exposure == Exposure::Local,
+        authority: options.tls.as_ref().map(|tls| tls.authority.clone()),
         shards: options.shards.unwrap_or_else(default_shards),
         thresholds: Thresholds::default(),
         reads: options.reads,

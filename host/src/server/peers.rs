@@ -232,7 +232,7 @@ impl PeerServer {
 
     async fn answer(&self, id: ShardId, request: Request) -> Response {
         let Some(shard) = self.node().shard(id) else { return Response::Failed(format!("there is no shard {id}")) };
-        let Services { node, documents, transactions, plugins, sync, archive, access, .. } = &self.services;
+        let Services { node, documents, transactions, plugins, sync, archive, access, links, .. } = &self.services;
         match request {
             // This node may have acknowledged a leader's lease before its restart, and the lease may not be over yet.
             Request::Vote(_) | Request::PreVote(_) if !node.may_vote() => {
@@ -281,6 +281,9 @@ impl PeerServer {
             }
             Request::Push(push, rights) => {
                 answer(sync.push_here(shard, &push, &rights).await, |done| Response::Pushed(Box::new(done)))
+            }
+            Request::Link(request) => {
+                answer(links.answer_here(shard, request).await, |done| Response::Link(Box::new(done)))
             }
             Request::Catalog(step) => {
                 answer(self.node().step_here(shard, step).await, |done| Response::Catalog(Box::new(done)))

@@ -74,6 +74,8 @@ pub struct Options {
     pub bootstrap: bool,
     /// Whether cache nodes may connect. They have all rights without a token.
     pub serves_caches: bool,
+    /// The file with the authority that signs the certificates of the nodes. Linked clusters learn it, to check them.
+    pub authority: Option<PathBuf>,
     /// Number of shards of a new cluster.
     pub shards: u16,
     pub thresholds: Thresholds,
@@ -238,8 +240,8 @@ pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running
     });
     let metrics = Metrics::new(node.log_counters());
     let documents = DocumentService::new(node, evaluator, live, options.retention.renewal);
-    let services =
-        Services::new(documents, options.audit, options.archive, options.answers, Arc::clone(&options.random));
+    let random = Arc::clone(&options.random);
+    let services = Services::new(documents, options.audit, options.archive, options.authority, options.answers, random);
     metrics.include(TransactionMetrics {
         documents: services.documents.clone(),
         transactions: services.transactions.clone(),

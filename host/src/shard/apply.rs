@@ -3,6 +3,7 @@
 //! cheap, and every record has a result.
 
 mod changes;
+mod links;
 
 use std::collections::BTreeSet;
 
@@ -11,11 +12,11 @@ use skerry_channel::push::reapplied::after;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::ids::ScnExhausted;
 use skerry_model::policy::EngineKind;
-use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, Scn, VersionId};
+use skerry_model::{ClusterId, CollectionId, DocumentKey, Epoch, PluginDigest, Scn, VersionId};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use self::changes::{ChangeInstaller, forget_answers};
-use super::catalog::Catalog;
+use super::catalog::{Catalog, CatalogStep};
 use super::format::Format;
 use super::intents::{Access, Intents, StandingIntents};
 use super::keys::change::StoredChanges;
@@ -27,7 +28,9 @@ use super::keys::{
     archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, plugin, reapplied,
     token, version, watermark,
 };
-use super::record::{Applied, DocumentEffect, Documents, Effect, MergeEffect, PushEffect, Record, VersionEffect};
+use super::record::{
+    Applied, DocumentEffect, Documents, Effect, MergeEffect, PushEffect, Record, SharedVersion, VersionEffect,
+};
 use super::transaction::IntentId;
 use super::{DocumentId, conflicts, read};
 use crate::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
@@ -52,7 +55,7 @@ pub struct Application {
     /// The new catalog, if the record changed it.
     pub catalog: Option<Catalog>,
     /// The cluster and its new timeline, if the record began one.
-    pub founded: Option<(skerry_model::ClusterId, skerry_model::Timeline)>,
+    pub founded: Option<(ClusterId, skerry_model::Timeline)>,
     pub conflicts: Conflicts,
     pub new_intents: Vec<(IntentId, StandingIntents)>,
     pub ended_intents: BTreeSet<IntentId>,
@@ -149,6 +152,10 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                 if known.format < Format::CONSOLE && next.format >= Format::CONSOLE {
                     conflicts::build_step(&mut batch, rows, &head::all())?;
                 }
+                if let CatalogStep::Edge { name, command } = step {
+                    links::steer_edge(&mut batch, rows, (name, *command), scn)?;
+                }
+                links::note_new_ids(&mut batch, known, &next, step);
                 catalog::write(&mut batch, &next, step, scn);
                 moved = Some(next);
             }
@@ -191,6 +198,8 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             let unindexed = conflicts::unindexed(rows)?;
             unindexed.map(|heads| conflicts::build_step(&mut batch, rows, &heads)).transpose()?.is_some()
         }
+        Effect::IndexAutomergeIds => links::index_ids(&mut batch, rows, known)?,
+        Effect::Pulled(effect) => links::install_pull(&mut batch, rows, effect)?,
         Effect::PluginChunk { digest, chunk, chunks, bytes } => {
             batch.put(plugin::chunk_key(*digest, *chunk), bytes.clone());
             if chunk + 1 == *chunks {
@@ -259,8 +268,9 @@ fn forget_feed(batch: &mut Batch, shard: ShardView<'_>, up_to: Scn) -> Result<Op
 /// Deletes a feed entry that nobody reads any more. If it says that a document was deleted, also deletes all that was
 /// left of the document. Returns the number of deleted rows.
 ///
-/// Something stays of four kinds of documents:
+/// Something stays of five kinds of documents:
 ///
+/// - A linked cluster may come back after any time, and must then hear of the delete.
 /// - A state shows which operations it contains only by their numbers, so a new document under the same key must go on
 ///   from the old one.
 /// - An Automerge client that created a document may send its whole copy again.
@@ -277,7 +287,8 @@ fn forget_entry(
     let Some((_, collection)) = known.collection_by_id(*id) else { return Ok(1) };
     let is_of_client = || collection.inbox.as_ref().is_some_and(|inbox| inbox.id_of(key).is_some());
     let has_intent = || intents.in_the_way(*id, key, Access::Read).next().is_some();
-    if known.engine(&collection.policy) == EngineKind::State || is_of_client() || has_intent() {
+    let is_state = known.engine(&collection.policy) == EngineKind::State;
+    if collection.shared().is_some() || is_state || is_of_client() || has_intent() {
         return Ok(1);
     }
     let head = read::head(rows, *id, key)?.filter(|head| head.version == version && !head.live);
@@ -287,7 +298,8 @@ fn forget_entry(
     if most.is_reached_by(&rows.scan(&changes, most, Direction::Forward)?) {
         return Ok(DOCUMENT_ROWS_FORGOTTEN);
     }
-    Ok(1 + forget_document(batch, header, rows, (*id, key, &head), usize::MAX)?)
+    let birthplace = header.cluster.map(|(cluster, _)| (cluster, *id));
+    Ok(1 + forget_document(batch, birthplace, rows, (*id, key, &head), usize::MAX)?)
 }
 
 /// Deletes the versions that were replaced between two SCNs. Nobody can see them any more: a reader sees the version
@@ -298,7 +310,7 @@ fn forget_versions(batch: &mut Batch, shard: ShardView<'_>, between: (Scn, Scn))
     for_each_entry(rows, between, |version, row| {
         let entry = feed::decode(row)?;
         let forgotten = if version.scn <= floor { forget_entry(batch, shard, version, &entry)? } else { 0 };
-        let feed::Entry { collection, key, epoch, previous, replaced, replaced_changes } = entry;
+        let feed::Entry { collection, key, epoch, previous, replaced, replaced_changes, .. } = entry;
         let Some(previous) = previous else { return Ok(forgotten) };
         // A reader of the feed needs only the newest change of each document.
         batch.delete(feed::key(previous));
@@ -343,10 +355,12 @@ fn forget_documents(
         heads = heads.starting_at(head::key(collection, first));
     }
     let heads = rows.scan(&heads, Limit::rows(left), Direction::Forward).map_err(read::Error::from)?;
+    let foreign = catalog::foreign_birth::<read::Error>(rows, collection)?.map(|birth| (birth.cluster, birth.id));
+    let birthplace = foreign.or(header.cluster.map(|(cluster, _)| (cluster, collection)));
     for (head_key, row) in heads {
         let (_, key) = head::decode_key(&head_key).map_err(read::Error::from)?;
         let head = head::decode(&row).map_err(read::Error::from)?;
-        left -= forget_document(batch, header, rows, (collection, &key, &head), left)?;
+        left -= forget_document(batch, birthplace, rows, (collection, &key, &head), left)?;
         if left == 0 {
             return Ok(());
         }
@@ -368,10 +382,10 @@ fn forget_epoch(batch: &mut Batch, rows: &dyn OrderedStore, end: VersionId, ende
 }
 
 /// Deletes at most `most` rows of a document, the head last. Returns their number. If it is less than `most`, nothing is
-/// left of the document.
+/// left of the document. Its Automerge ids follow from `birthplace`.
 fn forget_document(
     batch: &mut Batch,
-    header: &Header,
+    birthplace: Option<(ClusterId, CollectionId)>,
     rows: &dyn OrderedStore,
     (collection, key, head): (CollectionId, &DocumentKey, &Head),
     most: usize,
@@ -393,9 +407,9 @@ fn forget_document(
             range = range.behind(last, Direction::Forward);
         }
     }
-    if let Some((cluster, _)) = header.cluster {
+    if let Some((cluster, born_as)) = birthplace {
         for epoch in (0..=head.epoch.get()).map(Epoch::new) {
-            batch.delete(automerge::key(&AutomergeId::of(cluster, collection, None, key, epoch)));
+            batch.delete(automerge::key(&AutomergeId::of(cluster, born_as, None, key, epoch)));
         }
     }
     if head.conflicts > 0 {
@@ -556,7 +570,8 @@ fn install_document(batch: &mut Batch, effect: &DocumentEffect, head: Option<&He
             _ => 0,
         };
         let (collection, key) = (*collection, key.clone());
-        let entry = feed::Entry { collection, key, epoch, previous, replaced, replaced_changes };
+        let SharedVersion { received, revision } = made.shared;
+        let entry = feed::Entry { collection, key, epoch, previous, replaced, replaced_changes, received };
         batch.put(feed::key(id), feed::encode(&entry));
         epoch = stored.epoch;
         size_before = made.stored;
@@ -564,7 +579,7 @@ fn install_document(batch: &mut Batch, effect: &DocumentEffect, head: Option<&He
         if at + 1 == effect.versions.len() {
             let live = !matches!(made.body, version::StoredView::Deleted);
             let (stored, state) = (made.stored, state_before);
-            let newest = Head { version: id, epoch, live, conflicts: made.conflicts, stored, state };
+            let newest = Head { version: id, epoch, live, conflicts: made.conflicts, stored, state, revision };
             batch.put(head::key(effect.collection, &effect.key), head::encode(&newest));
         }
         previous = Some(id);
@@ -590,6 +605,7 @@ mod tests {
 
     fn version() -> VersionEffect {
         VersionEffect {
+            shared: SharedVersion::default(),
             origin: Origin::core(),
             time_ms: 0,
             body: StoredView::Deleted,

@@ -2,6 +2,9 @@
 //! have. Shard 0 logs each step. Every other shard logs the same steps in the same order, and evaluates requests under
 //! the version that it has reached.
 
+pub mod links;
+pub mod shared;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
@@ -12,10 +15,13 @@ use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::limits::{CATALOG_BYTES_MAX, COLLECTIONS_MAX};
 use skerry_model::policy::{EngineKind, Policy, World};
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, PluginDigest, PluginName};
+use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
-use super::format::Format;
+use self::links::{LinkStep, Links};
+use self::shared::{End, Sharing};
+use super::format::{Format, is_default};
 use super::raft::NodeAddress;
+use crate::limits::ENDED_COLLECTIONS_MAX;
 
 /// Latest versions of a plugin that are kept although no collection names them: the active one, and those to which it
 /// can be rolled back.
@@ -39,6 +45,9 @@ pub struct Catalog {
     /// What happens when too many writes wait for that store.
     #[serde(default)]
     pub when_full: WhenFull,
+    /// The clusters that are linked with this one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub links: Links,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
     #[serde(skip)]
@@ -107,6 +116,8 @@ pub struct Collection {
     pub settle: bool,
     /// Set if Automerge clients can create documents in this collection. It never changes.
     pub inbox: Option<Inbox>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sharing: Sharing,
 }
 
 /// About how many bytes a collection takes in the catalog that each edge stores.
@@ -127,6 +138,9 @@ pub struct Plugin {
     /// Set if the cluster itself has rolled back a version, until the next deployment.
     #[serde(default)]
     pub rolled_back: Option<RolledBack>,
+    /// Counts the deployments and rollbacks since this cluster was linked. Linked clusters take the highest revision.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revision: u64,
 }
 
 /// A deployed version of a plugin.
@@ -163,6 +177,9 @@ pub enum CatalogStep {
         text: Vec<String>,
         settle: bool,
         inbox: Option<Inbox>,
+        /// Whether linked clusters do not get the collection.
+        #[serde(default, skip_serializing_if = "is_default")]
+        local: bool,
     },
     /// Changes the policy of a collection, and whether its decided conflicts are written back.
     SetPolicy { name: CollectionName, policy: Policy, settle: bool },
@@ -192,6 +209,19 @@ pub enum CatalogStep {
     SetWhenFull(WhenFull),
     /// All nodes can read this format, so the cluster writes it from now on.
     RaiseFormat(Format),
+    /// Changes the links with other clusters, or takes an entry of their catalogs.
+    Links(LinkStep),
+    /// Steers an edge. The catalog stays the same, but every shard stores the decision.
+    Edge { name: Origin, command: EdgeCommand },
+}
+
+/// What an operator can decide about the replication with an edge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EdgeCommand {
+    Pause,
+    Resume,
+    Recopy,
+    Remove,
 }
 
 impl CatalogStep {
@@ -199,10 +229,13 @@ impl CatalogStep {
     #[must_use]
     pub const fn collection(&self) -> Option<&CollectionName> {
         match self {
-            Self::CreateCollection { name, .. } | Self::SetPolicy { name, .. } | Self::DeleteCollection { name } => {
-                Some(name)
-            }
+            Self::CreateCollection { name, .. }
+            | Self::SetPolicy { name, .. }
+            | Self::DeleteCollection { name }
+            | Self::Links(LinkStep::Collection { name, .. } | LinkStep::Delete { name, .. }) => Some(name),
             Self::ActivatePlugin { .. }
+            | Self::Links(_)
+            | Self::Edge { .. }
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
@@ -210,12 +243,20 @@ impl CatalogStep {
             | Self::RaiseFormat(_) => None,
         }
     }
+
+    /// Whether only a cluster with the format [`Format::LINKS`] may log the step.
+    #[must_use]
+    pub const fn needs_links_format(&self) -> bool {
+        matches!(self, Self::Links(_) | Self::Edge { .. } | Self::CreateCollection { local: true, .. })
+    }
 }
 
 /// Why a step is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("collection {name} already exists with policy {policy}; its template, text fields and inbox cannot change")]
+    #[error(
+        "collection {name} already exists with policy {policy}; its template, text fields, inbox and --local cannot change"
+    )]
     CollectionExists { name: CollectionName, policy: Policy },
     #[error("there is no collection {0}")]
     NoCollection(CollectionName),
@@ -260,6 +301,8 @@ pub enum Error {
     /// Only collections of the json engine have a template and text fields.
     #[error("collection {name} has policy {policy}, but template and text work only with lww, json and resolvers")]
     NoTemplate { name: CollectionName, policy: Policy },
+    #[error(transparent)]
+    Link(#[from] links::Error),
 }
 
 impl Catalog {
@@ -357,27 +400,20 @@ impl Catalog {
     /// [`Error`] says why the step is refused.
     pub fn check(&self, step: &CatalogStep) -> Result<bool, Error> {
         match step {
-            CatalogStep::CreateCollection { name, policy, template, text, settle, inbox } => {
+            CatalogStep::CreateCollection { name, policy, template, text, settle, inbox, local } => {
                 if let Some(known) = self.collections.get(name) {
                     let same_form = known.template == *template && known.text == *text && known.inbox == *inbox;
-                    let same = known.policy == *policy && same_form && known.settle == *settle;
+                    let same_place = (known.sharing == Sharing::Local) == *local;
+                    let same = known.policy == *policy && same_form && same_place && known.settle == *settle;
                     let (name, policy) = (name.clone(), known.policy.clone());
                     return if same { Ok(false) } else { Err(Error::CollectionExists { name, policy }) };
                 }
-                if self.collections.len() >= COLLECTIONS_MAX {
-                    return Err(Error::TooManyCollections);
-                }
-                let held = self.collections.values().map(|known| settings_bytes(known.template.as_ref(), &known.text));
-                let bytes = held.sum::<usize>() + settings_bytes(template.as_ref(), text);
-                if bytes > CATALOG_BYTES_MAX {
-                    return Err(Error::CatalogTooLarge { bytes });
+                if !local && self.links.ended.len() + self.collections.len() >= ENDED_COLLECTIONS_MAX {
+                    return Err(links::Error::TooManyEnded.into());
                 }
                 self.check_policy(policy)?;
-                if self.engine(policy) != EngineKind::Json && (template.is_some() || !text.is_empty()) {
-                    return Err(Error::NoTemplate { name: name.clone(), policy: policy.clone() });
-                }
+                self.check_new(name, policy, (template.as_ref(), text), inbox.as_ref())?;
                 self.check_settle(name, policy, *settle)?;
-                self.check_inbox(name, policy, inbox.as_ref())?;
                 Ok(true)
             }
             CatalogStep::SetPolicy { name, policy, settle } => {
@@ -389,21 +425,20 @@ impl Catalog {
                 }
                 self.check_settle(name, policy, *settle)?;
                 self.check_states(&known.policy, policy)?;
-                Ok(known.policy != *policy || known.settle != *settle)
+                let changes = known.policy != *policy || known.settle != *settle;
+                Ok(changes && self.links.check_home(name, known).map(|()| true)?)
             }
             CatalogStep::DeleteCollection { name } => {
-                if self.collections.contains_key(name) {
-                    Ok(true)
-                } else {
-                    Err(Error::NoCollection(name.clone()))
-                }
+                let known = self.collections.get(name).ok_or_else(|| Error::NoCollection(name.clone()))?;
+                Ok(self.links.check_home(name, known).map(|()| true)?)
             }
             CatalogStep::ActivatePlugin { name, world, version } => match self.plugins.get(name) {
                 Some(known) if known.world != *world => Err(Error::OtherWorld(name.clone())),
                 Some(known) => {
                     known.can_become(name, version)?;
                     let same = known.version(version.digest).is_some_and(|known| known.profile == version.profile);
-                    Ok(known.active != version.digest || !same)
+                    let changes = known.active != version.digest || !same;
+                    Ok(changes && self.check_plugin_home(name).map(|()| true)?)
                 }
                 None if self.plugins.len() >= PLUGINS_MAX => Err(Error::TooManyPlugins),
                 None => Ok(true),
@@ -412,13 +447,38 @@ impl Catalog {
                 let known = self.plugins.get(name).ok_or_else(|| Error::UnknownPlugin(name.clone()))?;
                 let missing = || Error::NoVersion { name: name.clone(), digest: *to };
                 known.can_become(name, known.version(*to).ok_or_else(missing)?)?;
+                self.check_plugin_home(name)?;
                 Ok(known.active == *from && from != to)
             }
             CatalogStep::Members(step) => self.members.check(step),
             CatalogStep::SetArchive(url) => Ok(self.archive != *url),
             CatalogStep::SetWhenFull(when_full) => Ok(self.when_full != *when_full),
             CatalogStep::RaiseFormat(format) => Ok(self.format < *format),
+            CatalogStep::Links(step) => self.check_link_step(step),
+            CatalogStep::Edge { .. } => Ok(true),
         }
+    }
+
+    /// Checks that there is room for one more collection, and that its form fits its policy.
+    fn check_new(
+        &self,
+        name: &CollectionName,
+        policy: &Policy,
+        (template, text): (Option<&View>, &[String]),
+        inbox: Option<&Inbox>,
+    ) -> Result<(), Error> {
+        if self.collections.len() >= COLLECTIONS_MAX {
+            return Err(Error::TooManyCollections);
+        }
+        let held = self.collections.values().map(|known| settings_bytes(known.template.as_ref(), &known.text));
+        let bytes = held.sum::<usize>() + settings_bytes(template, text);
+        if bytes > CATALOG_BYTES_MAX {
+            return Err(Error::CatalogTooLarge { bytes });
+        }
+        if self.engine(policy) != EngineKind::Json && (template.is_some() || !text.is_empty()) {
+            return Err(Error::NoTemplate { name: name.clone(), policy: policy.clone() });
+        }
+        self.check_inbox(name, policy, inbox)
     }
 
     /// Checks that the policy `to` can read the states that the policy `from` has written.
@@ -477,46 +537,56 @@ impl Catalog {
         let mut next = self.clone();
         next.version = self.version.next();
         match step {
-            CatalogStep::CreateCollection { name, policy, template, text, settle, inbox } => {
-                let id = CollectionId::new(u32::try_from(next.version.get()).unwrap_or(u32::MAX));
-                let (policy, template, text) = (policy.clone(), template.clone(), text.clone());
-                next.collections.entry(name.clone()).or_insert(Collection {
-                    id,
-                    policy,
-                    template,
-                    text,
-                    settle: *settle,
-                    inbox: inbox.clone(),
-                });
+            CatalogStep::CreateCollection { name, policy, template, text, settle, inbox, local } => {
+                let (policy, template, text, inbox) = (policy.clone(), template.clone(), text.clone(), inbox.clone());
+                let sharing = if *local { Sharing::Local } else { Sharing::Unlinked };
+                let mut new = Collection { id: next.new_id(), policy, template, text, settle: *settle, inbox, sharing };
+                new.sharing = next.links.sharing_of_new(&new);
+                next.collections.entry(name.clone()).or_insert(new);
             }
             CatalogStep::SetPolicy { name, policy, settle } => {
                 if let Some(collection) = next.collections.get_mut(name) {
                     collection.policy = policy.clone();
                     collection.settle = *settle;
+                    if let Sharing::Shared(shared) = &mut collection.sharing {
+                        shared.revision = shared.revision.saturating_add(1);
+                    }
                 }
             }
-            CatalogStep::DeleteCollection { name } => {
-                next.collections.remove(name);
-            }
+            CatalogStep::DeleteCollection { name } => next.delete_collection(name),
             CatalogStep::ActivatePlugin { name, world, version } => next.activate(name, *world, version.clone()),
             CatalogStep::RollBackPlugin { name, from, to, reason } => next.roll_back(name, *from, *to, reason.as_ref()),
             CatalogStep::Members(step) => next.members.take(step),
             CatalogStep::SetArchive(url) => next.archive.clone_from(url),
             CatalogStep::SetWhenFull(when_full) => next.when_full = *when_full,
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
+            CatalogStep::Links(step) => next.take_link_step(step),
+            CatalogStep::Edge { .. } => {}
         }
         next.forget_versions();
         next
     }
 
+    /// The id of a collection that is created by the step which leads to this version.
+    fn new_id(&self) -> CollectionId {
+        CollectionId::new(u32::try_from(self.version.get()).unwrap_or(u32::MAX))
+    }
+
+    fn delete_collection(&mut self, name: &CollectionName) {
+        if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
+            self.links.ended.insert(shared.birth, End::Deleted);
+        }
+    }
+
     fn activate(&mut self, name: &PluginName, world: World, version: PluginVersion) {
         let digest = version.digest;
-        let new = Plugin { world, active: digest, versions: Vec::new(), rolled_back: None };
+        let new = Plugin { world, active: digest, versions: Vec::new(), rolled_back: None, revision: 0 };
         let plugin = self.plugins.entry(name.clone()).or_insert(new);
         if plugin.world != world {
             return;
         }
         plugin.active = digest;
+        plugin.revision = plugin.revision.saturating_add(self.links.own.is_some().into());
         plugin.rolled_back = None;
         plugin.versions.retain(|known| known.digest != digest);
         plugin.versions.push(version);
@@ -528,6 +598,7 @@ impl Catalog {
             return;
         }
         plugin.active = to;
+        plugin.revision = plugin.revision.saturating_add(self.links.own.is_some().into());
         plugin.rolled_back = reason.map(|reason| RolledBack { digest: from, reason: reason.clone() });
         if let Some(version) = plugin.versions.iter_mut().find(|version| version.digest == from) {
             version.failed |= reason.is_some();
@@ -661,7 +732,15 @@ mod tests {
 
     fn create(name: &str, policy: &str) -> CatalogStep {
         let (name, policy) = (name.parse().unwrap(), policy.parse().unwrap());
-        CatalogStep::CreateCollection { name, policy, template: None, text: Vec::new(), settle: false, inbox: None }
+        CatalogStep::CreateCollection {
+            name,
+            policy,
+            template: None,
+            text: Vec::new(),
+            settle: false,
+            inbox: None,
+            local: false,
+        }
     }
 
     fn activate(digest: u8) -> CatalogStep {

@@ -138,7 +138,7 @@ mod tests {
         for number in 0..=2 * INDEXED_HEADS_STEP {
             let (version, epoch, stored) = (VersionId::ZERO, Epoch::new(0), StoredSize::default());
             let conflicts = u32::from(number % INDEXED_HEADS_STEP == 0);
-            let head = Head { version, epoch, live: true, conflicts, stored, state: stored };
+            let head = Head { revision: 0, version, epoch, live: true, conflicts, stored, state: stored };
             commit(&|batch| batch.put(head::key(collection, &key(number)), head::encode(&head)));
         }
         commit(&|batch| build_step(batch, &*rows, &head::all()).unwrap());

@@ -26,11 +26,13 @@ impl Format {
     pub const CONSOLE: Self = Self(9);
     /// Logs and rows have transactions and idempotency keys. The deletion of a collection names the key where it continues.
     pub const TRANSACTIONS: Self = Self(10);
+    /// Clusters can be linked, and operators can pause and remove edges.
+    pub const LINKS: Self = Self(11);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::TRANSACTIONS.0 + 1) } else { Self::TRANSACTIONS }
+        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::LINKS.0 + 1) } else { Self::LINKS }
     }
 
     /// Whether this program can read the format.
@@ -55,6 +57,11 @@ impl fmt::Display for Format {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
     }
+}
+
+/// Whether a new field may be left out. A row without it has the same bytes as in older formats.
+pub(crate) fn is_default<T: Default + PartialEq>(field: &T) -> bool {
+    *field == T::default()
 }
 
 /// The release that a node runs.

@@ -428,7 +428,8 @@ pub fn deltas_within(
     if Limit::bytes(bytes).is_reached_by(&found) { Ok(None) } else { decoded(&found).map(Some) }
 }
 
-fn decoded(rows: &[skerry_store::Row]) -> Result<Vec<Delta>, Error> {
+/// The deltas in rows of changes.
+pub(crate) fn decoded(rows: &[skerry_store::Row]) -> Result<Vec<Delta>, Error> {
     let mut deltas = Vec::with_capacity(rows.len());
     for (_, row) in rows {
         deltas.extend(change::decode(row)?.into_deltas());

@@ -24,8 +24,10 @@ use super::keys::audit::AuditEntry;
 use super::keys::change::StoredChanges;
 use super::keys::compact;
 use super::keys::edge::StoredEdge;
+use super::keys::feed::Received;
 use super::keys::head::StoredSize;
 use super::keys::horizon::Horizon;
+use super::keys::link::PullEffect;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
 use super::raft::Command;
@@ -80,6 +82,10 @@ pub enum Effect {
     ForgetFeed { up_to: Scn },
     /// The next documents are added to the index of conflicts, which is built after an upgrade.
     IndexConflicts,
+    /// The next documents of a collection get rows for their new Automerge ids. Linking two clusters can change these ids.
+    IndexAutomergeIds,
+    /// This cluster has pulled more of a linked one.
+    Pulled(Box<PullEffect>),
     /// A chunk of a plugin's component.
     PluginChunk {
         digest: PluginDigest,
@@ -151,6 +157,8 @@ impl Effect {
             | Self::ForgetDecisions(_)
             | Self::ForgetAnswers { .. }
             | Self::IndexConflicts
+            | Self::IndexAutomergeIds
+            | Self::Pulled(_)
             | Self::ForgetFeed { .. }
             | Self::PluginChunk { .. }
             | Self::Token { .. }
@@ -182,6 +190,8 @@ impl Effect {
             | Self::ForgetDecisions(_)
             | Self::ForgetAnswers { .. }
             | Self::IndexConflicts
+            | Self::IndexAutomergeIds
+            | Self::Pulled(_)
             | Self::ForgetFeed { .. }
             | Self::Archived { .. }
             | Self::Nothing => false,
@@ -236,6 +246,23 @@ pub struct VersionEffect {
     pub fallback: Option<String>,
     /// The merged changes. `None` in a strict collection.
     pub merge: Option<MergeEffect>,
+    #[serde(default, skip_serializing_if = "SharedVersion::is_unused")]
+    pub shared: SharedVersion,
+}
+
+/// What linked clusters need to know of a version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize_tuple, Deserialize_tuple)]
+pub struct SharedVersion {
+    /// Set if all its changes came from a linked cluster.
+    pub received: Option<Received>,
+    /// See [`Head::revision`](super::keys::head::Head::revision).
+    pub revision: u64,
+}
+
+impl SharedVersion {
+    fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The changes that a merge document took, and its version after them.
@@ -315,16 +342,20 @@ impl VersionEffect {
     }
 }
 
+impl DocumentEffect {
+    /// About how many bytes this takes in a record. The estimate is seldom too low.
+    #[must_use]
+    pub fn approximate_bytes(&self) -> usize {
+        FRAME + self.key.as_str().len() + self.versions.iter().map(VersionEffect::approximate_bytes).sum::<usize>()
+    }
+}
+
 impl Documents {
     /// About how many bytes this takes in a record. The estimate is seldom too low.
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
-        let document = |effect: &DocumentEffect| {
-            let versions = effect.versions.iter().map(VersionEffect::approximate_bytes);
-            FRAME + effect.key.as_str().len() + versions.sum::<usize>()
-        };
         let verdicts = self.push.iter().map(|push| FRAME + push.watermark.verdicts.len() * FRAME);
-        FRAME + self.documents.iter().map(document).sum::<usize>() + verdicts.sum::<usize>()
+        FRAME + self.documents.iter().map(DocumentEffect::approximate_bytes).sum::<usize>() + verdicts.sum::<usize>()
     }
 }
 
@@ -357,6 +388,8 @@ impl Record {
             | Effect::ForgetDecisions(_)
             | Effect::ForgetAnswers { .. }
             | Effect::IndexConflicts
+            | Effect::IndexAutomergeIds
+            | Effect::Pulled(_)
             | Effect::ForgetFeed { .. }
             | Effect::Token { .. }
             | Effect::Edge { .. }

@@ -55,7 +55,7 @@ impl SyncService {
         self.contacts.all()
     }
 
-    /// The latest contact of each edge with any node that answers, in the order of their names.
+    /// The latest contact of each edge with any node that answers, in the order of their names. Removed edges are left out.
     pub async fn contacts_of_all(&self) -> Vec<(Origin, Contact)> {
         let mut all = self.contacts();
         for (_, answer) in self.node.ask_others(Request::Contacts).await {
@@ -66,6 +66,9 @@ impl SyncService {
         // The latest contact comes first, and the others are dropped.
         all.sort_by(|(one, first), (other, second)| one.cmp(other).then(second.at_ms.cmp(&first.at_ms)));
         all.dedup_by(|(next, _), (name, _)| next == name);
+        // A failed read is logged where it happens.
+        let controls = self.controls().unwrap_or_default();
+        all.retain(|(name, _)| !controls.get(name).is_some_and(|control| control.is_removed));
         all
     }
 

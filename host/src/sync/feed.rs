@@ -69,7 +69,7 @@ impl Feed<'_> {
         self.has_all_after(*after)
     }
 
-    fn has_all_after(&self, after: VersionId) -> Result<bool, Error> {
+    pub(crate) fn has_all_after(&self, after: VersionId) -> Result<bool, Error> {
         // Compares with >, because an SCN can have several entries and the cursor may be between two of them.
         let floor = feed::floor::<Error>(self.rows)?;
         Ok(floor == Scn::ZERO || after.scn > floor)

@@ -2,7 +2,9 @@
 
 pub(crate) mod automerge;
 mod contacts;
+mod control;
 pub mod feed;
+mod lookup;
 mod push;
 pub(crate) mod retention;
 mod service;

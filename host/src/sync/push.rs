@@ -1,6 +1,6 @@
 //! Pushes of edges: evaluated on the shard's leader and proposed like writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_channel::change::Change;
@@ -10,23 +10,21 @@ use skerry_channel::push::receiver::{Judgement, judge};
 use skerry_channel::rights::{Right, Rights};
 use skerry_model::engine::json::operations;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{Origin, Secret, VersionId};
+use skerry_model::{Origin, Secret};
 
 use super::SyncService;
-use crate::documents::worker::{behind, panicked};
+use crate::documents::worker::panicked;
 use crate::evaluate::{
     ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
     judge_documents, storage_problem,
 };
 use crate::limits::{EVALUATION_THREADS, EVALUATIONS_MAX, PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
 use crate::node::Shard;
-use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::intents::Access;
 use crate::shard::read;
-use crate::shard::record::Documents;
 
 impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
@@ -118,9 +116,7 @@ impl SyncService {
                 self.node.local_read_index(shard).await?;
                 return Ok(PushStep::Answered(effect.fork(runs)));
             }
-            let newest = newest_positions(&documents);
-            if let Proposed::Installed(first) = self.node.propose_documents(shard, documents).await? {
-                self.park(shard, working_documents, &newest, first);
+            if self.documents.install(shard, documents, working_documents).await? {
                 return completed(effect.watermark.judged());
             }
         }
@@ -205,24 +201,6 @@ impl SyncService {
         }
         Ok(judged)
     }
-
-    /// Keeps the documents of an installed push in memory, under their new versions.
-    fn park(
-        &self,
-        shard: &Shard,
-        working_documents: Vec<WorkingDocument>,
-        newest: &BTreeMap<DocumentId, u32>,
-        first: VersionId,
-    ) {
-        for working in working_documents {
-            let place = working.place();
-            let made = newest.get(&place).map(|&position| behind(first, position));
-            let version = made.or_else(|| working.head().map(|head| head.version));
-            if let (Some(version), Some(document)) = (version, working.into_merge()) {
-                self.documents.keep_live(shard.id, place, version, document);
-            }
-        }
-    }
 }
 
 /// Refuses the changes that their sender has no right to make.
@@ -263,14 +241,4 @@ fn parts(documents: ByDocument) -> Vec<ByDocument> {
 fn push_place(push: &Push) -> DocumentId {
     let key = format!("{}/{}", push.shard, push.replica);
     (skerry_model::CollectionId::new(0), key.parse().expect("a replica id and a number are a valid key"))
-}
-
-/// For each document, the position of its newest version among all versions that the push creates.
-fn newest_positions(documents: &Documents) -> BTreeMap<DocumentId, u32> {
-    let mut made = 0;
-    let newest = documents.documents.iter().map(|effect| {
-        made += u32::try_from(effect.versions.len()).expect("a record has few versions");
-        ((effect.collection, effect.key.clone()), made - 1)
-    });
-    newest.collect()
 }

@@ -10,8 +10,8 @@ use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PULL_BYTES_MIN, PULL_WAIT_MS_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    self, Answer, ChainProgress, Hello, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Pulled, Push, Refusal, Restored, Welcome,
-    newest_protocol,
+    self, Answer, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Pulled, Push,
+    Refusal, Restored, Welcome, newest_protocol,
 };
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::push::receiver::Watermark;
@@ -59,13 +59,18 @@ impl SyncService {
     ) -> Result<(Answer, Option<Reserved>), Problem> {
         let (message::Request::Hello(Hello { replica, .. })
         | message::Request::Push(Push { replica, .. })
-        | message::Request::Pull(Pull { replica, .. })) = &request;
+        | message::Request::Pull(Pull { replica, .. })
+        | message::Request::Lookup(Lookup { replica, .. })) = &request;
         self.check_name(replica, sender)?;
         if *replica == Origin::core() {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
+        self.admit(replica)?;
         match request {
+            message::Request::Lookup(lookup) => {
+                Ok((Answer::Contained(self.look_up(lookup, &sender.rights).await?), None))
+            }
             message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, &sender.rights).await?, None)),
             message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
             message::Request::Pull(pull) => {
@@ -84,7 +89,7 @@ impl SyncService {
         let signer = match &sender.proof {
             Proof::Edge(proof) if proof.name == *replica => return Ok(()),
             Proof::Edge(proof) => Some(&proof.name),
-            Proof::Token(_) | Proof::Session { token: Some(_), .. } => None,
+            Proof::Token(_) | Proof::Cluster(_) | Proof::Session { token: Some(_), .. } => None,
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => return Ok(()),
         };
         let is_enrolled = |name: &Origin| {
@@ -116,7 +121,11 @@ impl SyncService {
         let restored = match hello.timeline {
             Some(known) if known != founding.timeline => {
                 let confirmed = self.taken(&hello.replica).await?;
-                Some(Restored { replay: founding.replay_edges, confirmed })
+                // This node may only now have applied the steps of the restore.
+                self.admit(&hello.replica)?;
+                let (links, replay) = (&self.node.catalog_shard().state.catalog().links, founding.replay_edges);
+                let linked = links.own.map(|_| LinkedRestore { replay });
+                Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }
             Some(_) | None => None,
         };
@@ -214,6 +223,12 @@ impl SyncService {
         self.catch_up_for_copies(&pull.cursors).await?;
         let cursors = pull.cursors.clone();
         let (mut pulled, reserved) = self.poll(&mut pull).await?;
+        // Checked after the poll, because its batches may lead past the command. The command itself ends a poll.
+        self.admit(&pull.replica)?;
+        let too_old = self.before_recopy(&pull.replica, &cursors)?;
+        if !too_old.is_empty() {
+            return Ok((Pulled { too_old, ..Pulled::nothing(timeline) }, None));
+        }
         begin_at(&mut pulled, cursors, pull.cursors);
         Ok((pulled, reserved))
     }

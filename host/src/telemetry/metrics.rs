@@ -21,10 +21,12 @@ use skerry_model::{Origin, Scn};
 use skerry_store::{LATENCY_BUCKETS, LogWriterCounters};
 
 use super::census::Census;
+use super::links::LinkMetrics;
 use crate::archive::ArchiveService;
 use crate::consensus::network::message::Contact;
 use crate::documents::DocumentService;
 use crate::limits::EDGES_SHOWN_MAX;
+use crate::links::LinkService;
 use crate::node::Node;
 use crate::node::grants::GrantCounts;
 use crate::node::propose::ProposalCounts;
@@ -58,6 +60,7 @@ struct Inner {
     plugins: PluginCounters,
     sync: SyncCounters,
     edges: EdgeGauges,
+    links: LinkMetrics,
     census: Census,
 }
 
@@ -273,14 +276,16 @@ impl Metrics {
         registry.register("replicas", "Edges that asked a running node for changes", edges.known.clone());
         let behind = "Edges that lack a change which is older than this number of seconds";
         registry.register("replicas_behind", behind, edges.behind.clone());
-        let lag = "Age of the oldest change that an edge lacks, for the edges that are furthest behind";
-        registry.register("replica_lag_seconds", lag, edges.lag.clone());
+        let lag =
+            "Age of the oldest change that a replica lacks, for linked clusters and the edges that are furthest behind";
+        registry.register("replica_behind_seconds", lag, edges.lag.clone());
         let silent = "Time since an edge last asked for changes, for the edges that are furthest behind";
         registry.register("replica_silent_seconds", silent, edges.silent.clone());
         let unsent = "Changes that an edge had not sent yet at its last contact, for the edges with most of them";
         registry.register("replica_unsent", unsent, edges.unsent.clone());
         let stranded = "Refused changes that waited for a decision at an edge at its last contact, for the edges with most of them";
         registry.register("replica_stranded", stranded, edges.stranded.clone());
+        let links = LinkMetrics::new(&mut registry);
         let census = Census::new(&mut registry);
         let registry = Mutex::new(registry);
         let inner = Inner {
@@ -299,6 +304,7 @@ impl Metrics {
             plugins,
             sync,
             edges,
+            links,
             census,
         };
         Self(Arc::new(inner))
@@ -364,8 +370,8 @@ impl Metrics {
         documents: &DocumentService,
         plugins: &PluginService,
         archive: &ArchiveService,
-        sync: &SyncService,
-        edges: &[(Origin, Contact)],
+        (sync, edges): (&SyncService, &[(Origin, Contact)]),
+        links: &LinkService,
     ) -> String {
         let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         for shard in node.shards() {
@@ -404,6 +410,12 @@ impl Metrics {
         // Locked before `count`, so that two concurrent requests do not add the same difference twice.
         let registry = self.0.registry.lock();
         self.0.edges.show(sync, edges, node.clock().now_ms());
+        // A failed read is logged where it happens.
+        let clusters = links.describe_all().unwrap_or_default();
+        for (name, lag_ms) in clusters.iter().filter_map(|cluster| Some((&cluster.name, cluster.lag_ms?))) {
+            self.0.edges.lag.get_or_create(&EdgeLabels { replica: name.to_string() }).set(number(lag_ms / 1_000));
+        }
+        self.0.links.show(links.counts(), &clusters);
         self.0.plugins.count(plugins);
         self.0.reads.count(node);
         self.count_proposals(node);

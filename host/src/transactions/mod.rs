@@ -62,14 +62,13 @@ use parking_lot::Mutex;
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
 use self::deadlocks::Detector;
 use self::open::OpenTransactions;
 use crate::consensus::network::message::{Request, Response};
 use crate::consensus::network::transaction::{TransactionReply, TransactionRequest};
 use crate::documents::DocumentService;
-use crate::limits::{ATTEMPTS_BYTES_MAX, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::limits::{ATTEMPTS_BYTES_MAX, PROPOSAL_TIMEOUT};
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::format::Format;
@@ -172,16 +171,7 @@ impl TransactionService {
 
     /// Waits until the cluster writes a format that has transactions. A new cluster does so once all its nodes have met.
     async fn await_format(&self) -> Result<(), Problem> {
-        let has_format = |shard: &Shard| shard.state.catalog().format >= Format::TRANSACTIONS;
-        for shard in self.0.node.shards().iter().filter(|shard| !has_format(shard)) {
-            let mut progress = shard.state.watch();
-            if !matches!(timeout(READ_TIMEOUT, progress.wait_for(|_| has_format(shard))).await, Ok(Ok(_))) {
-                let detail = "transactions and idempotency keys work once all nodes have run this release at the same \
-                              time: upgrade, start or remove the other nodes";
-                return Err(Problem::unavailable(Outcome::NotProposed, detail));
-            }
-        }
-        Ok(())
+        self.0.node.await_format(Format::TRANSACTIONS, "transactions and idempotency keys").await
     }
 }
 

@@ -191,5 +191,6 @@ fn name_of(sender: &Principal) -> Arc<str> {
             format!("token {}", hex::encode(id.as_bytes())).into()
         }
         Proof::Edge(edge) => format!("edge {}", edge.name).into(),
+        Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
     }
 }

@@ -23,7 +23,7 @@ use skerry_channel::rights::{Right, Rights};
 use skerry_channel::subscription::Entry;
 use skerry_channel::token::{TokenHash, TokenId};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{CollectionName, Origin, PublicKey};
+use skerry_model::{ClusterId, CollectionName, Origin, PublicKey};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -55,6 +55,8 @@ pub enum Proof {
     Token(TokenId),
     /// With the key of an edge.
     Edge(EdgeProof),
+    /// With the key of a linked cluster.
+    Cluster(ClusterId),
     /// With a session of the console.
     Session {
         /// The token whose rights the session has. `None` for the operator.

@@ -41,6 +41,25 @@ pub struct CollectionSpec {
     /// in a cluster can have an inbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inbox: Option<Inbox>,
+    /// Whether the collection stays in this cluster. Otherwise it is shared with all linked clusters. It never changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
+}
+
+/// Body of `PUT /v1/collections/{c}/home`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewHome {
+    /// The name of the linked cluster that decides about the collection from now on.
+    pub home: Origin,
+}
+
+/// Body of `PUT /v1/cluster/name`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterName {
+    /// The name under which linked clusters list this one.
+    pub name: Origin,
 }
 
 /// Body of `POST /v1/collections/{c}/documents/{key}/conflicts`: how to settle open conflicts.
@@ -88,6 +107,9 @@ pub struct Collection {
     /// The kind of that plugin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub world: Option<World>,
+    /// The cluster that decides about the collection. `None` unless it is shared with linked clusters, and at an edge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<Origin>,
 }
 
 /// Answer of `GET /v1/collections`.
@@ -246,28 +268,165 @@ pub struct Replicas {
     pub replicas: Vec<Replica>,
 }
 
-/// What the core knows of an edge.
+/// A node, an edge or a linked cluster, as `GET /v1/replicas` lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Replica {
-    /// The name of the edge.
+    /// Its name. That of a node is `node-` and its id.
     pub name: Origin,
-    /// When it was enrolled, in milliseconds since 1970. `None` if it has no key.
+    /// What kind of replica it is.
+    #[serde(default)]
+    pub kind: ReplicaKind,
+    /// How it is doing.
+    #[serde(default)]
+    pub state: ReplicaState,
+    /// When an edge was enrolled, in milliseconds since 1970. `None` if it has no key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolled: Option<i64>,
-    /// What it may do, if it was enrolled.
+    /// What an edge may do, if it was enrolled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may: Option<Vec<Right>>,
-    /// Whether the core refuses it.
+    /// Whether the core refuses the key of an edge.
     pub blocked: bool,
-    /// When it last asked a node for changes, in milliseconds since 1970. `None` if no node remembers.
+    /// When a node last heard of it, in milliseconds since 1970. `None` if no node remembers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_contact: Option<i64>,
-    /// The age of the oldest change that it has not got yet, in milliseconds. `None` while it copies documents.
+    /// The age of the oldest change that it has not got yet, in milliseconds. `None` while it copies documents, and for a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
-    /// What it said about itself.
+    /// How many log entries a node lacks, or how many changes a linked cluster lacks, counted up to 10,000 for each shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_changes: Option<u64>,
+    /// The version of Skerry that a node or a linked cluster runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
+    /// What is wrong and what a person can do, one sentence for each matter.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<String>,
+    /// Only for a linked cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Link>,
+    /// What an edge said about itself.
     #[serde(flatten)]
     pub report: Option<Report>,
+}
+
+impl Replica {
+    /// A replica of which nothing else is known.
+    #[must_use]
+    pub const fn new(name: Origin, kind: ReplicaKind, state: ReplicaState) -> Self {
+        Self {
+            name,
+            kind,
+            state,
+            enrolled: None,
+            may: None,
+            blocked: false,
+            last_contact: None,
+            lag_ms: None,
+            lag_changes: None,
+            release: None,
+            advice: Vec::new(),
+            link: None,
+            report: None,
+        }
+    }
+}
+
+/// The kind of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReplicaKind {
+    /// A core node that votes in all shards.
+    Voter,
+    /// A core node that does not vote in all shards yet.
+    Learner,
+    /// A linked cluster.
+    Cluster,
+    /// An edge.
+    #[default]
+    Edge,
+}
+
+/// How a replica is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReplicaState {
+    /// It has all changes except the very latest ones.
+    Current,
+    /// It is in contact, but lacks older changes.
+    Behind,
+    /// It copies or compares all documents.
+    Copying,
+    /// No node has heard of it lately.
+    #[default]
+    Silent,
+    /// It is in contact, but some documents cannot be merged, here or there.
+    Holding,
+    /// An operator has paused the replication. A paused node only gives up leadership.
+    Paused,
+    /// The core refuses its key.
+    Blocked,
+}
+
+impl std::fmt::Display for ReplicaKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl std::fmt::Display for ReplicaState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The link with another cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Link {
+    /// The id of the other cluster.
+    pub id: ClusterId,
+    /// The URLs at which this cluster connects to it. Empty if the other cluster connects.
+    pub connects_to: Vec<String>,
+    /// How far its clock is ahead of this cluster's, in milliseconds. `None` before the first contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
+    /// The collections whose home it is.
+    pub home_of: Vec<CollectionName>,
+    /// For each shard of this cluster, how many changes it lacks. `None` while it compares the shard.
+    pub lag_by_shard: Vec<Option<u64>>,
+    /// How many of its documents and collections cannot be merged here.
+    pub held: u64,
+    /// The first of them.
+    pub first_held: Vec<HeldDocument>,
+}
+
+/// A document of a linked cluster that cannot be merged here at the moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HeldDocument {
+    /// The collection.
+    pub collection: CollectionName,
+    /// The key. `None` if the whole collection is held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<DocumentKey>,
+    /// Why it cannot be merged, in one sentence.
+    pub reason: String,
+}
+
+/// Body of `POST /v1/replicas`: the cluster to link.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewLink {
+    /// The base URLs of its nodes, or of a proxy before them.
+    pub urls: Vec<String>,
+    /// One of its tokens with the right `peer`, if it asks for tokens. It is used once, and not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The authority that signs its certificates, as PEM text. `None` for the public authorities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority: Option<String>,
+    /// Whether a cluster that was removed may be linked again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub again: bool,
 }
 
 /// Answer of `GET /v1/tokens`.
@@ -431,6 +590,9 @@ pub struct Plugins {
 /// Answer of `GET /v1/cluster`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Cluster {
+    /// The name under which linked clusters list this one. `None` until it is named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Origin>,
     /// The id of the cluster.
     pub cluster: ClusterId,
     /// The timeline of the cluster: its line of history, which is a new one after a recovery.

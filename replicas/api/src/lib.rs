@@ -45,4 +45,6 @@ pub mod serve;
 #[cfg(feature = "http")]
 pub mod transactions;
 #[cfg(feature = "http")]
+pub mod wait;
+#[cfg(feature = "http")]
 pub mod wire;

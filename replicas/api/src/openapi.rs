@@ -116,6 +116,7 @@ impl OpenApi {
             Ok(Needed::Some(_) | Needed::Right(Right::Read(_))) => &["read"],
             Ok(Needed::Right(Right::Write(_))) => &["write"],
             Ok(Needed::Right(Right::Monitor)) => &["monitor"],
+            Ok(Needed::Right(Right::Peer)) => &["peer"],
             Ok(Needed::Right(Right::Admin)) | Err(_) => &["admin"],
         };
         if self.is_open { json!([{}, { "token": roles }]) } else { json!([{ "token": roles }]) }

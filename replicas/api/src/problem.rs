@@ -66,7 +66,7 @@ pub const fn status(kind: ProblemKind) -> u16 {
         ProblemKind::Refused | ProblemKind::KeyReused => 422,
         ProblemKind::Overloaded | ProblemKind::Locked => 429,
         ProblemKind::Internal => 500,
-        ProblemKind::Unavailable => 503,
+        ProblemKind::Unavailable | ProblemKind::Paused => 503,
         ProblemKind::DiskFull => 507,
     }
 }
@@ -85,7 +85,7 @@ pub const fn title(kind: ProblemKind) -> &'static str {
         ProblemKind::DocumentNotFound => "No such document",
         ProblemKind::PluginNotFound => "No such plugin",
         ProblemKind::StrandedNotFound => "No such stranded change",
-        ProblemKind::ReplicaNotFound => "No such edge",
+        ProblemKind::ReplicaNotFound => "No such replica",
         ProblemKind::RouteNotFound => "No such route",
         ProblemKind::MethodNotAllowed => "The route does not support this method",
         ProblemKind::CollectionExists => "The collection already exists with other settings",
@@ -106,6 +106,7 @@ pub const fn title(kind: ProblemKind) -> &'static str {
         ProblemKind::Overloaded => "Too many requests",
         ProblemKind::Internal => "A bug in Skerry",
         ProblemKind::Unavailable => "Currently not possible",
+        ProblemKind::Paused => "The replication is paused",
         ProblemKind::DiskFull => "The disk is full",
     }
 }

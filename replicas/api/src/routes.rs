@@ -28,7 +28,7 @@ use skerry_model::{CollectionName, document};
 use crate::access::Principal;
 use crate::bodies::Settle;
 use crate::documents::{DocumentReader, Documents};
-use crate::extract::{AtDocument, Body, Format, Named, NoParameters, Parameters, Parsed};
+use crate::extract::{AtDocument, Body, Format, Named, Parameters, Parsed};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, PAGE_BYTES_MAX};
 use crate::memory::{ANSWERS, Reserved};
 use crate::openapi::{OpenApi, Operation};
@@ -36,27 +36,29 @@ use crate::problem::ProblemResponse;
 use crate::transactions::bodies::base_version;
 use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, idempotency_key};
 use crate::transactions::{self, MaybeTransactions, Transactions};
+use crate::wait::{LinkedClusters, MaybeClusters, Wait, WaitParameters};
 use crate::wire::{PageBody, WrittenBody, headers, media};
 use crate::{conditions, respond};
 
 /// The document routes of a server without transactions. After merging them with other routes, call
 /// [`with_problem_fallbacks`] on the result.
 pub fn documents<D: Documents>(documents: D) -> Router {
-    routes(documents, MaybeTransactions(None))
+    routes(documents, MaybeTransactions(None), MaybeClusters(None))
 }
 
-/// Like [`documents`], for a server with transactions.
-pub fn documents_and_transactions<D: Documents>(documents: D, transactions: impl Transactions) -> Router {
-    routes(documents, MaybeTransactions(Some(Arc::new(transactions))))
+/// Like [`documents`], for a core node, which has transactions and may have linked clusters.
+pub fn of_core<D: Documents>(documents: D, transactions: impl Transactions, clusters: impl LinkedClusters) -> Router {
+    routes(documents, MaybeTransactions(Some(Arc::new(transactions))), MaybeClusters(Some(Arc::new(clusters))))
 }
 
 /// The services behind the document routes.
 struct Served<D> {
     documents: D,
     transactions: MaybeTransactions,
+    clusters: MaybeClusters,
 }
 
-fn routes<D: Documents>(documents: D, transactions: MaybeTransactions) -> Router {
+fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters: MaybeClusters) -> Router {
     let document =
         get(get_document::<D>).put(put_document::<D>).patch(patch_document::<D>).delete(delete_document::<D>);
     Router::new()
@@ -65,8 +67,8 @@ fn routes<D: Documents>(documents: D, transactions: MaybeTransactions) -> Router
         .route(CONFLICTS, get(conflicts::<D>).post(settle::<D>))
         .route(OPERATIONS, post(operate::<D>))
         .layer(DefaultBodyLimit::max(DOCUMENT_BODY_BYTES_MAX))
-        .with_state(Arc::new(Served { documents, transactions: transactions.clone() }))
-        .merge(transactions::routes::routes(transactions))
+        .with_state(Arc::new(Served { documents, transactions: transactions.clone(), clusters: clusters.clone() }))
+        .merge(transactions::routes::routes(transactions, clusters))
 }
 
 /// The path of a document.
@@ -117,7 +119,7 @@ pub fn describe_routes(api: &mut OpenApi) {
     conflicts.problems(&[ProblemKind::DocumentNotFound, ProblemKind::Refused, ProblemKind::HistoryFull]);
     conflicts.answers::<Conflicts>(200).answers_as(200, media::CBOR);
     let mut settle = api.post(CONFLICTS, "Settles open conflicts of a document");
-    settle.takes::<Settle>().takes_as(media::CBOR);
+    settle.query::<WaitParameters>().takes::<Settle>().takes_as(media::CBOR);
     written(settle);
     transactions::routes::describe_routes(api);
 }
@@ -136,7 +138,8 @@ const VERSION: [(&str, &str); 5] = [
 
 /// `GET` for [`DOCUMENT`] alone, for a server that lets another one answer all other requests.
 pub fn document_read<R: DocumentReader>(reader: R) -> MethodRouter {
-    get(get_document::<R>).with_state(Arc::new(Served { documents: reader, transactions: MaybeTransactions(None) }))
+    let served = Served { documents: reader, transactions: MaybeTransactions(None), clusters: MaybeClusters(None) };
+    get(get_document::<R>).with_state(Arc::new(served))
 }
 
 /// Whether a request for [`DOCUMENT`] belongs to a transaction or names `Skerry-Scn`. [`document_read`] cannot answer it.
@@ -230,6 +233,7 @@ struct WriteParameters {
     base: Option<String>,
     /// The id of a transaction in several requests.
     transaction: Option<String>,
+    wait: Option<Wait>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -344,7 +348,7 @@ async fn operate<D: Documents>(
 
 /// Writes under the conditions of the request. The conditions are parsed before the body.
 async fn write<D: Documents>(
-    Served { documents, transactions }: &Served<D>,
+    Served { documents, transactions, clusters }: &Served<D>,
     sender: Sender,
     at: Address,
     parameters: WriteParameters,
@@ -354,6 +358,11 @@ async fn write<D: Documents>(
     let conditions = conditions::parse(headers)?;
     let (write, _until_answered) = wanted.await?;
     let request = WriteRequest { write, base: parameters.base.as_deref().map(base_version).transpose()?, conditions };
+    if parameters.transaction.is_some() && parameters.wait.is_some() {
+        let detail = "a write in a transaction takes no parameter wait: give it to the commit";
+        return Err(Problem::new(ProblemKind::Malformed, detail).into());
+    }
+    let waiter = clusters.prepare(parameters.wait, [&at]).await?;
     let written = match (parameters.transaction, idempotency_key(headers)?) {
         (None, None) => documents.write(at, request).await?,
         (None, key @ Some(_)) => {
@@ -366,6 +375,7 @@ async fn write<D: Documents>(
             return Err(Problem::new(ProblemKind::Malformed, detail).into());
         }
     };
+    waiter.wait().await?;
     respond::written(&written, Format::wanted(headers, DOCUMENT_FORMATS))
 }
 
@@ -391,7 +401,7 @@ async fn conflicts<D: Documents>(
 async fn settle<D: Documents>(
     State(served): State<Arc<Served<D>>>,
     AtDocument(at): AtDocument,
-    Parameters(NoParameters {}): Parameters<NoParameters>,
+    Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ProblemResponse> {
@@ -432,8 +442,10 @@ async fn settle<D: Documents>(
         if open.conflicts.iter().filter(|open| open.by_plugin).all(is_kept) { open.notes } else { BTreeMap::new() };
     let settlement = Settlement { conflicts, notes };
     let conditions = Conditions { if_match: Some(Match::Tags(vec![open.etag])), if_none_match: None };
+    let waiter = served.clusters.prepare(wait, [&at]).await?;
     let written =
         documents.write(at, WriteRequest { conditions, ..WriteRequest::new(Write::Settle(settlement)) }).await?;
+    waiter.wait().await?;
     respond::written(&written, Format::wanted(&headers, DOCUMENT_FORMATS))
 }
 

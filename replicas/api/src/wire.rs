@@ -71,6 +71,12 @@ impl From<&Problem> for ProblemBody {
     }
 }
 
+/// The problem in the body of an answer. `None` if the body is no problem document of Skerry.
+#[must_use]
+pub fn problem_in(body: &[u8]) -> Option<Problem> {
+    serde_json::from_slice::<ProblemBody>(body).ok()?.into_problem()
+}
+
 impl ProblemBody {
     /// `None` when the type is not one of the problem types of Skerry.
     pub(crate) fn into_problem(self) -> Option<Problem> {

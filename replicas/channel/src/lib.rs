@@ -13,6 +13,7 @@ pub mod frame;
 mod golden;
 pub mod limits;
 pub mod message;
+pub mod pace;
 pub mod patch;
 pub mod pull;
 pub mod push;

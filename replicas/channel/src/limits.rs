@@ -53,6 +53,16 @@ pub const RUNS_MAX: usize = 8;
 pub const INCARNATIONS_AHEAD_MAX: u32 = 1 << 20;
 /// The text of one refusal.
 pub const REFUSAL_CHARS_MAX: usize = 500;
+/// Changes in one lookup. The core may have to load a document for each.
+pub const LOOKUP_CHANGES_MAX: usize = 250;
+/// The first size of messages, in bytes, while the speed of the connection is unknown.
+pub const PACE_BYTES_FIRST: usize = 32 << 10;
+/// The smallest size of messages on a slow connection, in bytes.
+pub const PACE_BYTES_MIN: usize = 4 << 10;
+/// After a faster message, the next ones are larger.
+pub const PACE_QUICK: Duration = Duration::from_secs(3);
+/// After a slower message, the next ones are smaller.
+pub const PACE_SLOW: Duration = Duration::from_secs(10);
 
 /// The length of a name in a message of automerge-repo's protocol.
 pub const CLIENT_NAME_CHARS_MAX: usize = 200;

@@ -11,6 +11,7 @@ use skerry_model::document::View;
 use skerry_model::engine::{Delta, Version};
 use skerry_model::limits::{COLLECTIONS_MAX, TEXT_FIELDS_MAX};
 use skerry_model::policy::{Policy, World};
+use skerry_model::request::Address;
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, CollectionName, DocumentKey, Epoch, Incarnation, Nonce, Origin,
     PluginDigest, Secret, ShardId, Timeline, VersionId,
@@ -19,8 +20,8 @@ use skerry_model::{
 use crate::bounded;
 use crate::change::{Chain, ChainMark};
 use crate::limits::{
-    DELTAS_MAX, MANIFEST_ENTRIES_MAX, PULL_BYTES_MIN, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX, PUSH_CHANGES_MAX,
-    RUNS_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
+    DELTAS_MAX, LOOKUP_CHANGES_MAX, MANIFEST_ENTRIES_MAX, PULL_BYTES_MIN, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX,
+    PUSH_CHANGES_MAX, RUNS_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
 };
 use crate::patch::Patch;
 use crate::pull::{Cursor, Position};
@@ -51,6 +52,7 @@ pub enum Request {
     Hello(Hello),
     Push(Push),
     Pull(Pull),
+    Lookup(Lookup),
 }
 
 /// A message from the core to an edge.
@@ -59,6 +61,8 @@ pub enum Answer {
     Welcome(Welcome),
     Pushed(Pushed),
     Pulled(Pulled),
+    /// For each change of a [`Lookup`], whether its document contains it.
+    Contained(#[serde(deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>")] Vec<bool>),
     /// The core rejects the request and has changed nothing. The text says what to do.
     Refused(Refusal),
 }
@@ -129,6 +133,28 @@ pub struct Restored {
     /// changes of it.
     #[serde(deserialize_with = "bounded::list::<SHARDS_MAX, _, _>")]
     pub confirmed: Vec<Option<ChainProgress>>,
+    /// Set if the core is linked with other clusters. They may have brought changes back that `confirmed` lacks, so the edge
+    /// must send a [`Lookup`] first. `replay` is `false` then, so that an older edge does not apply such a change twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub linked: Option<LinkedRestore>,
+}
+
+/// What an edge does after its [`Lookup`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkedRestore {
+    /// Replaces [`Restored::replay`].
+    pub replay: bool,
+}
+
+/// Asks a restored core which of an edge's changes its documents contain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lookup {
+    pub replica: Origin,
+    /// The timeline of the restored core.
+    pub timeline: Timeline,
+    /// Each change as its document, and a version that the document includes exactly if it contains the change.
+    #[serde(deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>")]
+    pub changes: Vec<(Address, Version)>,
 }
 
 /// How far the core has come with an edge's chain in one shard. It repeats the verdicts on the last batch, because the

@@ -11,10 +11,10 @@ use skerry_model::{CollectionName, DocumentKey};
 use crate::limits::RIGHTS_MAX;
 use crate::subscription::{BadEntry, Entry, Subscription};
 
-/// One right, written as `read`, `read:items`, `write:orders/eu-`, `monitor` or `admin`.
+/// One right, written as `read`, `read:items`, `write:orders/eu-`, `monitor`, `peer` or `admin`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
-#[schemars(extend("pattern" = "^(monitor|admin|(read|write)(:[a-z0-9][a-z0-9._-]*(/.*)?)?)$"))]
+#[schemars(extend("pattern" = "^(monitor|peer|admin|(read|write)(:[a-z0-9][a-z0-9._-]*(/.*)?)?)$"))]
 pub enum Right {
     /// To read documents, their conflicts, history and changes: everywhere, or in one part.
     Read(Option<Entry>),
@@ -22,6 +22,8 @@ pub enum Right {
     Write(Option<Entry>),
     /// To read metrics and the state of the cluster.
     Monitor,
+    /// To link another cluster to this one. That cluster then reads and writes all shared collections, in anybody's name.
+    Peer,
     /// Everything.
     Admin,
 }
@@ -30,7 +32,7 @@ pub enum Right {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadRight {
     #[error(
-        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor or admin"
+        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or admin"
     )]
     Unknown { found: String },
     #[error(transparent)]
@@ -47,6 +49,7 @@ impl fmt::Display for Right {
             Self::Write(None) => f.write_str("write"),
             Self::Write(Some(part)) => write!(f, "write:{part}"),
             Self::Monitor => f.write_str("monitor"),
+            Self::Peer => f.write_str("peer"),
             Self::Admin => f.write_str("admin"),
         }
     }
@@ -65,6 +68,7 @@ impl FromStr for Right {
             ("read", part) => Ok(Self::Read(part)),
             ("write", part) => Ok(Self::Write(part)),
             ("monitor", None) => Ok(Self::Monitor),
+            ("peer", None) => Ok(Self::Peer),
             ("admin", None) => Ok(Self::Admin),
             _ => Err(BadRight::Unknown { found: text.chars().take(80).collect() }),
         }
@@ -107,7 +111,7 @@ impl Right {
             (Some(own), Some(other)) => own.includes(other),
         };
         match (self, other) {
-            (Self::Admin, _) | (Self::Monitor, Self::Monitor) => true,
+            (Self::Admin, _) | (Self::Monitor, Self::Monitor) | (Self::Peer, Self::Peer) => true,
             (Self::Write(own), Self::Read(other) | Self::Write(other)) | (Self::Read(own), Self::Read(other)) => {
                 covers(own, other)
             }
@@ -192,7 +196,7 @@ impl Rights {
         }
         let parts = self.0.iter().filter_map(|right| match right {
             Right::Read(part) | Right::Write(part) => part.clone(),
-            Right::Monitor | Right::Admin => None,
+            Right::Monitor | Right::Peer | Right::Admin => None,
         });
         Subscription::only(parts.collect()).expect("there are fewer rights than a subscription may have entries")
     }
@@ -220,7 +224,7 @@ impl Rights {
         self.0.iter().any(|own| match own {
             Right::Read(part) | Right::Write(part) => part.as_ref().is_none_or(is_in),
             Right::Admin => true,
-            Right::Monitor => false,
+            Right::Monitor | Right::Peer => false,
         })
     }
 }

@@ -572,5 +572,11 @@ fn wire(data: &Path, cores: &[String], mut trust: CoreTrust, heard_ms: u64) -> R
 fn describe(collection: &message::Collection) -> Answer<Collection> {
     let message::Collection { name, policy, plugin, world, template, text, settle, inbox, .. } = collection.clone();
     let template = template.map(|template| template.object()).transpose()?;
-    Ok(Collection { name, spec: CollectionSpec { policy, template, text, settle, inbox }, plugin, world })
+    Ok(Collection {
+        name,
+        spec: CollectionSpec { policy, template, text, settle, inbox, local: false },
+        plugin,
+        world,
+        home: None,
+    })
 }

@@ -34,14 +34,6 @@ pub const PULL_WAIT_MS: u32 = 25_000;
 pub const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// After this many attempts in a row without a new byte, the edge gives up a message that was interrupted.
 pub const RESUMES_MAX: usize = 6;
-/// The first size of messages, in bytes, while the speed of the connection is unknown.
-pub const PACE_BYTES_FIRST: usize = 32 << 10;
-/// The smallest size of messages on a slow connection, in bytes.
-pub const PACE_BYTES_MIN: usize = 4 << 10;
-/// After a faster message, the next ones are larger.
-pub const PACE_QUICK: Duration = Duration::from_secs(3);
-/// After a slower message, the next ones are smaller.
-pub const PACE_SLOW: Duration = Duration::from_secs(10);
 /// The pause before an edge sends a shard's batch again after the core could not be reached.
 pub const PUSH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause before a pull while pushes succeed and the outbox has more changes than one push takes.

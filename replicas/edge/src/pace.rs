@@ -1,60 +1,8 @@
-//! Adapts the size of messages to the speed of the connection to the core. After a slow message the next one is
-//! smaller, so that a broken connection loses little. After a fast one it may be larger.
-
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+//! The sizes of an edge's messages, and how many of them are on their way to the core.
 
 use skerry_channel::limits::{PULL_BYTES_TARGET, PUSH_BYTES_TARGET};
+use skerry_channel::pace::Pace;
 use tokio::sync::{Semaphore, SemaphorePermit};
-
-use crate::limits::{PACE_BYTES_FIRST, PACE_BYTES_MIN, PACE_QUICK, PACE_SLOW};
-
-/// The target size of a message, within bounds.
-#[derive(Debug)]
-pub(crate) struct Pace {
-    bytes: AtomicUsize,
-    max: AtomicUsize,
-}
-
-impl Pace {
-    pub(crate) fn new(max: usize) -> Self {
-        Self { bytes: PACE_BYTES_FIRST.min(max).into(), max: max.into() }
-    }
-
-    /// How many bytes to send or to ask for.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
-    }
-
-    /// Reports that a message of `bytes` took this long. `pace` is the target size with which it was made.
-    pub(crate) fn went(&self, pace: usize, bytes: usize, took: Duration) {
-        if took > PACE_SLOW {
-            self.slow_down(pace);
-        } else if took < PACE_QUICK && bytes >= pace / 2 {
-            self.change(pace, (pace * 2).min(self.max.load(Ordering::Relaxed)));
-        }
-    }
-
-    /// Reports that a message failed.
-    pub(crate) fn slow_down(&self, pace: usize) {
-        self.change(pace, (pace / 2).max(PACE_BYTES_MIN));
-    }
-
-    /// Reports that a message of this size was rejected as too long, for instance by a proxy. `false` when the size
-    /// cannot be reduced further.
-    pub(crate) fn refused(&self, pace: usize) -> bool {
-        let less = (pace / 2).max(PACE_BYTES_MIN);
-        self.max.fetch_min(less, Ordering::Relaxed);
-        self.bytes.fetch_min(less, Ordering::Relaxed);
-        less < pace
-    }
-
-    /// Changes the size at most once for all messages that were sent with the same one.
-    fn change(&self, from: usize, to: usize) {
-        // If another message has changed the size meanwhile, its value is kept.
-        let _ = self.bytes.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
-    }
-}
 
 /// The speed of the connection to the core.
 #[derive(Debug)]
@@ -80,35 +28,5 @@ impl LineSpeed {
         let turns = (bytes * TURNS).div_ceil(pace).clamp(1, TURNS);
         let turns = u32::try_from(turns).expect("it is at most TURNS");
         self.turns.acquire_many(turns).await.expect("the semaphore is never closed")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_size_follows_the_speed_of_the_connection() {
-        let pace = Pace::new(1 << 20);
-        let first = pace.bytes();
-        pace.went(first, first, PACE_QUICK / 2);
-        pace.went(first, first, PACE_QUICK / 2);
-        assert_eq!(pace.bytes(), 2 * first);
-        pace.went(2 * first, 10, PACE_QUICK / 2);
-        assert_eq!(pace.bytes(), 2 * first);
-        pace.went(2 * first, first, PACE_SLOW * 2);
-        assert_eq!(pace.bytes(), first);
-        (0..20).for_each(|_| pace.slow_down(pace.bytes()));
-        assert_eq!(pace.bytes(), PACE_BYTES_MIN);
-    }
-
-    #[test]
-    fn a_rejected_size_is_not_tried_again() {
-        let pace = Pace::new(1 << 20);
-        let first = pace.bytes();
-        assert!(pace.refused(first));
-        (0..20).for_each(|_| pace.went(pace.bytes(), pace.bytes(), Duration::ZERO));
-        assert_eq!(pace.bytes(), first / 2);
-        assert!(!pace.refused(PACE_BYTES_MIN));
     }
 }

@@ -124,6 +124,7 @@ mod write;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use self::timeline::ChangeId;
 use audit::Audit;
 pub use install::{Installed, Welcomed};
 use kept::RunningTime;

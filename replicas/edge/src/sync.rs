@@ -1,23 +1,26 @@
 //! The requests to the core: hello, push, pull, and downloads of plugins. This module only carries messages; the
 //! replica decides what the answers mean.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use skerry_channel::limits::PUSH_CHANGES_MAX;
-use skerry_channel::message::{Answer, Catalog, Document, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request};
+use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
+use skerry_channel::message::{
+    Answer, Catalog, Document, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome,
+};
 use skerry_model::env::Clock;
-use skerry_model::{ClusterId, PluginDigest, PluginName, ShardId, Timeline};
+use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::time::Instant;
 
 use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
-use crate::replica::{Counts, Installed, PushOutcome, Resolvers, Welcomed};
+use crate::replica::{ChangeId, Counts, Installed, PushOutcome, Replica, Resolvers, Welcomed};
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -146,9 +149,43 @@ impl Exchange {
                 return Err(Error::NameTaken);
             }
             Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
-            Answer::Pushed(_) | Answer::Pulled(_) => return Err(Error::OutOfPlace { question: "hello" }),
+            Answer::Pushed(_) | Answer::Pulled(_) | Answer::Contained(_) => {
+                return Err(Error::OutOfPlace { question: "hello" });
+            }
         };
-        match self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await? {
+        if welcome.restored.as_ref().is_some_and(|restored| restored.linked.is_some()) {
+            let contained = self.look_up(name, welcome.clone()).await?;
+            // The lookup has taken some time, which must not count as a difference of the clocks.
+            let waited_ms = self.clock.now_ms().saturating_sub(sent_ms);
+            let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
+            let now_ms = self.clock.now_ms();
+            let follow = move |replica: &mut Replica| replica.welcomed_after_lookup(welcome, now_ms, &contained);
+            return self.check_welcome(self.owner.run(follow).await?);
+        }
+        self.check_welcome(self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await?)
+    }
+
+    /// Asks a restored core about the changes that its watermarks lack. Returns those that its documents contain.
+    async fn look_up(&self, replica: Origin, welcome: Welcome) -> Result<BTreeSet<ChangeId>, Error> {
+        let timeline = welcome.timeline;
+        let doubtful = self.owner.run(move |replica| replica.doubtful_changes(&welcome)).await?;
+        let mut contained = BTreeSet::new();
+        for part in doubtful.chunks(LOOKUP_CHANGES_MAX) {
+            let changes = part.iter().map(|(_, at, version)| (at.clone(), version.clone())).collect();
+            let lookup = Request::Lookup(Lookup { replica: replica.clone(), timeline, changes });
+            match self.core.exchange(&lookup, Duration::ZERO).await? {
+                Answer::Contained(found) if found.len() == part.len() => {
+                    contained.extend(part.iter().zip(found).filter(|(_, is_there)| *is_there).map(|((id, ..), _)| *id));
+                }
+                Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
+                _ => return Err(Error::OutOfPlace { question: "lookup" }),
+            }
+        }
+        Ok(contained)
+    }
+
+    fn check_welcome(&self, welcomed: Welcomed) -> Result<(), Error> {
+        match welcomed {
             Welcomed::Home | Welcomed::Returning => Ok(()),
             Welcomed::Left(timeline) => {
                 let core = self.core.url();
@@ -284,7 +321,9 @@ impl Exchange {
                 Ok(pulled)
             }
             Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(Answer::Welcome(_) | Answer::Pushed(_)) => Err(Error::OutOfPlace { question: "pull" }),
+            Ok(Answer::Welcome(_) | Answer::Pushed(_) | Answer::Contained(_)) => {
+                Err(Error::OutOfPlace { question: "pull" })
+            }
             Err(error) => {
                 self.line.down.slow_down(pace);
                 Err(error.into())

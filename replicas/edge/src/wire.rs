@@ -11,6 +11,7 @@ use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG};
 use reqwest::{RequestBuilder, Response, StatusCode};
 use skerry_api::bodies::{Enrol, Enrolled, FrameReceived};
 use skerry_channel::message::Answer;
+use skerry_channel::pace::Pace;
 use skerry_channel::{frame, limits as channel_limits};
 use skerry_model::{PluginDigest, PluginName};
 use skerry_tls::Trust;
@@ -20,7 +21,6 @@ use crate::core_client::Error;
 use crate::credential::{CoreTime, Credential, Signer, bearer};
 use crate::edge::CoreTrust;
 use crate::limits;
-use crate::pace::Pace;
 
 /// The length to which the text of an error response is cut, in characters.
 const DETAIL_CHARS_MAX: usize = 300;

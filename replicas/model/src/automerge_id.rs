@@ -38,7 +38,7 @@ impl AutomergeId {
 
     /// The id of a document. If an Automerge client created the document, its key is the inbox's prefix and the
     /// client's id, and that id is used in epoch 0. Otherwise the id is BLAKE3(cluster, collection, key, epoch)[..16],
-    /// which differs between clusters. The epoch is left out if it is 0.
+    /// with the cluster that has created the collection. The epoch is left out if it is 0.
     #[must_use]
     pub fn of(
         cluster: ClusterId,

@@ -27,7 +27,7 @@ pub enum ProblemKind {
     DocumentNotFound,
     /// The plugin does not exist.
     PluginNotFound,
-    /// The core has never heard of this edge.
+    /// The core knows no node, edge or linked cluster with this name.
     ReplicaNotFound,
     /// The route does not exist.
     RouteNotFound,
@@ -71,6 +71,8 @@ pub enum ProblemKind {
     Internal,
     /// The request cannot be carried out at the moment, for example because no leader is reachable. Try again later.
     Unavailable,
+    /// An operator has paused the replication with the sender.
+    Paused,
     /// The disk is full.
     DiskFull,
 }
@@ -115,6 +117,7 @@ impl ProblemKind {
             Self::Overloaded => "overloaded",
             Self::Internal => "internal",
             Self::Unavailable => "unavailable",
+            Self::Paused => "paused",
             Self::DiskFull => "disk-full",
         }
     }
@@ -128,6 +131,9 @@ pub enum Outcome {
     NotProposed,
     /// The write may have happened, or may still happen. Read the document before you send the write again.
     Unknown,
+    /// This cluster has committed the write, but a majority of the linked clusters has not confirmed it yet. Do not send
+    /// it again.
+    Here,
 }
 
 /// Why a request was not carried out. Over HTTP it is sent as a problem document (RFC 9457).

@@ -226,6 +226,8 @@ pub enum Trust<'a> {
     System,
     /// Only the authorities in this file.
     Only(&'a Path),
+    /// Only the authorities in this PEM text.
+    Text(&'a str),
 }
 
 impl<'a> Trust<'a> {
@@ -257,6 +259,7 @@ pub fn client_at(trust: Trust<'_>, heard_ms: Arc<AtomicU64>) -> Result<ClientCon
     let roots = match trust {
         Trust::Nobody => RootCertStore::empty(),
         Trust::Only(path) => PemFile::read(path)?.authorities()?,
+        Trust::Text(pem) => PemFile { path: "the authority".into(), bytes: pem.into() }.authorities()?,
         Trust::System => {
             let mut roots = RootCertStore::empty();
             // A system can have old certificates that cannot be decoded.

@@ -31,7 +31,7 @@ mod tests {
         let rows = Disk::new(0).state().keyspace("0").unwrap();
         super::check(&*rows).unwrap();
         let (version, epoch, stored) = (VersionId::ZERO, Epoch::new(0), StoredSize::default());
-        let head = Head { version, epoch, live: true, conflicts: 1, stored, state: stored };
+        let head = Head { revision: 0, version, epoch, live: true, conflicts: 1, stored, state: stored };
         let mut batch = Batch::new();
         batch.put(head::key(CollectionId::new(1), &"a".parse().unwrap()), head::encode(&head));
         rows.commit(batch).unwrap();

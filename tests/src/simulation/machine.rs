@@ -244,6 +244,7 @@ impl Machine {
             listen: own.node,
             bootstrap: self.id == plan.founders[0].0,
             serves_caches: true,
+            authority: None,
             shards: plan.shards,
             thresholds: plan.thresholds,
             reads: plan.reads,

@@ -472,7 +472,7 @@ impl World {
             let template = serde_json::Map::from_iter([(TEXT.to_owned(), "".into())]);
             let template = has_text.then(|| document::View::of(&template).expect("it is a small document"));
             let text = if has_text { vec![format!("/{TEXT}")] } else { Vec::new() };
-            CatalogStep::CreateCollection { name, policy, template, text, settle: false, inbox: None }
+            CatalogStep::CreateCollection { name, policy, template, text, settle: false, inbox: None, local: false }
         });
         for step in steps {
             self.ask_until_done("creating the collections", move |services| {

@@ -14,7 +14,7 @@ pub(crate) struct Arguments {
     /// The profile that Skerry is built with
     #[arg(long, default_value = "dist")]
     profile: String,
-    /// Run only the measurements whose names contain this: failover, fusion, growth,
+    /// Run only the measurements whose names contain this: clusters, failover, fusion, growth,
     /// idle, speed, time, tokens, transactions or waiting
     #[arg(default_value = "measure")]
     only: String,

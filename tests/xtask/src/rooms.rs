@@ -2,12 +2,13 @@
 //! "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 20] = [
+const ROOMS: [&str; 21] = [
     "cli",
     "cache",
     "server",
     "api",
     "telemetry",
+    "links",
     "sync",
     "plugins",
     "membership",

@@ -100,6 +100,7 @@ impl Bench {
                     text: Vec::new(),
                     settle: false,
                     inbox: None,
+                    local: false,
                 };
                 client.put_collection(&self.collection, &spec).await?;
                 Ok(())

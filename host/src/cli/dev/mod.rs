@@ -1,5 +1,7 @@
-//! `skerry dev`: a cluster of three nodes and two edges on this machine.
+//! `skerry dev`: a cluster of three nodes and two edges on this machine, or several linked clusters.
 
+mod cities;
+mod machine;
 mod story;
 
 use std::path::PathBuf;
@@ -9,7 +11,7 @@ use skerry_api::cli::Output;
 
 use super::serve::stop_at_signal;
 use crate::telemetry::logs;
-use story::DevOptions;
+use machine::{DevOptions, Machine};
 
 /// Try Skerry on this machine: runs three core nodes and two edges on loopback, with example data and one conflict
 #[derive(Debug, Clone, Args)]
@@ -17,6 +19,9 @@ pub(super) struct Dev {
     /// Data folder of all nodes and edges
     #[arg(long, default_value = "./skerry-data", value_name = "FOLDER")]
     data: PathBuf,
+    /// Run this many linked clusters instead, each with one node and a shop
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(2..=cities::NAMES.len() as i64))]
+    clusters: Option<u16>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -24,15 +29,19 @@ pub(super) enum Error {
     #[error("cannot wait for SIGINT and SIGTERM: {0}")]
     Signals(#[source] std::io::Error),
     #[error(transparent)]
-    Dev(#[from] story::Error),
+    Dev(#[from] machine::Error),
 }
 
 impl Dev {
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
         // Only warnings and errors: more log lines would interrupt the text that the command prints for people.
-        logs::begin("warn,skerry_edge=error,openraft=error", false);
+        logs::begin("warn,skerry_edge=error,skerry_host::links=error,openraft=error", false);
         let stop = stop_at_signal().map_err(Error::Signals)?;
         let options = DevOptions { data: self.data.clone(), output };
-        Ok(Box::pin(story::run(options, stop)).await?)
+        let play = async |machine: &mut Machine| match self.clusters {
+            Some(count) => cities::play(machine, count).await,
+            None => story::play(machine).await,
+        };
+        Ok(Box::pin(Machine::run(options, stop, play)).await?)
     }
 }

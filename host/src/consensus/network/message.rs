@@ -18,6 +18,7 @@ use skerry_model::request::{Address, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
 use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, PublicKey, Scn, ShardId, VersionId};
 
+use super::link::{LinkReply, LinkRequest};
 use super::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
 use crate::consensus::promises::Promise;
 use crate::consensus::snapshot;
@@ -85,6 +86,8 @@ pub enum Request {
     Open(Arc<str>, TransactionId, OpenRequest),
     /// An edge's push, with the rights of its sender, forwarded to the leader.
     Push(Push, Rights),
+    /// Work for the links with other clusters.
+    Link(LinkRequest),
     /// A step of the catalog, for the leader of shard 0.
     Catalog(CatalogStep),
     /// A token to create, or to revoke if it is `None`, for the leader of shard 0.
@@ -128,7 +131,7 @@ impl Request {
     #[must_use]
     pub const fn may_be_repeated(&self) -> bool {
         match self {
-            Self::ReadIndex | Self::PassScn(_) | Self::Archive(_) => true,
+            Self::ReadIndex | Self::PassScn(_) | Self::Archive(_) | Self::Link(_) => true,
             Self::Transaction(request) => request.may_be_repeated(),
             _ => false,
         }
@@ -166,6 +169,7 @@ pub enum Response {
     Transaction(Box<Result<TransactionReply, Problem>>),
     Open(Box<Result<OpenReply, Problem>>),
     Pushed(Box<Result<Pushed, Problem>>),
+    Link(Box<Result<LinkReply, Problem>>),
     /// The catalog version that contains the step.
     Catalog(Box<Result<CatalogVersion, Problem>>),
     /// The index of the log entry that contains the change.

@@ -8,6 +8,7 @@
 
 pub mod adapter;
 pub mod hello;
+pub mod link;
 pub mod message;
 pub mod peers;
 pub mod refusals;

@@ -153,15 +153,22 @@ impl PluginService {
         if !stored {
             self.store_component(shard, digest, &component).await?;
         }
+        let staged_on = self.stage_on_quorum(digest).await?;
+        let replaced = shard.state.catalog().plugin(&name).map(|plugin| plugin.active).filter(|old| *old != digest);
+        let catalog = self.node.step_here(shard, step).await?;
+        Ok(Deployment { digest, replaced, staged_on, laws: report(&checked, live), catalog })
+    }
+
+    /// Has all nodes compile a stored component. Returns those that did, and fails unless they are a quorum.
+    pub(crate) async fn stage_on_quorum(&self, digest: PluginDigest) -> Result<Vec<NodeId>, Problem> {
+        let shard = self.node.catalog_shard();
         let (staged_on, failed) = self.stage(shard, digest).await;
         if !shard.is_quorum(&staged_on.iter().copied().collect()) {
             let failed: Vec<_> = failed.iter().map(|(node, reason)| format!("node {node}: {reason}")).collect();
             let detail = format!("most nodes must compile the plugin first, try again; {}", failed.join("; "));
-            return Err(Problem::unavailable(Outcome::NotProposed, detail).into());
+            return Err(Problem::unavailable(Outcome::NotProposed, detail));
         }
-        let replaced = shard.state.catalog().plugin(&name).map(|plugin| plugin.active).filter(|old| *old != digest);
-        let catalog = self.node.step_here(shard, step).await?;
-        Ok(Deployment { digest, replaced, staged_on, laws: report(&checked, live), catalog })
+        Ok(staged_on)
     }
 
     async fn store_component(&self, shard: &Shard, digest: PluginDigest, component: &Bytes) -> Result<(), Refused> {

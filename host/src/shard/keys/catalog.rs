@@ -6,6 +6,8 @@ use skerry_model::{CatalogVersion, CollectionId, CollectionName, Scn};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, Unreadable};
+use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::shared::Birth;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
 
 /// The key of the whole catalog.
@@ -155,6 +157,21 @@ where
     Ok(decode_step(&row)?.1.collection().cloned())
 }
 
+/// The birth of a collection that came from a linked cluster, also of a deleted one.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn foreign_birth<E>(rows: &(impl OrderedStore + ?Sized), collection: CollectionId) -> Result<Option<Birth>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let row = rows.get(&step_key(CatalogVersion::new(collection.get().into())))?;
+    Ok(match row.map(|row| decode_step(&row)).transpose()? {
+        Some((_, CatalogStep::Links(LinkStep::Collection { settings, .. }))) => Some(settings.shared.birth),
+        _ => None,
+    })
+}
+
 /// When a collection was deleted. `None` if it was not.
 ///
 /// # Errors
@@ -173,7 +190,9 @@ where
         range = range.behind(last.clone(), Direction::Forward);
         for (_, row) in &steps {
             let (scn, step) = decode_step(row)?;
-            if matches!(&step, CatalogStep::DeleteCollection { name } if creation.collection() == Some(name)) {
+            let deletes =
+                matches!(step, CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }));
+            if deletes && step.collection() == creation.collection() {
                 return Ok(Some(scn));
             }
         }

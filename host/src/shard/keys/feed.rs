@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
-use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Scn, VersionId};
+use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Scn, Timeline, VersionId};
 use skerry_store::{KeyRange, OrderedStore};
 
 use super::{RowKind, Unreadable, compact};
@@ -25,6 +25,18 @@ pub struct Entry {
     /// them. Early rows lack it.
     #[serde(default)]
     pub replaced_changes: u16,
+    /// Set if all changes of the version came from a linked cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub received: Option<Received>,
+}
+
+/// Where the changes of a version came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
+pub struct Received {
+    /// The timeline of the linked cluster. After a restore it has another one, and gets these changes back.
+    pub from: Timeline,
+    /// Whether the document is now the same as it was there.
+    pub is_copy: bool,
 }
 
 /// The key of a version's entry.

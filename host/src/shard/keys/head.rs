@@ -23,6 +23,13 @@ pub struct Head {
     /// The size of the document's state. 0 if its engine is not the state engine. Early rows lack it.
     #[serde(default)]
     pub state: StoredSize,
+    /// Orders the versions of a strict document among linked clusters. 0 for all other documents.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub revision: u64,
+}
+
+fn is_zero(revision: &u64) -> bool {
+    *revision == 0
 }
 
 /// The length of a view or state, and of the differences since the last version that was stored whole. Their number is

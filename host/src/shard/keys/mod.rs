@@ -17,6 +17,7 @@ pub(crate) mod compact;
 pub mod conflict;
 pub mod decision;
 pub mod edge;
+pub mod edge_control;
 pub mod ended;
 pub mod feed;
 pub mod fold;
@@ -24,6 +25,7 @@ pub mod head;
 pub mod header;
 pub mod horizon;
 pub mod intent;
+pub mod link;
 pub mod plugin;
 pub mod reapplied;
 pub mod token;
@@ -45,6 +47,7 @@ enum RowKind {
     Edge = 0x08,
     ReceiptSecret = 0x09,
     Audit = 0x0a,
+    EdgeControl = 0x0b,
     Head = 0x10,
     Version = 0x11,
     Change = 0x12,
@@ -53,6 +56,7 @@ enum RowKind {
     Conflict = 0x15,
     ConflictSince = 0x16,
     ConflictsIndexed = 0x17,
+    AutomergeIndexed = 0x18,
     Feed = 0x20,
     FeedFloor = 0x21,
     Horizon = 0x22,
@@ -65,6 +69,8 @@ enum RowKind {
     Answer = 0x42,
     AnswerAge = 0x43,
     AnswerTally = 0x44,
+    LinkProgress = 0x50,
+    Hold = 0x51,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

@@ -134,6 +134,33 @@ pub struct Put {
     /// Print only the ETag of the new version
     #[arg(long)]
     etag: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// The option `--wait` of commands that write.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Wait {
+    /// Succeed only once these have the write, too
+    #[arg(long, value_name = "WHOM")]
+    wait: Option<Awaited>,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Awaited {
+    /// A majority of the linked clusters
+    Clusters,
+}
+
+impl Wait {
+    /// A client whose writes wait as the option says.
+    #[must_use]
+    pub fn apply(self, client: &Client) -> Client {
+        match self.wait {
+            Some(Awaited::Clusters) => client.clone().waiting_for_clusters(),
+            None => client.clone(),
+        }
+    }
 }
 
 impl Put {
@@ -149,7 +176,7 @@ impl Put {
             if_match: self.if_match.as_deref().map(versions),
             if_none_match: self.if_none_match.as_deref().map(versions),
         };
-        let at = self.at.address();
+        let (at, client) = (self.at.address(), self.wait.apply(client));
         let written = if self.patch {
             patiently("writing", client.patch(&at, &document, &conditions)).await?
         } else {
@@ -170,6 +197,8 @@ pub struct Delete {
     /// Delete only if the document is at this version; * means any version
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
+    #[command(flatten)]
+    wait: Wait,
 }
 
 impl Delete {
@@ -180,7 +209,7 @@ impl Delete {
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let conditions = Conditions { if_match: self.if_match.as_deref().map(versions), if_none_match: None };
         let at = self.at.address();
-        let written = patiently("deleting", client.delete(&at, &conditions)).await?;
+        let written = patiently("deleting", self.wait.apply(client).delete(&at, &conditions)).await?;
         show_written(&written, &at, output)
     }
 }

@@ -21,7 +21,7 @@ use skerry_model::document;
 use skerry_model::problem::Problem;
 
 pub use self::conflicts::Conflicts;
-pub use self::documents::{Delete, Get, Past, Put, Scan, list_collections};
+pub use self::documents::{Delete, Get, Past, Put, Scan, Wait, list_collections};
 pub use self::http::HttpArguments;
 pub use self::output::{Output, Table, fail, patiently, plain, remark, short, utc};
 pub use self::tokens::list_tokens;
@@ -99,7 +99,10 @@ impl Remote {
 }
 
 /// The text in a file, without the line break at its end.
-fn text_in(path: &Path) -> Result<String, Error> {
+///
+/// # Errors
+/// [`Error::Read`].
+pub fn text_in(path: &Path) -> Result<String, Error> {
     let text = std::fs::read_to_string(path);
     let text = text.map_err(|source| Error::Read { what: path.display().to_string(), source })?;
     Ok(text.trim_end().to_owned())
@@ -108,6 +111,16 @@ fn text_in(path: &Path) -> Result<String, Error> {
 /// A file that contains a token. Other users of the machine could read the token itself in the list of processes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenFile(PathBuf);
+
+impl TokenFile {
+    /// The token.
+    ///
+    /// # Errors
+    /// [`Error::Read`].
+    pub fn read(&self) -> Result<String, Error> {
+        text_in(&self.0)
+    }
+}
 
 impl FromStr for TokenFile {
     type Err = &'static str;

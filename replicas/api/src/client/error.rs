@@ -117,7 +117,7 @@ impl fmt::Display for Effect {
 fn outcome(problem: &Problem) -> &'static str {
     match problem.outcome {
         Some(Outcome::Unknown) => ": the write may or may not have happened",
-        Some(Outcome::NotProposed) | None => "",
+        Some(Outcome::NotProposed | Outcome::Here) | None => "",
     }
 }
 

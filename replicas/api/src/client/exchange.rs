@@ -12,7 +12,7 @@ use skerry_model::request::{ETag, Stamp, VersionState};
 
 use super::error::{Effect, Error};
 use crate::limits::{ANSWER_BYTES_MAX, REQUEST_TIMEOUT};
-use crate::wire::{ProblemBody, headers, media};
+use crate::wire::{headers, media, problem_in};
 
 /// A request that can be sent again, also to other nodes.
 pub(super) struct Request {
@@ -115,8 +115,7 @@ impl Answer {
         if status.is_success() {
             return Ok(self);
         }
-        let body = serde_json::from_slice(&self.body).ok();
-        match body.and_then(ProblemBody::into_problem) {
+        match problem_in(&self.body) {
             Some(problem) => Err(Error::Problem { problem }),
             None => Err(self.not_understood(format!("status {status} without a problem document"))),
         }

@@ -4,6 +4,7 @@
 
 mod error;
 mod exchange;
+mod replicas;
 mod transactions;
 
 use std::borrow::Cow;
@@ -26,18 +27,19 @@ use skerry_model::document::View;
 use skerry_model::request::{
     Address, Conditions, Conflicts, Consistency, ETag, Listed, Match, Moment, Page, Read, SCAN_LIMIT_MAX, Scan, Written,
 };
-use skerry_model::{CollectionName, NodeId, Origin, PluginDigest, PluginName, RestorePointName, TokenName};
+use skerry_model::{CollectionName, NodeId, PluginDigest, PluginName, RestorePointName, TokenName};
 use skerry_tls::{ClientConfig, Trust};
 use tokio::time::{Instant, timeout};
 
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
+pub use self::replicas::ReplicaCommand;
 pub use self::transactions::OpenTransaction;
 use crate::bodies::{
     ArchiveSpec, Audit, Backup, Backups, Cluster, Collection, CollectionSpec, Collections, ConsoleTicket, Deployed,
     Drain, DryRun, History, HotDocument, NewBackup, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement,
-    Replica, Replicas, RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone,
-    StrandedPage, StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
+    RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone, StrandedPage,
+    StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
 };
 use crate::conditions;
 use crate::limits::{
@@ -60,6 +62,7 @@ pub struct Client {
     retries: usize,
     timeout: Option<Duration>,
     notice: Option<fn(&str)>,
+    waits_for_clusters: bool,
 }
 
 impl Client {
@@ -110,6 +113,7 @@ impl Client {
             retries: 0,
             timeout: None,
             notice: None,
+            waits_for_clusters: false,
         })
     }
 
@@ -131,6 +135,17 @@ impl Client {
     #[must_use]
     pub fn with_notices(self, notice: fn(&str)) -> Self {
         Self { notice: Some(notice), ..self }
+    }
+
+    /// Lets writes and commits succeed only once a majority of the linked clusters has them (`?wait=clusters`).
+    #[must_use]
+    pub fn waiting_for_clusters(self) -> Self {
+        Self { waits_for_clusters: true, ..self }
+    }
+
+    /// The path of a write or a commit, with its query.
+    fn waiting(&self, path: String) -> String {
+        if self.waits_for_clusters { path + "?wait=clusters" } else { path }
     }
 
     /// How the client checks the certificates of nodes, for programs that connect by themselves.
@@ -182,7 +197,7 @@ impl Client {
         document: &Map<String, Value>,
         conditions: &Conditions,
     ) -> Result<Written, Error> {
-        let request = Request::new(Method::PUT, document_path(at)).json(document);
+        let request = Request::new(Method::PUT, self.waiting(document_path(at))).json(document);
         self.write(request, conditions).await
     }
 
@@ -196,7 +211,7 @@ impl Client {
         patch: &Map<String, Value>,
         conditions: &Conditions,
     ) -> Result<Written, Error> {
-        let request = Request::new(Method::PATCH, document_path(at)).json(patch);
+        let request = Request::new(Method::PATCH, self.waiting(document_path(at))).json(patch);
         self.write(request.header(CONTENT_TYPE, HeaderValue::from_static(media::MERGE_PATCH)), conditions).await
     }
 
@@ -205,7 +220,7 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn operate(&self, at: &Address, operation: &Value, conditions: &Conditions) -> Result<Written, Error> {
-        let path = format!("{}/operations", document_path(at));
+        let path = self.waiting(format!("{}/operations", document_path(at)));
         self.write(Request::new(Method::POST, path).json(operation), conditions).await
     }
 
@@ -214,7 +229,7 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn delete(&self, at: &Address, conditions: &Conditions) -> Result<Written, Error> {
-        self.write(Request::new(Method::DELETE, document_path(at)), conditions).await
+        self.write(Request::new(Method::DELETE, self.waiting(document_path(at))), conditions).await
     }
 
     async fn write(&self, mut request: Request, conditions: &Conditions) -> Result<Written, Error> {
@@ -350,7 +365,7 @@ impl Client {
     /// [`Error`].
     pub async fn settle(&self, at: &Address, settle: &Settle, version: ETag) -> Result<Written, Error> {
         let conditions = Conditions { if_match: Some(Match::Tags(vec![version])), if_none_match: None };
-        let path = format!("{}/conflicts", document_path(at));
+        let path = self.waiting(format!("{}/conflicts", document_path(at)));
         self.write(Request::new(Method::POST, path).json(settle), &conditions).await
     }
 
@@ -539,31 +554,6 @@ impl Client {
         self.send(Request::get(format!("/v1/audit?limit={limit}"))).await?.json()
     }
 
-    /// Lists the edges of the cluster.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub async fn replicas(&self) -> Result<Replicas, Error> {
-        self.send(Request::get("/v1/replicas".to_owned())).await?.json()
-    }
-
-    /// Says what the core knows of an edge.
-    ///
-    /// # Errors
-    /// [`Error`]; a problem of kind `replica-not-found` if no node has heard of it.
-    pub async fn replica(&self, name: &Origin) -> Result<Replica, Error> {
-        self.send(Request::get(format!("/v1/replicas/{name}"))).await?.json()
-    }
-
-    /// Refuses an enrolled edge from now on, or admits it again.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub async fn block_replica(&self, name: &Origin, blocked: bool) -> Result<Replica, Error> {
-        let action = if blocked { "block" } else { "unblock" };
-        self.send(Request::new(Method::POST, format!("/v1/replicas/{name}/{action}"))).await?.json()
-    }
-
     /// Lists the restore points of the cluster.
     ///
     /// # Errors
@@ -726,7 +716,10 @@ impl Client {
 }
 
 /// Checks the URL of a node and returns its scheme and authority.
-fn base_url(url: &str) -> Result<String, Error> {
+///
+/// # Errors
+/// [`Error::Url`].
+pub fn base_url(url: &str) -> Result<String, Error> {
     let refused = || Error::Url { found: url.to_owned() };
     let parsed = reqwest::Url::parse(url).map_err(|_| refused())?;
     let plain = matches!(parsed.scheme(), "http" | "https") && parsed.path() == "/" && parsed.query().is_none();

@@ -49,7 +49,7 @@ impl Client {
         transaction: &TransactionBody,
         key: Option<&IdempotencyKey>,
     ) -> Result<CommittedBody, Error> {
-        let request = Request::new(Method::POST, RUN.to_owned()).json(transaction);
+        let request = Request::new(Method::POST, self.waiting(RUN.to_owned())).json(transaction);
         let request = if transaction.write.is_empty() { request.without_effect() } else { request };
         let Some(key) = key else { return self.send(request).await?.json() };
         let key = HeaderValue::from_str(key.as_str()).expect("a key has only printable ASCII characters");
@@ -227,7 +227,8 @@ impl OpenTransaction {
     /// # Errors
     /// [`Error`]. After a problem of kind `changed` or `transaction-not-found`, the transaction has had no effect.
     pub async fn commit(&self) -> Result<CommittedBody, Error> {
-        self.client.commit_patiently(&Request::new(Method::POST, format!("{RUN}/{}/commit", self.id))).await
+        let path = self.client.waiting(format!("{RUN}/{}/commit", self.id));
+        self.client.commit_patiently(&Request::new(Method::POST, path)).await
     }
 
     /// Ends the transaction without its writes.
@@ -275,6 +276,9 @@ fn is_uncertain(error: &Error) -> bool {
 
 /// Whether the same request may succeed later.
 fn is_temporary(error: &Error) -> bool {
+    if error.problem().is_some_and(|problem| problem.outcome == Some(Outcome::Here)) {
+        return false;
+    }
     is_uncertain(error)
         || matches!(error, Error::Unreachable { .. })
         || matches!(kind(error), Some(ProblemKind::Unavailable | ProblemKind::Overloaded | ProblemKind::Locked))

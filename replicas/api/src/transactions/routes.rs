@@ -20,6 +20,7 @@ use crate::openapi::OpenApi;
 use crate::payload::OptionalJsonBody;
 use crate::problem::ProblemResponse;
 use crate::respond::{Json, header_value, push_json};
+use crate::wait::{MaybeClusters, WaitParameters};
 use crate::wire::{headers, media};
 
 pub(crate) const RUN: &str = "/v1/transactions";
@@ -42,25 +43,26 @@ pub(crate) const OF_WRITES: &[ProblemKind] = &[
 pub(crate) const IN_TRANSACTIONS: &[ProblemKind] =
     &[ProblemKind::TransactionNotFound, ProblemKind::Changed, ProblemKind::Deadlock, ProblemKind::Locked];
 
-pub(crate) fn routes(transactions: MaybeTransactions) -> Router {
+pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters) -> Router {
     Router::new()
         .route(RUN, post(run).layer(DefaultBodyLimit::max(TRANSACTION_BYTES_MAX)))
         .route(BEGIN, post(begin).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(COMMIT, post(commit).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(ABORT, delete(abort))
+        .layer(Extension(clusters))
         .with_state(transactions)
 }
 
 pub(crate) fn describe_routes(api: &mut OpenApi) {
     const SCN: &[(&str, &str)] = &[("Skerry-Scn", "The same as the field scn")];
     let mut run = api.post(RUN, "Reads and writes several documents together, at a core node");
-    run.header("Idempotency-Key", KEY).takes::<TransactionBody>().takes_as(media::CBOR);
+    run.query::<WaitParameters>().header("Idempotency-Key", KEY).takes::<TransactionBody>().takes_as(media::CBOR);
     run.problems(OF_WRITES).problems(&[ProblemKind::Locked, ProblemKind::KeyReused]);
     run.answers::<CommittedBody>(200).answers_headers(200, SCN);
     let mut begin = api.post(BEGIN, "Begins a transaction in several requests, at a core node");
     begin.takes::<BeginBody>().without_body().problems(&[ProblemKind::NotWritableHere]).answers::<BegunBody>(200);
     let mut commit = api.post(COMMIT, "Commits a transaction; can be repeated");
-    commit.problems(&[ProblemKind::TooLarge, ProblemKind::UnsupportedMediaType]);
+    commit.query::<WaitParameters>().problems(&[ProblemKind::TooLarge, ProblemKind::UnsupportedMediaType]);
     commit.problems(OF_WRITES).problems(IN_TRANSACTIONS).answers::<CommittedBody>(200).answers_headers(200, SCN);
     let mut abort = api.delete(ABORT, "Ends a transaction without its writes");
     abort.problems(&[ProblemKind::NotWritableHere, ProblemKind::TransactionNotFound]).answers_empty(204);
@@ -69,7 +71,8 @@ pub(crate) fn describe_routes(api: &mut OpenApi) {
 async fn run(
     State(transactions): State<MaybeTransactions>,
     Extension(sender): Extension<Principal>,
-    Parameters(NoParameters {}): Parameters<NoParameters>,
+    Extension(clusters): Extension<MaybeClusters>,
+    Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     let transactions = transactions.at_core()?;
@@ -88,7 +91,11 @@ async fn run(
     };
     let transaction = Transaction::try_from(serde_json::from_value::<TransactionBody>(value).map_err(malformed)?)?;
     check_rights(&sender, &transaction)?;
-    committed(&transactions.run(&sender, transaction, key).await?).await
+    let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
+    let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
+    let done = transactions.run(&sender, transaction, key).await?;
+    waiter.wait().await?;
+    committed(&done).await
 }
 
 fn check_rights(sender: &Principal, transaction: &Transaction) -> Result<(), Problem> {
@@ -112,10 +119,17 @@ async fn begin(
 async fn commit(
     State(transactions): State<MaybeTransactions>,
     Extension(sender): Extension<Principal>,
+    Extension(clusters): Extension<MaybeClusters>,
     Named(id): Named<TransactionId>,
+    Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     OptionalJsonBody(NoParameters {}): OptionalJsonBody<NoParameters>,
 ) -> Result<Response, ProblemResponse> {
-    committed(&transactions.at_core()?.commit(&sender, id).await?).await
+    let waiter = clusters.prepare(wait, []).await?;
+    let done = transactions.at_core()?.commit(&sender, id).await?;
+    let written = done.documents.iter().filter(|(_, document)| document.change.is_some()).map(|(at, _)| at);
+    let waiter = waiter.with(written);
+    waiter.wait().await?;
+    committed(&done).await
 }
 
 async fn abort(

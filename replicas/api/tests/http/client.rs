@@ -199,7 +199,7 @@ async fn answers_of_other_servers_are_reported_as_such() {
 async fn collections_are_put_and_the_token_is_sent() {
     let echo = |headers: axum::http::HeaderMap, JsonBody(spec): JsonBody<CollectionSpec>| async move {
         assert_eq!(headers["authorization"], "Bearer moonlight");
-        Json(Collection { name: "items".parse().unwrap(), spec, plugin: None, world: None })
+        Json(Collection { home: None, name: "items".parse().unwrap(), spec, plugin: None, world: None })
     };
     let url = serve(Router::new().route("/v1/collections/items", put(echo))).await;
     let client = Client::new(&[url], Some("moonlight")).unwrap();
@@ -209,6 +209,7 @@ async fn collections_are_put_and_the_token_is_sent() {
         text: vec!["/body".to_owned()],
         settle: false,
         inbox: None,
+        local: false,
     };
     let collection = client.put_collection(&"items".parse().unwrap(), &spec).await.unwrap();
     assert_eq!(collection.spec, spec);

@@ -4,7 +4,7 @@ use axum::http::Method;
 use maud::{Markup, PreEscaped, html};
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};
-use skerry_api::bodies::{Cluster, NewToken, Replica, Replicas, TokenCreated};
+use skerry_api::bodies::{Cluster, NewToken, Replica, ReplicaKind, Replicas, TokenCreated};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken, check_cores};
 use skerry_model::Origin;
 use skerry_model::env::{Clock as _, SystemClock};
@@ -17,7 +17,7 @@ use crate::links::Action;
 
 pub(super) fn page(api: &Api, prefix: &str) -> Result<Markup, Problem> {
     let Replicas { replicas: mut edges } = api.get("/v1/replicas")?;
-    edges.retain(|edge| edge.name.as_str().starts_with(prefix));
+    edges.retain(|edge| edge.kind == ReplicaKind::Edge && edge.name.as_str().starts_with(prefix));
     edges.sort_by_key(|edge| (stranded(edge) == 0, silent_since(edge).is_none()));
     let may_block = api.may(Method::POST, "/v1/replicas/any/block") && edges.iter().any(|edge| edge.enrolled.is_some());
     let mut columns = vec!["Edge", "Last contact", "Lag", "Unsent", "Stranded", "Release", "Rights"];

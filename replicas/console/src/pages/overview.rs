@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use axum::http::Method;
 use maud::{Markup, html};
-use skerry_api::bodies::{Cluster, Drain, Member, Plugins, Replicas, Shard, Transfer};
+use skerry_api::bodies::{
+    Cluster, Drain, Member, Plugins, Replica, ReplicaKind, ReplicaState, Replicas, Shard, Transfer,
+};
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, ShardId};
 
@@ -50,14 +52,17 @@ impl Findings {
 
 pub(super) fn page(api: &Api) -> Result<Markup, Problem> {
     let cluster: Cluster = api.get("/v1/cluster")?;
-    let (mut findings, mut waiting) = (check_nodes(&cluster), None);
+    let (mut findings, mut waiting, mut linked) = (check_nodes(&cluster), None, Vec::new());
     // Without a leader, all other requests would wait in vain.
     let is_led = cluster.shards.iter().all(|shard| shard.leader.is_some());
     if is_led {
         // During the upgrade to the release that tells the health, conflicts have no index and are slow to find.
         let has_index = cluster.members.iter().all(|member| member.health.is_some() || !member.reachable);
-        let conflicts = |()| has_index.then(|| waiting::conflicts(api, None)).transpose();
-        match check_edges_and_plugins(api, &mut findings).and_then(conflicts) {
+        let conflicts = |clusters| {
+            linked = clusters;
+            has_index.then(|| waiting::conflicts(api, None)).transpose()
+        };
+        match check_replicas_and_plugins(api, &mut findings).and_then(conflicts) {
             Ok(page) => waiting = page.filter(|page| !page.documents.is_empty()),
             Err(problem) => findings.add(Severity::Danger, "This node cannot read from the cluster", problem.detail),
         }
@@ -82,6 +87,12 @@ pub(super) fn page(api: &Api) -> Result<Markup, Problem> {
             h2 { "Nodes" }
             (table(&of_nodes, html! { @for member in &cluster.members { (node_row(&cluster, member, may_steer)) } }))
             @if may_steer { p class="quiet" { "A drained node leads no shard, so it can be stopped without a pause." } }
+        }
+        @if !linked.is_empty() {
+            section class="card" data-key="links" {
+                h2 { "Linked clusters" }
+                (table(&["Cluster", "State", "Lag", "Held", "Release"], html! { @for it in &linked { (link_row(it)) } }))
+            }
         }
         section class="card" {
             h2 { "Shards" }
@@ -131,14 +142,20 @@ fn check_nodes(cluster: &Cluster) -> Findings {
     findings
 }
 
-fn check_edges_and_plugins(api: &Api, findings: &mut Findings) -> Result<(), Problem> {
+/// Returns the linked clusters.
+fn check_replicas_and_plugins(api: &Api, findings: &mut Findings) -> Result<Vec<Replica>, Problem> {
     for plugin in api.get_if_allowed("/v1/plugins")?.into_iter().flat_map(|all: Plugins| all.plugins) {
         if let Some(reason) = plugin.reason {
             let fact = format!("The plugin {} was rolled back", plugin.name);
             findings.add(Severity::Warning, fact, format!("{reason}. Deploy a corrected version"));
         }
     }
-    let Replicas { replicas } = api.get("/v1/replicas")?;
+    let Replicas { mut replicas } = api.get("/v1/replicas")?;
+    let linked: Vec<_> = replicas.extract_if(.., |replica| replica.kind == ReplicaKind::Cluster).collect();
+    for (name, advice) in linked.iter().filter_map(|cluster| Some((&cluster.name, cluster.advice.first()?))) {
+        findings.add(Severity::Warning, format!("The link with {name} needs you"), advice);
+    }
+    replicas.retain(|replica| replica.kind == ReplicaKind::Edge);
     let mut troubled = replicas.iter().filter_map(|edge| match (edges::stranded(edge), edges::silent_since(edge)) {
         (0, None) => None,
         (0, Some(since)) => {
@@ -152,7 +169,20 @@ fn check_edges_and_plugins(api: &Api, findings: &mut Findings) -> Result<(), Pro
     if troubled.next().is_some() {
         findings.add(Severity::Warning, "More edges need you", "The page Edges lists them first");
     }
-    Ok(())
+    Ok(linked)
+}
+
+fn link_row(Replica { name, state, lag_changes, release, link, .. }: &Replica) -> Markup {
+    let badge = if *state == ReplicaState::Current { "badge good" } else { "badge warning" };
+    html! {
+        tr data-key=(name) {
+            th scope="row" { (name) }
+            td { span class=(badge) { (state) } }
+            td { @match lag_changes { Some(0) => "none", Some(lag) => (count(*lag, "change")), None => "–" } }
+            td { (link.as_ref().map_or(0, |link| link.held)) }
+            td { (release.as_deref().unwrap_or("–")) }
+        }
+    }
 }
 
 fn node_row(cluster: &Cluster, member: &Member, may_steer: bool) -> Markup {

@@ -36,6 +36,7 @@ const NEVER_TAKEN: &str = "never-taken";
 async fn answer(State(core): State<SharedCore>, body: Bytes) -> Bytes {
     let request: Request = frame::decode(&body).unwrap();
     let answer = match request {
+        Request::Lookup(_) => panic!("this core is not linked"),
         Request::Hello(hello) => Answer::Welcome(core.lock().welcome(&hello)),
         Request::Push(push) if Change::decode(&push.changes[0]).unwrap().key.as_str().starts_with(NEVER_TAKEN) => {
             tokio::time::sleep(limits::PULL_PAUSE_DURING_PUSHES / 2).await;

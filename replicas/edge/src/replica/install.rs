@@ -16,6 +16,7 @@ use skerry_store::{KeyRange, Limit};
 
 use super::history::History;
 use super::restate::patches_removed;
+use super::timeline::ChangeId;
 use super::{Error, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::head::Head;
@@ -150,6 +151,19 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn welcomed(&mut self, welcome: Welcome, sent_ms: u64) -> Result<Welcomed, Error> {
+        self.welcomed_after_lookup(welcome, sent_ms, &BTreeSet::new())
+    }
+
+    /// Like [`Self::welcomed`]. `contained` are those of the [`Self::doubtful_changes`] that the core's documents contain.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn welcomed_after_lookup(
+        &mut self,
+        welcome: Welcome,
+        sent_ms: u64,
+        contained: &BTreeSet<ChangeId>,
+    ) -> Result<Welcomed, Error> {
         let found = KnownCluster { cluster: welcome.cluster, timeline: welcome.timeline, shards: welcome.shards };
         let before = self.identity.clone();
         match self.identity.home {
@@ -160,7 +174,7 @@ impl Replica {
             Some(own) if own.timeline != found.timeline => {
                 let Some(restored) = &welcome.restored else { return Ok(Welcomed::OtherTimeline(found.timeline)) };
                 self.set_clock(sent_ms, welcome.now_ms);
-                self.follow(found, restored, welcome.catalog)?;
+                self.follow(found, (restored, contained), welcome.catalog)?;
                 self.take_rights(welcome.may)?;
                 return Ok(Welcomed::Returning);
             }

@@ -4,16 +4,22 @@
 //! core's content, and reapplies its unsent changes on top. Changes that the lost core had acknowledged and the
 //! restored one lacks are stranded or sent again, as the core's operator chose.
 //!
+//! A core with linked clusters gets changes back from them, which its watermarks do not show. So the edge first asks it which
+//! of the doubtful changes its documents contain.
+//!
 //! Invariant: every change that this edge has stored is in the core's copy, in the outbox, or stranded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skerry_channel::message::{Catalog, ChainProgress, Collection, Refusal, Restored, Verdict};
+use skerry_channel::change::Change;
+use skerry_channel::message::{Catalog, ChainProgress, Collection, Refusal, Restored, Verdict, Welcome};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::push::sender::Confirmed;
-use skerry_model::{CollectionId, ShardId};
-use skerry_store::Limit;
+use skerry_model::engine::Version;
+use skerry_model::request::Address;
+use skerry_model::{CollectionId, Incarnation, ShardId, Writer};
+use skerry_store::{Limit, Row};
 
 use super::known::ClusterView;
 use super::stranded::{COLLECTION_GONE, RESTORED};
@@ -22,11 +28,32 @@ use super::{Error, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::{OutboxEntry, Withdrawal};
-use crate::keys::{self, DocumentId};
+use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits;
 
-/// How far the restored core has come with this edge's chain in each shard.
-type ConfirmedChains = BTreeMap<ShardId, ChainProgress>;
+const EVERYTHING: Limit = Limit { rows: usize::MAX, bytes: usize::MAX };
+
+/// Identifies a change of this edge by its shard, its incarnation and its sequence number.
+pub type ChangeId = (ShardId, Incarnation, u64);
+
+/// What the restored core has said about this edge's changes.
+struct CoreProgress<'a> {
+    /// How far it has come with the chain of each shard.
+    chains: BTreeMap<ShardId, &'a ChainProgress>,
+    /// Changes that came back through linked clusters.
+    contained: &'a BTreeSet<ChangeId>,
+}
+
+impl<'a> CoreProgress<'a> {
+    fn new(restored: &'a Restored, contained: &'a BTreeSet<ChangeId>) -> Self {
+        let taken = (0..).map(ShardId::new).zip(&restored.confirmed);
+        Self { chains: taken.filter_map(|(id, taken)| Some((id, taken.as_ref()?))).collect(), contained }
+    }
+
+    fn contains(&self, shard: ShardId, entry: &OutboxEntry) -> Result<bool, Error> {
+        Ok(self.contained.contains(&(shard, entry.incarnation, entry.change()?.sequence)))
+    }
+}
 
 /// What a restored core has of a change.
 enum RestoredChange {
@@ -41,31 +68,67 @@ enum RestoredChange {
 }
 
 impl Replica {
+    /// The changes that a restored core may have or not, whatever its watermarks say. Each comes with its document, and
+    /// with a version that the document includes exactly if it contains the change.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn doubtful_changes(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
+        let Some(restored) = &welcome.restored else { return Ok(Vec::new()) };
+        let nothing = BTreeSet::new();
+        let reached = CoreProgress::new(restored, &nothing);
+        let mut entries = self.entries(&keys::outbox::ROWS.all(), EVERYTHING)?;
+        for (_, slot, entry) in self.acknowledged()? {
+            if matches!(self.fate(slot.shard, &entry, &reached)?, RestoredChange::Past | RestoredChange::OfAnotherName)
+            {
+                entries.push((slot, entry, 0));
+            }
+        }
+        let mut doubtful = Vec::new();
+        for (slot, entry, _) in entries {
+            let Change { collection, key, sequence, delta, .. } = entry.change()?;
+            let (Some(known), Some(engine)) = (self.known.by_id(collection), self.engines.get(&collection)) else {
+                continue;
+            };
+            let writer = Writer::edge(self.identity.writer(&entry.incarnation), welcome.cluster);
+            if let Some(version) = engine.version_with(&delta, &writer, (entry.incarnation.number, sequence)) {
+                let at = Address { collection: known.name.clone(), key };
+                doubtful.push(((slot.shard, entry.incarnation, sequence), at, version));
+            }
+        }
+        Ok(doubtful)
+    }
+
     /// Follows a restored core to its timeline. No changes of a shard are sent until its content has been copied.
-    pub(super) fn follow(&mut self, found: KnownCluster, restored: &Restored, catalog: Catalog) -> Result<(), Error> {
+    pub(super) fn follow(
+        &mut self,
+        found: KnownCluster,
+        (restored, contained): (&Restored, &BTreeSet<ChangeId>),
+        catalog: Catalog,
+    ) -> Result<(), Error> {
         let before = self.known.clone();
-        let taken = (0..).map(ShardId::new).zip(restored.confirmed.iter().cloned());
-        let reached: ConfirmedChains = taken.filter_map(|(id, taken)| Some((id, taken?))).collect();
+        let reached = CoreProgress::new(restored, contained);
+        let replay = restored.linked.map_or(restored.replay, |linked| linked.replay);
         if let Some(left) = self.identity.home.replace(found) {
             self.identity.left.push(left.timeline);
             let over = self.identity.left.len().saturating_sub(limits::LEFT_TIMELINES_MAX);
             self.identity.left.drain(..over);
             tracing::warn!(
-                from = %left.timeline, to = %found.timeline, replay = restored.replay,
+                from = %left.timeline, to = %found.timeline, replay,
                 "the core has been restored: following it to its new timeline"
             );
         }
         // Answers that are still on their way come from the lost core.
         self.connection_lost();
-        let known = reached.values().map(|taken| taken.confirmed.incarnation).max_by_key(|known| known.number);
+        let known = reached.chains.values().map(|taken| taken.confirmed.incarnation).max_by_key(|known| known.number);
         self.take_incarnation(known);
         self.known = Arc::new((*before).clone().with_home(found));
         let mut touched = BTreeSet::new();
         self.settle_unsent(&reached, &mut touched)?;
-        self.settle_acknowledged(&reached, restored.replay, &mut touched)?;
+        self.settle_acknowledged(&reached, replay, &mut touched)?;
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
             if let Some(shard) = self.shards.get_mut(&id) {
-                let last = reached.get(&id).map(|taken| taken.confirmed);
+                let last = reached.chains.get(&id).map(|taken| taken.confirmed);
                 shard.sender = shard.sender.clone().to_restored(last);
             }
             self.store_core_marks(id);
@@ -99,12 +162,15 @@ impl Replica {
     }
 
     /// What the restored core has of a change, found by its incarnation and number alone.
-    fn fate(&self, shard: ShardId, entry: &OutboxEntry, reached: &ConfirmedChains) -> Result<RestoredChange, Error> {
+    fn fate(&self, shard: ShardId, entry: &OutboxEntry, reached: &CoreProgress<'_>) -> Result<RestoredChange, Error> {
+        if reached.contains(shard, entry)? {
+            return Ok(RestoredChange::InCore);
+        }
         if *self.identity.writer(&entry.incarnation) != self.identity.replica {
             return Ok(RestoredChange::OfAnotherName);
         }
         let sequence = entry.change()?.sequence;
-        let Some(taken) = reached.get(&shard) else { return Ok(RestoredChange::Past) };
+        let Some(taken) = reached.chains.get(&shard) else { return Ok(RestoredChange::Past) };
         let Confirmed { incarnation, mark } = taken.confirmed;
         // Once the core has taken a change of a later incarnation, it takes none of an earlier one.
         let is_within = entry.incarnation.number < incarnation.number
@@ -118,23 +184,23 @@ impl Replica {
 
     /// Removes changes from the outbox that the restored core has judged, although the answers were lost. Their chain
     /// shows how far that is, since a copy of this folder may have used the same numbers.
-    fn settle_unsent(&mut self, reached: &ConfirmedChains, touched: &mut BTreeSet<DocumentId>) -> Result<(), Error> {
-        let everything = Limit { rows: usize::MAX, bytes: usize::MAX };
+    fn settle_unsent(&mut self, reached: &CoreProgress<'_>, touched: &mut BTreeSet<DocumentId>) -> Result<(), Error> {
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
-            let entries = self.entries(&keys::outbox::ROWS.within(&id), everything)?;
+            let entries = self.entries(&keys::outbox::ROWS.within(&id), EVERYTHING)?;
             // Changes that returned to the outbox after an earlier restore are no longer on a chain. Only their numbers
             // count.
             let (replayed, written): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(_, entry, _)| entry.replayed);
             let waiting: Result<Vec<_>, _> = written.iter().map(|(_, entry, _)| entry.waiting()).collect();
             let waiting = waiting?;
-            let on_chain = match (self.shards.get(&id), reached.get(&id)) {
+            let on_chain = match (self.shards.get(&id), reached.chains.get(&id)) {
                 (Some(shard), Some(taken)) => shard.sender.reached(&waiting, &taken.confirmed),
                 (None, _) | (_, None) => 0,
             };
             let written = written.into_iter().enumerate().map(|(at, entry)| (at < on_chain, entry));
             for (may_be_within, (slot, entry, bytes)) in replayed.into_iter().map(|entry| (true, entry)).chain(written)
             {
-                let fate = if may_be_within { self.fate(id, &entry, reached)? } else { RestoredChange::Past };
+                let may_be_there = may_be_within || reached.contains(id, &entry)?;
+                let fate = if may_be_there { self.fate(id, &entry, reached)? } else { RestoredChange::Past };
                 let place = entry.place()?;
                 touched.insert(place.clone());
                 if let RestoredChange::Past | RestoredChange::OfAnotherName = fate {
@@ -162,13 +228,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns acknowledged changes that the restored core lacks to the outbox, or strands them.
-    fn settle_acknowledged(
-        &mut self,
-        reached: &ConfirmedChains,
-        replay: bool,
-        touched: &mut BTreeSet<DocumentId>,
-    ) -> Result<(), Error> {
+    /// The changes that the lost core has acknowledged, in their order. Those that it has also published come with their rows.
+    fn acknowledged(&self) -> Result<Vec<(Option<Row>, OutboxSlot, OutboxEntry)>, Error> {
         let mut acknowledged = Vec::new();
         self.table.for_each(keys::accepted::ROWS.all(), |key, value| {
             acknowledged.push((None, keys::accepted::ROWS.decode_key(&key)?, keys::accepted::ROWS.decode(&value)?));
@@ -181,7 +242,17 @@ impl Replica {
             Ok::<_, Error>(())
         })?;
         acknowledged.sort_by_key(|(_, slot, _)| slot.position);
-        for (kept, slot, entry) in acknowledged {
+        Ok(acknowledged)
+    }
+
+    /// Returns acknowledged changes that the restored core lacks to the outbox, or strands them.
+    fn settle_acknowledged(
+        &mut self,
+        reached: &CoreProgress<'_>,
+        replay: bool,
+        touched: &mut BTreeSet<DocumentId>,
+    ) -> Result<(), Error> {
+        for (kept, slot, entry) in self.acknowledged()? {
             let place = entry.place()?;
             let fate = self.fate(slot.shard, &entry, reached)?;
             match kept {

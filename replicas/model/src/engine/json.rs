@@ -85,7 +85,7 @@ use serde_json::{Map, Value};
 use self::ancestor::Common;
 use self::bytes::{Changes, Corrections, Saved, SeenHeads};
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
-use self::merge::{UntrustedSender, guarded};
+use self::merge::{ChangeSource, UntrustedSender, guarded};
 pub use self::splice::texts;
 use self::walk::Reader;
 use super::{
@@ -93,6 +93,7 @@ use super::{
     WriteContext,
 };
 use crate::document::View;
+use crate::ids::Writer;
 use crate::limits::{HISTORY_BYTES_MAX, TEMPLATE_BYTES_MAX, TEXT_FIELDS_MAX};
 use crate::policy::{Chooser, ConflictSet};
 
@@ -194,6 +195,15 @@ impl Engine for JsonEngine {
             None => self.empty.seen(),
         };
         seen_after(before, deltas).map(|seen| seen.encode())
+    }
+
+    fn version_with(&self, delta: &Delta, _: &Writer, _: (u32, u64)) -> Option<Version> {
+        let Changes { chunks, mut deletes, .. } = Changes::decode(delta).ok()?;
+        let seen = match deletes.pop() {
+            Some(heads) => SeenHeads { heads, deleted: true, corrections: None },
+            None => SeenHeads { heads: vec![chunk::named(chunks.last()?).ok()?.hash], ..SeenHeads::default() },
+        };
+        Some(seen.encode())
     }
 }
 
@@ -406,21 +416,29 @@ impl MergeDocument for JsonDocument {
     }
 
     fn merge(&mut self, delta: &Delta) -> Result<bool, Error> {
-        Ok(!self.take(Changes::decode(delta)?, None)?.is_empty())
+        Ok(!self.take(Changes::decode(delta)?, ChangeSource::Trusted)?.is_empty())
     }
 
     fn merge_all(&mut self, deltas: &[Delta]) -> Result<bool, Error> {
         // The time of one merge grows with the size of the document, so all deltas are merged at once.
-        let mut all = Changes::default();
-        for delta in deltas {
-            all.add(Changes::decode(delta)?);
-        }
-        Ok(!self.take(all, None)?.is_empty())
+        Ok(!self.take(Changes::decode_all(deltas)?, ChangeSource::Trusted)?.is_empty())
+    }
+
+    fn merge_linked(&mut self, deltas: &[Delta]) -> Result<Option<Delta>, Error> {
+        let taken = self.take(Changes::decode_all(deltas)?, ChangeSource::LinkedCluster)?;
+        Ok((!taken.is_empty()).then(|| taken.encode()))
+    }
+
+    fn includes(&self, version: &Version) -> bool {
+        let (Ok(theirs), own) = (self.at(version), self.seen()) else { return false };
+        // A digest does not show which document has more corrections. Unless it is the same, some may be missing.
+        let has_corrections = theirs.corrections.is_none() || theirs.corrections == own.corrections;
+        theirs.heads != own.heads || ((own.deleted || !theirs.deleted) && has_corrections)
     }
 
     fn merge_from(&mut self, delta: &Delta, author: &Author, now_ms: i64) -> Result<Delta, Error> {
         let sender = UntrustedSender { author: Some(author), now_ms };
-        Ok(self.take(Changes::decode(delta)?, Some(sender))?.encode())
+        Ok(self.take(Changes::decode(delta)?, ChangeSource::Untrusted(sender))?.encode())
     }
 
     fn reconcile(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
@@ -430,6 +448,10 @@ impl MergeDocument for JsonDocument {
             cleared => cleared,
         };
         Ok(corrected.map(Changes::encode))
+    }
+
+    fn clear_deleted(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
+        Ok(self.clear_old_life(&self.at(before)?, author)?.map(Changes::encode))
     }
 
     fn join(&mut self, author: &Author, time_ms: i64) -> Option<Delta> {
@@ -470,16 +492,13 @@ impl MergeDocument for JsonDocument {
     }
 
     fn merge_all_from(&mut self, deltas: &[&Delta], author: &Author, now_ms: i64) -> Option<Vec<Delta>> {
-        let mut all = Changes::default();
-        for delta in deltas {
-            all.add(Changes::decode(delta).ok()?);
-        }
+        let all = Changes::decode_all(deltas.iter().copied()).ok()?;
         // Whether a delete covers the whole document depends on the changes that follow it.
         if !all.deletes.is_empty() {
             return None;
         }
         let (sent, claimed) = (all.chunks.len(), all.corrections.clone());
-        let taken = self.take(all, Some(UntrustedSender { author: Some(author), now_ms })).ok()?;
+        let taken = self.take(all, ChangeSource::Untrusted(UntrustedSender { author: Some(author), now_ms })).ok()?;
         if taken.is_empty() {
             return Some(Vec::new());
         }

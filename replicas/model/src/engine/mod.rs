@@ -287,6 +287,16 @@ pub trait MergeDocument: Send {
         None
     }
 
+    /// Merges deltas that a linked cluster has accepted. They may be of any authors, and are not refused because of a
+    /// delete. Returns the delta for other replicas, or `None` if nothing was new.
+    ///
+    /// # Errors
+    /// [`Error`], for example if the result would exceed a limit. The document is unchanged then.
+    fn merge_linked(&mut self, deltas: &[Delta]) -> Result<Option<Delta>, Error>;
+
+    /// Whether a replica at this version has no change that this document lacks. `false` if the version cannot be read.
+    fn includes(&self, version: &Version) -> bool;
+
     /// Corrects the result of a merge. Restores fields and items that one side removed while the other side changed
     /// something inside them. If one side had deleted the document, and the other one has created it without knowing of
     /// the old one, removes the old content. Call it after the merge, with the version from `before` it. `author` is the
@@ -295,6 +305,16 @@ pub trait MergeDocument: Send {
     /// # Errors
     /// [`Error`]; the document is unchanged.
     fn reconcile(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
+        let _ = (before, author);
+        Ok(None)
+    }
+
+    /// The part of [`Self::reconcile`] that removes the content of a deleted document. Several linked clusters can do
+    /// this to the same document without harm.
+    ///
+    /// # Errors
+    /// [`Error`]; the document is unchanged.
+    fn clear_deleted(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
         let _ = (before, author);
         Ok(None)
     }
@@ -476,6 +496,10 @@ pub trait Engine: Send + Sync {
         let (_, _) = (before, deltas);
         None
     }
+
+    /// A version that a document [includes](MergeDocument::includes) exactly if it contains a change of an edge. `number`
+    /// is the incarnation and the sequence number of the change. `None` if the change has no effect.
+    fn version_with(&self, delta: &Delta, writer: &Writer, number: (u32, u64)) -> Option<Version>;
 
     /// Whether each delta in the core's log contains the whole document, so that replicas do not need earlier deltas.
     fn delta_is_everything(&self) -> bool {

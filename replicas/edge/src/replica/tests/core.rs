@@ -135,8 +135,11 @@ impl Core {
         Welcome {
             protocol: hello.protocol,
             may: Rights::all(),
-            restored: restored
-                .map(|_| Restored { replay: self.replay, confirmed: (0..self.shards).map(confirmed).collect() }),
+            restored: restored.map(|_| Restored {
+                linked: None,
+                replay: self.replay,
+                confirmed: (0..self.shards).map(confirmed).collect(),
+            }),
             cluster: CLUSTER,
             timeline: self.timeline,
             shards: self.shards,

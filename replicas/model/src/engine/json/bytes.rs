@@ -118,6 +118,15 @@ impl Changes {
             corrections: from_times(corrections),
         })
     }
+
+    /// The changes of several deltas, in their order.
+    pub(super) fn decode_all<'a>(deltas: impl IntoIterator<Item = &'a engine::Delta>) -> Result<Self, Error> {
+        let mut all = Self::default();
+        for delta in deltas {
+            all.add(Self::decode(delta)?);
+        }
+        Ok(all)
+    }
 }
 
 impl Saved {

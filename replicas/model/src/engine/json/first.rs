@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::bytes::{Changes, SeenHeads};
 use super::limits::PLAIN_OPERATIONS_MAX;
-use super::merge::{UntrustedSender, guarded, limited};
+use super::merge::{ChangeSource, UntrustedSender, guarded, limited};
 use super::{JsonDocument, choose, chunk, table};
 use crate::engine::{Author, Delta, FirstVersion};
 use crate::limits::DOCUMENT_DEPTH_MAX;
@@ -26,7 +26,8 @@ impl JsonDocument {
         if needs_merge || chunk::look_through(chunk).ok()? > PLAIN_OPERATIONS_MAX {
             return None;
         }
-        let admitted = self.admit(&changes.chunks, Some(UntrustedSender { author: Some(author), now_ms })).ok()?;
+        let source = ChangeSource::Untrusted(UntrustedSender { author: Some(author), now_ms });
+        let admitted = self.admit(&changes.chunks, source).ok()?;
         if !limited(&admitted.changes, &changes.corrections, now_ms).is_empty() {
             return None;
         }

@@ -22,6 +22,22 @@ pub(super) fn guarded<T>(what: &'static str, work: impl FnOnce() -> T) -> Result
         .map_err(|_| Error::Malformed { what, reason: "it makes Automerge panic".to_owned() })
 }
 
+/// Where changes come from, which decides how they are checked.
+#[derive(Clone, Copy)]
+pub(super) enum ChangeSource<'a> {
+    /// This replica's own storage, or its core. No limit applies.
+    Trusted,
+    /// A linked cluster, which has checked the authors and the times. All limits apply.
+    LinkedCluster,
+    Untrusted(UntrustedSender<'a>),
+}
+
+impl ChangeSource<'_> {
+    const fn is_outside(self) -> bool {
+        !matches!(self, Self::Trusted)
+    }
+}
+
 /// The sender of untrusted changes, and the core's time when they arrived.
 #[derive(Clone, Copy)]
 pub(super) struct UntrustedSender<'a> {
@@ -42,27 +58,26 @@ pub(super) struct Admitted {
 }
 
 impl JsonDocument {
-    /// Merges changes. `sender` is `None` if they are trusted. Returns the new changes, the resulting delete if there
-    /// is one, and the corrected times.
+    /// Merges changes. Returns the new changes, the resulting delete if there is one, and the corrected times.
     ///
     /// # Errors
     /// [`Error`]; the document is unchanged.
-    pub(super) fn take(&mut self, incoming: Changes, sender: Option<UntrustedSender<'_>>) -> Result<Changes, Error> {
-        let admitted = self.admit(&incoming.chunks, sender)?;
+    pub(super) fn take(&mut self, incoming: Changes, source: ChangeSource<'_>) -> Result<Changes, Error> {
+        let admitted = self.admit(&incoming.chunks, source)?;
         let here = |hash: &ChangeHash| admitted.counters.contains_key(hash) || self.knows(hash);
         let named = incoming.deletes.iter().flatten().chain(incoming.corrections.keys());
         if let Some(missing) = named.into_iter().find(|hash| !here(hash)) {
             return Err(Error::MissingDependency { change: missing.to_string() });
         }
-        let corrections = match sender {
-            None => self.lower(incoming.corrections),
-            Some(sender) => limited(&admitted.changes, &incoming.corrections, sender.now_ms),
+        let corrections = match source {
+            ChangeSource::Trusted | ChangeSource::LinkedCluster => self.lower(incoming.corrections),
+            ChangeSource::Untrusted(sender) => limited(&admitted.changes, &incoming.corrections, sender.now_ms),
         };
         let heads = self.document.get_heads();
         let deletes: Vec<_> = self.deleted.then(|| heads.clone()).into_iter().chain(incoming.deletes).collect();
         if !admitted.changes.is_empty() {
             let mut next = self.clone();
-            next.apply_all(&admitted, &heads, sender.is_some())?;
+            next.apply_all(&admitted, &heads, source.is_outside())?;
             *self = next;
         }
         let heads_now = self.document.get_heads();
@@ -81,7 +96,7 @@ impl JsonDocument {
     pub(super) fn take_from_client(&mut self, delta: &Delta, now_ms: i64) -> Result<Option<Changes>, Error> {
         let sender = UntrustedSender { author: None, now_ms };
         let Changes { chunks, .. } = Changes::decode(delta)?;
-        let taken = self.take(Changes { chunks, ..Changes::default() }, Some(sender))?;
+        let taken = self.take(Changes { chunks, ..Changes::default() }, ChangeSource::Untrusted(sender))?;
         Ok((!taken.is_empty()).then_some(taken))
     }
 
@@ -98,8 +113,8 @@ impl JsonDocument {
     }
 
     /// Decodes the new changes and checks that they can be applied.
-    pub(super) fn admit(&mut self, chunks: &[Vec<u8>], sender: Option<UntrustedSender<'_>>) -> Result<Admitted, Error> {
-        if sender.is_some() && chunks.len() > DELTA_CHANGES_MAX {
+    pub(super) fn admit(&mut self, chunks: &[Vec<u8>], source: ChangeSource<'_>) -> Result<Admitted, Error> {
+        if matches!(source, ChangeSource::Untrusted(_)) && chunks.len() > DELTA_CHANGES_MAX {
             let (found, max) = (chunks.len(), DELTA_CHANGES_MAX);
             return Err(Error::Limit { what: "the changes of a delta", found, max });
         }
@@ -107,11 +122,11 @@ impl JsonDocument {
             Admitted { changes: Vec::new(), counters: BTreeMap::new(), actors: BTreeMap::new(), counter: self.counter };
         let (mut extent, mut decoder) = (self.extent(), chunk::Decoder::default());
         for chunk in chunks {
-            let change = if sender.is_some() { decoder.decode(chunk)? } else { chunk::read(chunk)? };
+            let change = if source.is_outside() { decoder.decode(chunk)? } else { chunk::read(chunk)? };
             if admitted.counters.contains_key(&change.hash()) || self.knows(&change.hash()) {
                 continue;
             }
-            if let Some(sender) = sender {
+            if let ChangeSource::Untrusted(sender) = source {
                 match sender.author {
                     Some(author) => check_sender(&change, author)?,
                     None => check_client(&change)?,
@@ -119,10 +134,12 @@ impl JsonDocument {
                 if let Some(reason) = self.other_life(&change) {
                     return Err(Error::Refused { reason: reason.to_owned() });
                 }
+            }
+            if source.is_outside() {
                 extent = extent.plus(0, change.len());
                 extent.check()?;
             }
-            let counter = self.check(&change, &admitted, sender.is_some())?;
+            let counter = self.check(&change, &admitted, source.is_outside())?;
             let last = ActorProgress { sequence: change.seq(), counter };
             admitted.actors.insert(change.actor_id().clone(), last);
             admitted.counters.insert(change.hash(), counter);

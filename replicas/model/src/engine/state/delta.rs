@@ -28,6 +28,14 @@ impl CausalState {
         self.seen.is_in(&self.covered)
     }
 
+    /// Checks a state from outside: a delete can only cover operations that the state contains.
+    pub(super) fn check_deletes(&self) -> Result<(), Error> {
+        if self.covered.is_in(&self.seen) && self.behind.is_in(&self.covered) {
+            return Ok(());
+        }
+        Err(Error::Refused { reason: "it deletes operations that it has not seen".to_owned() })
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         encode(self)
     }

@@ -19,6 +19,7 @@ mod set;
 mod tests;
 mod unavailable;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -88,6 +89,12 @@ impl Engine for StateEngine {
         self.policy.digest()
     }
 
+    fn version_with(&self, _: &Delta, writer: &Writer, (incarnation, sequence): (u32, u64)) -> Option<Version> {
+        let mut seen = VersionVector::default();
+        seen.add(writer, Dot { incarnation, sequence });
+        Some(seen.version())
+    }
+
     fn delta_is_everything(&self) -> bool {
         true
     }
@@ -128,10 +135,10 @@ impl StateDocument {
     fn migrated(&self, found: u32, state: &Bytes) -> Result<Bytes, Error> {
         let known = self.policy.state_version();
         match found.cmp(&known) {
-            std::cmp::Ordering::Equal => Ok(state.clone()),
-            std::cmp::Ordering::Less => Ok(self.policy.migrate(found, state)?),
+            Ordering::Equal => Ok(state.clone()),
+            Ordering::Less => Ok(self.policy.migrate(found, state)?),
             // Versions of the encoding only increase, so the newer plugin will arrive here soon.
-            std::cmp::Ordering::Greater => Err(Error::Unavailable {
+            Ordering::Greater => Err(Error::Unavailable {
                 reason: format!("the state has version {found}, but the plugin here supports versions up to {known}"),
             }),
         }
@@ -159,6 +166,18 @@ impl StateDocument {
         let state = self.policy.merge(own, theirs)?;
         let (seen, covered) = (self.seen().join(&other.seen), self.covered().join(&other.covered));
         self.bounded(state, seen, covered, self.behind().join(&other.behind))
+    }
+
+    /// The document after merging the state of a linked cluster. If one side has deleted the document and created it again,
+    /// its state replaces the other one, as if all operations on the old document had come before the delete.
+    fn joined_with_linked(&self, other: &CausalState) -> Result<CausalState, Error> {
+        let (own, behind) = (self.state_or_empty()?, self.behind());
+        let (own, theirs, behind) = match behind.rank().cmp(&other.behind.rank()) {
+            Ordering::Equal => (own, self.present(other)?, behind),
+            Ordering::Less => (self.policy.empty()?, self.present(other)?, other.behind.clone()),
+            Ordering::Greater => (own, self.policy.empty()?, behind),
+        };
+        Ok(CausalState { behind, ..self.joined(&own, &theirs, other)? })
     }
 
     /// Merges one operation. `check` compares the state here with what the operation adds. Returns whether the operation
@@ -312,6 +331,22 @@ impl MergeDocument for StateDocument {
         Ok(true)
     }
 
+    fn merge_linked(&mut self, deltas: &[Delta]) -> Result<Option<Delta>, Error> {
+        // The last state contains all earlier ones.
+        let Some(last) = deltas.last() else { return Ok(None) };
+        let other = StateDelta::decode(last)?.held;
+        if other.seen.is_in(&self.seen()) {
+            return Ok(None);
+        }
+        other.check_deletes()?;
+        self.held = Some(self.joined_with_linked(&other)?);
+        self.delta(&Version::default()).map(Some)
+    }
+
+    fn includes(&self, version: &Version) -> bool {
+        VersionVector::in_version(version).is_ok_and(|theirs| theirs.is_in(&self.seen()))
+    }
+
     fn merge_from(&mut self, delta: &Delta, author: &Author, _now_ms: i64) -> Result<Delta, Error> {
         let refused = |reason: String| Error::Refused { reason };
         let sent = Sent::decode(delta)?;
@@ -340,9 +375,7 @@ impl MergeDocument for StateDocument {
             return Ok(delta.clone());
         }
         builds_on_what_is_here(made, &seen)?;
-        if !pushed.covered.is_in(&pushed.seen) || !pushed.behind.is_in(&pushed.covered) {
-            return Err(refused("it deletes operations that it has not seen".to_owned()));
-        }
+        pushed.check_deletes()?;
         if let Some(origin) = pushed.seen.unknown_to(&seen, &author.origin) {
             return Err(Error::MissingDependency { change: format!("an operation of {}", origin.name()) });
         }

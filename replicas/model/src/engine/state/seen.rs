@@ -79,6 +79,12 @@ impl VersionVector {
         self.0.iter().find(unknown).map(|(origin, _)| origin)
     }
 
+    /// Orders all version vectors. One that includes another has a higher rank, and only equal ones have the same.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        let sum = |number: fn(&Dot) -> u128| self.0.values().map(number).sum::<u128>();
+        (self.0.len(), sum(|dot| dot.incarnation.into()), sum(|dot| dot.sequence.into()), self.0.clone())
+    }
+
     /// The operations that are in either of the two.
     pub(super) fn join(&self, other: &Self) -> Self {
         let mut joined = self.clone();
@@ -104,6 +110,11 @@ impl VersionVector {
         let mut bytes = Vec::new();
         ciborium::into_writer(self, &mut bytes).expect("it serializes, and memory takes every write");
         Version(Bytes::from(bytes))
+    }
+
+    /// The inverse of [`Self::version`].
+    pub(super) fn in_version(version: &Version) -> Result<Self, Error> {
+        if version.0.is_empty() { Ok(Self::default()) } else { super::delta::decode("a version", &version.0) }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -1,0 +1,78 @@
+//! The metrics of linked clusters.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use skerry_api::bodies::{Replica, ReplicaState};
+
+use crate::links::LinkCounts;
+
+#[derive(Default)]
+pub(super) struct LinkMetrics {
+    in_contact: Family<ClusterLabels, Gauge>,
+    behind: Family<ClusterLabels, Gauge>,
+    held: Family<ClusterLabels, Gauge>,
+    clock: Family<ClusterLabels, Gauge>,
+    documents: Family<[(&'static str, &'static str); 1], Counter>,
+    writes: Family<[(&'static str, &'static str); 1], Counter>,
+    other_views: Counter,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ClusterLabels {
+    replica: String,
+}
+
+impl LinkMetrics {
+    pub(super) fn new(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        let contact =
+            "1 if the linked cluster has asked for changes within the last seconds, and the link is not paused";
+        registry.register("link_in_contact", contact, metrics.in_contact.clone());
+        let behind = "Changes of this cluster that the linked cluster lacks, counted up to 10,000 for each shard";
+        registry.register("link_behind_changes", behind, metrics.behind.clone());
+        let held = "Documents and collections of the linked cluster that cannot be merged here";
+        registry.register("link_held_documents", held, metrics.held.clone());
+        let clock = "How far the clock of the linked cluster is ahead of this cluster's, at least";
+        registry.register("link_clock_ahead_millis", clock, metrics.clock.clone());
+        let documents =
+            "Documents in this node's answers to linked clusters: sent with their changes, named, or asked for";
+        registry.register("link_documents", documents, metrics.documents.clone());
+        let writes = "Writes with wait=clusters at this node: confirmed by a majority, committed only here, or refused";
+        registry.register("link_quorum_writes", writes, metrics.writes.clone());
+        let views = "Documents with another view in a linked cluster, at the same version: more than 0 is an alarm";
+        registry.register("link_differing_views", views, metrics.other_views.clone());
+        metrics
+    }
+
+    /// Only one caller at a time, or two would add the same difference to a counter.
+    pub(super) fn show(&self, counts: &LinkCounts, clusters: &[Replica]) {
+        let raise = |counter: &Counter, to: &AtomicU64| {
+            counter.inc_by(to.load(Ordering::Relaxed).saturating_sub(counter.get()))
+        };
+        for (how, count) in [("sent", &counts.sent), ("named", &counts.named), ("asked", &counts.asked)] {
+            raise(&self.documents.get_or_create(&[("how", how)]), count);
+        }
+        for (outcome, count) in
+            [("confirmed", &counts.confirmed), ("here", &counts.unconfirmed), ("refused", &counts.refused)]
+        {
+            raise(&self.writes.get_or_create(&[("outcome", outcome)]), count);
+        }
+        raise(&self.other_views, &counts.other_views);
+        let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+        let set = |gauges: &Family<ClusterLabels, Gauge>, value: &dyn Fn(&Replica) -> Option<i64>| {
+            gauges.clear();
+            for (cluster, value) in clusters.iter().filter_map(|cluster| Some((cluster, value(cluster)?))) {
+                gauges.get_or_create(&ClusterLabels { replica: cluster.name.to_string() }).set(value);
+            }
+        };
+        set(&self.in_contact, &|it| Some(i64::from(!matches!(it.state, ReplicaState::Silent | ReplicaState::Paused))));
+        set(&self.behind, &|it| it.lag_changes.map(signed));
+        set(&self.held, &|it| it.link.as_ref().map(|link| signed(link.held)));
+        set(&self.clock, &|it| it.link.as_ref()?.clock_ahead_ms);
+    }
+}

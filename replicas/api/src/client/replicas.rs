@@ -1,0 +1,94 @@
+//! Requests about the replicas of a cluster: its nodes, its edges and the clusters that are linked with it.
+
+use axum::http::Method;
+use skerry_model::{CollectionName, Origin};
+
+use super::exchange::Request;
+use super::{Client, Error, collection_path};
+use crate::bodies::{ClusterName, Collection, NewHome, NewLink, Replica, Replicas};
+use crate::limits::CATALOG_TIMEOUT;
+
+/// What an operator can do to a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaCommand {
+    /// Stops the replication with an edge or a cluster. A node only gives up leadership.
+    Pause,
+    /// Ends a pause.
+    Resume,
+    /// Lets an edge or a cluster compare all its documents with this cluster.
+    Recopy,
+    /// Refuses the key of an enrolled edge.
+    Block,
+    /// Accepts the key again.
+    Unblock,
+}
+
+impl Client {
+    /// Lists all nodes, linked clusters and edges.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn replicas(&self) -> Result<Replicas, Error> {
+        self.send(Request::get("/v1/replicas".to_owned())).await?.json()
+    }
+
+    /// Says what the core knows of a replica.
+    ///
+    /// # Errors
+    /// [`Error`]; a problem of kind `replica-not-found` if no node has heard of it.
+    pub async fn replica(&self, name: &Origin) -> Result<Replica, Error> {
+        self.send(Request::get(format!("/v1/replicas/{name}"))).await?.json()
+    }
+
+    /// Carries out a command, and returns the replica as it is afterwards.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn steer_replica(&self, name: &Origin, command: ReplicaCommand) -> Result<Replica, Error> {
+        let verb = match command {
+            ReplicaCommand::Pause => "pause",
+            ReplicaCommand::Resume => "resume",
+            ReplicaCommand::Recopy => "recopy",
+            ReplicaCommand::Block => "block",
+            ReplicaCommand::Unblock => "unblock",
+        };
+        let request = Request::new(Method::POST, format!("/v1/replicas/{name}/{verb}"));
+        self.send(request.timeout(CATALOG_TIMEOUT)).await?.json()
+    }
+
+    /// Removes a replica. `home` is the new home for the collections of a cluster.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn remove_replica(&self, name: &Origin, home: Option<&Origin>) -> Result<(), Error> {
+        let query = home.map(|home| format!("?home={home}")).unwrap_or_default();
+        let request = Request::new(Method::DELETE, format!("/v1/replicas/{name}{query}"));
+        self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
+    }
+
+    /// Links this cluster with another one, and with all that are linked with that one.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn link(&self, link: &NewLink) -> Result<Replica, Error> {
+        let request = Request::new(Method::POST, "/v1/replicas".to_owned()).json(link);
+        self.send(request.timeout(CATALOG_TIMEOUT)).await?.json()
+    }
+
+    /// Sets the name under which linked clusters list this one.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn name_cluster(&self, name: Origin) -> Result<(), Error> {
+        self.send(Request::new(Method::PUT, "/v1/cluster/name".to_owned()).json(&ClusterName { name })).await.map(drop)
+    }
+
+    /// Hands a shared collection over to a linked cluster.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn set_home(&self, collection: &CollectionName, home: Origin) -> Result<Collection, Error> {
+        let request = Request::new(Method::PUT, format!("{}/home", collection_path(collection)));
+        self.send(request.json(&NewHome { home })).await?.json()
+    }
+}

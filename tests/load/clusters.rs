@@ -63,7 +63,9 @@ impl Pair {
         self.clusters[1].cli(&["replica", "pause", NAMES[0]]).unwrap();
         for &side in sides {
             let key = |number: usize| format!("{}-{number}", if number.is_multiple_of(100) { 0 } else { side });
-            let put = |number| (Method::PUT, self.at(side, "load", &key(number)), json!({ "text": text(number + side * DOCUMENTS) }));
+            let put = |number| {
+                (Method::PUT, self.at(side, "load", &key(number)), json!({ "text": text(number + side * DOCUMENTS) }))
+            };
             send((0..DOCUMENTS).map(put));
         }
         let began = Instant::now();
@@ -110,15 +112,21 @@ fn pglogical() -> ([Postgres; 2], [Line; 2]) {
 #[ignore = "needs PostgreSQL 15 with pglogical, a release build and an idle machine: cargo xtask load"]
 fn measure_increments_and_a_backlog_beside_pglogical() {
     let pair = Pair::start(Duration::ZERO);
-    send((0..2 * INCREMENTS).map(|number| (Method::POST, pair.at(number % 2, "visitors", "door/operations"), json!({ "inc": 1 }))));
+    send(
+        (0..2 * INCREMENTS)
+            .map(|number| (Method::POST, pair.at(number % 2, "visitors", "door/operations"), json!({ "inc": 1 }))),
+    );
     pair.until_equal();
-    let counts = [0, 1].map(|side| http(&pair.at(side, "visitors", "door"), "GET", None).unwrap().1["value"].to_string());
+    let counts =
+        [0, 1].map(|side| http(&pair.at(side, "visitors", "door"), "GET", None).unwrap().1["value"].to_string());
     let before = pair.line.bytes();
     let (time, bytes) = (pair.catch_up(&[0], || {}), pair.line.bytes() - before);
     drop(pair);
 
     let (servers, lines) = pglogical();
-    let each = |count: usize, statement: &str| format!("DO $$ BEGIN FOR n IN 1..{count} LOOP {statement}; COMMIT; END LOOP; END $$");
+    let each = |count: usize, statement: &str| {
+        format!("DO $$ BEGIN FOR n IN 1..{count} LOOP {statement}; COMMIT; END LOOP; END $$")
+    };
     std::thread::scope(|scope| {
         for server in &servers {
             scope.spawn(|| server.sql(&each(INCREMENTS, "UPDATE visitors SET count = count + 1")));
@@ -183,7 +191,8 @@ fn measure_two_clusters_that_were_apart_and_the_cost_of_a_link() {
         run(Load { system: "skerry", url: &url, operation: "put", keys: 1_000, connections, time })
     };
     let pair = Pair::start(Duration::ZERO);
-    let time = pair.catch_up(&[0, 1], || println!("p99 of a client meanwhile: {} us", puts(&pair.clusters[0], 1).p99_micros));
+    let time =
+        pair.catch_up(&[0, 1], || println!("p99 of a client meanwhile: {} us", puts(&pair.clusters[0], 1).p99_micros));
     let peaks = pair.clusters.each_ref().map(|cluster| memory(cluster.process_id(0), "VmHWM") >> 20);
     println!("{DOCUMENTS} changes on each side: equal after {time:.1?}, with at most {peaks:?} MiB");
     drop(pair);

@@ -67,3 +67,15 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The nodes have run different releases for a day: finish the upgrade"
+      - alert: SkerryLinkSilent
+        expr: max by (replica) (skerry_link_in_contact) == 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The linked cluster {{ $labels.replica }} is out of contact or paused: run skerry replica show"
+      - alert: SkerryDocumentsHeld
+        expr: max by (replica) (skerry_link_held_documents) > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} documents of the linked cluster {{ $labels.replica }} cannot be merged: run skerry replica show"

@@ -120,6 +120,29 @@ tests:
               summary: "The nodes have run different releases for a day: finish the upgrade"
   - interval: 1m
     input_series:
+      - series: 'skerry_link_in_contact{replica="munich", instance="core-1"}'
+        values: '0x100'
+      - series: 'skerry_link_in_contact{replica="hamburg", instance="core-1"}'
+        values: '1x100'
+      - series: 'skerry_link_held_documents{replica="munich", instance="core-1"}'
+        values: '0x100'
+      - series: 'skerry_link_held_documents{replica="hamburg", instance="core-1"}'
+        values: '2x100'
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: SkerryLinkSilent
+        exp_alerts:
+          - exp_labels: { severity: "ticket", replica: "munich" }
+            exp_annotations:
+              summary: "The linked cluster munich is out of contact or paused: run skerry replica show"
+      - eval_time: 90m
+        alertname: SkerryDocumentsHeld
+        exp_alerts:
+          - exp_labels: { severity: "ticket", replica: "hamburg" }
+            exp_annotations:
+              summary: "2 documents of the linked cluster hamburg cannot be merged: run skerry replica show"
+  - interval: 1m
+    input_series:
       - series: 'skerry_replica_stranded{replica="shop-1", instance="core-1"}'
         values: '2x1500'
     alert_rule_test:

@@ -348,7 +348,7 @@ fn requests() -> Result<[Request; 3], Box<dyn Error>> {
         takes_patches: false,
         report: None,
     };
-    let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation: INCARNATION, timeline: Some(TIMELINE), secret: None };
+    let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation: INCARNATION, timeline: Some(TIMELINE), secret: None, cluster: None };
     Ok([Request::Push(push), Request::Hello(hello), Request::Pull(pull)])
 }
 
@@ -366,6 +366,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         text: vec!["/notes".to_owned()],
         settle: true,
         inbox: None,
+        birth: None,
     };
     let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
     let cursor = |position| Cursor {

@@ -550,6 +550,14 @@ pub const LINK_URL_BYTES_MAX: usize = 256;
 pub const AUTHORITY_BYTES_MAX: usize = 16 << 10;
 /// Bytes of one version that comes from a linked cluster. The other documents of its record need room too.
 pub const LINKED_VERSION_BYTES_MAX: usize = RECORD_BYTES_MAX - 2 * GROUP_BYTES_MAX;
+/// Bytes of the changes to a held document that a linked cluster sends together.
+pub const LINKED_AT_ONCE_BYTES_MAX: usize = LINKED_VERSION_BYTES_MAX / 2;
+/// The highest epoch in which a document of a linked cluster can be. Deleting a document takes time for each epoch.
+pub const LINKED_EPOCH_MAX: u32 = 1 << 16;
+/// Edges that wait at the same time to move here from one linked cluster.
+pub const ARRIVING_EDGES_MAX: usize = 64;
+/// How long the hello of such an edge waits. The edge then asks again.
+pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of documents that one answer to a linked cluster sends. Its last document can exceed this.
 pub const LINK_BATCH_BYTES_MAX: usize = 1 << 20;
 /// Bytes of documents that one such answer reads.
@@ -592,6 +600,8 @@ pub const HELD_LISTED_MAX: usize = 4_096;
 pub const HELD_LISTED_OF_A_COLLECTION: usize = 64;
 /// How often a cluster asks for its held documents again.
 pub const HELD_RETRIED_EVERY: Duration = Duration::from_secs(60);
+/// Held documents of one shard for which it asks sooner, as soon as they change here.
+pub const HELD_WATCHED_MAX: usize = 64;
 /// Held documents that one such question asks for.
 pub const HELD_RETRY_STEP: usize = 1_000;
 /// Held documents that the list of replicas shows for one cluster.
@@ -602,6 +612,8 @@ pub const CLASHES_MAX: usize = 16;
 pub const LAG_COUNTED_MAX: usize = 10_000;
 /// An edge or a linked cluster is listed as behind if it lacks a change that is older than this.
 pub const BEHIND_AFTER: Duration = Duration::from_secs(10);
+/// How often a node tries to copy one shard anew.
+pub const RECOPY_ATTEMPTS_MAX: usize = 20;
 /// A node is listed as behind if it lacks more log entries than this.
 pub const BEHIND_ENTRIES: u64 = 1_000;
 /// An edge is listed as silent if it has not asked for changes for this long.

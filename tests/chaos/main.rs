@@ -4,7 +4,7 @@
 //!
 //! There are two clusters. `storm.rs` runs nodes on the loopback, with a proxy in front of each. `namespaces.rs` runs
 //! each node in a network namespace of its own, with mutual TLS, so that packets get lost below TCP. `transfers.rs` has a
-//! cluster and a check of its own, for transactions.
+//! cluster and a check of its own, for transactions, and `cities.rs` has three linked clusters.
 //!
 //! Environment variables:
 //! - `SKERRY_CHAOS_SECONDS`: how long a run takes. Every fault happens at least once, even if that takes longer.
@@ -16,6 +16,8 @@
 
 #[cfg(test)]
 mod choices;
+#[cfg(test)]
+mod cities;
 #[cfg(test)]
 mod clients;
 #[cfg(test)]

@@ -102,7 +102,7 @@ fn false_names_and_extreme_numbers_do_no_harm() {
             liar.replica = victim.clone();
         }
         let (replica, incarnation, empty) = (liar.replica.clone(), liar.incarnation, liar.push(Vec::new()));
-        let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation, timeline: Some(empty.timeline), secret: None };
+        let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation, timeline: Some(empty.timeline), secret: None, cluster: None };
         ask(&core, &Request::Hello(falsified(hello, &in_hello)));
 
         let delta = Draft::of(&liar.writer()).write(&Write::Put(json!({ "liar": true }).as_object().unwrap().clone()));

@@ -10,7 +10,7 @@ use super::plugins::deploy;
 use super::requests::{BINARIES, create, read, sync_status, write};
 use super::restore::archive;
 
-fn link(from: &Cluster, url: &str) {
+pub(super) fn link(from: &Cluster, url: &str) {
     from.cli(&["replica", "link", url]).unwrap();
 }
 
@@ -21,7 +21,7 @@ fn document(url: &str, name: &str) -> String {
 
 /// Waits until a document, such as `items/rope`, has this content. Null means that it does not exist.
 #[track_caller]
-fn until_read(url: &str, name: &str, expected: &Value) {
+pub(super) fn until_read(url: &str, name: &str, expected: &Value) {
     let get = || http(&document(url, name), "GET", None).ok();
     let what =
         std::fmt::from_fn(|f| write!(f, "{name} at {url} to be {expected:.200}, not {:.400}", format!("{:?}", get())));
@@ -32,22 +32,22 @@ fn until_read(url: &str, name: &str, expected: &Value) {
 }
 
 #[track_caller]
-fn put(url: &str, name: &str, body: &Value) {
+pub(super) fn put(url: &str, name: &str, body: &Value) {
     let answer = http(&document(url, name), "PUT", Some(body)).unwrap();
     assert!(answer.0 < 300, "{name} at {url}: {answer:?}");
 }
 
 #[track_caller]
-fn increment(url: &str, by: i64) {
+pub(super) fn increment(url: &str, by: i64) {
     let answer = http(&document(url, "visitors/door/operations"), "POST", Some(&json!({ "inc": by }))).unwrap();
     assert!(answer.0 < 300, "{url}: {answer:?}");
 }
 
-fn until_count(url: &str, count: i64) {
+pub(super) fn until_count(url: &str, count: i64) {
     until_read(url, "visitors/door", &json!({ "value": count }));
 }
 
-fn until_collection(cluster: &Cluster, name: &str) -> String {
+pub(super) fn until_collection(cluster: &Cluster, name: &str) -> String {
     until(format!("the collection {name}"), || cluster.cli(&["collection", "show", name]).ok())
 }
 
@@ -230,7 +230,7 @@ fn a_cluster_that_was_away_longer_than_the_feed_gets_deletes_and_writes() {
     let number = |value: &Value| value.to_string().trim_matches('"').parse::<u64>().unwrap();
     let written = shards().iter().map(|shard| number(&shard["scn"])).max().unwrap();
     until("the feed to end", || {
-        (0..6).for_each(|number| put(&urls[0], &format!("items/tick-{number}"), &json!({ "at": free_port() })));
+        (0..20).for_each(|number| put(&urls[0], &format!("items/tick-{number}"), &json!({ "at": free_port() })));
         shards().iter().all(|shard| number(&shard["feed_from"]) >= written).then_some(())
     });
     line.heal();
@@ -279,6 +279,8 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     // Clients are served at once, but strict collections and edges wait for Munich.
     increment(&at_berlin, 10_000);
     assert_eq!(write(&at_berlin, "PUT", "accounts", "ann", &json!({})), 503);
+    let reading = json!({ "read": ["accounts/ann"] });
+    assert_eq!(http(&format!("{at_berlin}/v1/transactions"), "POST", Some(&reading)).unwrap().0, 503);
     until("the edge to say why it waits", || {
         shop.status().filter(|status| status.to_string().contains("latest writes from munich"))
     });
@@ -363,6 +365,12 @@ fn a_link_that_cannot_work_is_refused_and_changes_nothing() {
         refused(&["put", "items", "c", "{}", "--wait", "clusters"], "no cluster is linked");
         munich.cli(&["collection", "delete", "items", "--yes"]).unwrap();
     }
+    for url in [&at_berlin, &at_munich] {
+        create(url, "accounts", "strict");
+    }
+    put(&at_munich, "accounts/ann", &json!({}));
+    refused(&["replica", "link", &at_berlin], "has documents only here");
+    berlin.cli(&["collection", "delete", "accounts", "--yes"]).unwrap();
     assert_eq!(replica(&at_berlin, "munich")["status"], 404);
     assert!(!berlin.cli(&["collection", "show", "items"]).unwrap().contains("home"));
     assert_eq!(http(&format!("{at_berlin}/v1/link"), "POST", Some(&json!({ "not": "a frame" }))).unwrap().0, 400);
@@ -415,6 +423,30 @@ fn edges_and_clusters_are_paused_compared_and_removed() {
     berlin.cli(&["replica", "remove", "shop-1"]).unwrap();
     until("the edge to be refused", || shop.status().filter(|status| status.to_string().contains("was removed")));
     assert_eq!(replica(&url, "shop-1")["status"], 404);
+}
+
+#[test]
+fn a_node_copies_its_shards_anew_while_clients_write() {
+    let mut cluster = Cluster::start(BINARIES, 3, 2);
+    create(&cluster.url(0), "items", "lww");
+    let mut written = 0;
+    // The leader of shard 0, and then a follower.
+    for node in [cluster.leader(), (cluster.leader() + 1) % 3] {
+        let (url, other, name) = (cluster.url(node), cluster.url((node + 1) % 3), format!("node-{}", node + 1));
+        let generations =
+            || ["0", "1"].map(|shard| metrics(&url, &format!("skerry_state_generation{{shard=\"{shard}\"")));
+        let before = generations();
+        until("the command to be taken", || cluster.cli(&["replica", "recopy", &name]).ok());
+        until("new copies of both shards", || {
+            written += u32::from(write(&other, "PUT", "items", &written.to_string(), &json!({})) < 300);
+            generations().iter().zip(before).all(|(now, before)| *now > before).then_some(())
+        });
+        until_listed(&other, &name, "current");
+        (0..written).for_each(|number| until_read(&url, &format!("items/{number}"), &json!({})));
+    }
+    cluster.kill(2);
+    let refused = cluster.cli(&["replica", "recopy", "node-2"]).unwrap_err();
+    assert!(refused.contains("must form a quorum"), "{refused}");
 }
 
 #[test]

@@ -41,9 +41,13 @@ mod hostile;
 #[cfg(test)]
 mod lines;
 #[cfg(test)]
+mod link_frames;
+#[cfg(test)]
 mod links;
 #[cfg(test)]
 mod membership;
+#[cfg(test)]
+mod moves;
 #[cfg(test)]
 mod network;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use skerry_host::consensus::snapshot::Thresholds;
 use skerry_host::env::executor::Threads;
 use skerry_host::env::network::Tcp;
 use skerry_host::env::uptime::SystemUptime;
+use skerry_host::links::LinkOptions;
 use skerry_host::node::Reads;
 use skerry_host::plugins::audit::AuditOptions;
 use skerry_host::server::start::{Options, start};
@@ -78,7 +79,7 @@ fn options(node: NodeId, members: &[(NodeId, NodeAddress)], disk: &Disk) -> Opti
         listen,
         bootstrap: node == members[0].0,
         serves_caches: true,
-        authority: None,
+        links: LinkOptions::default(),
         shards: 1,
         thresholds: Thresholds::default(),
         audit: AuditOptions::default(),

@@ -3,10 +3,10 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Process, free_port, http, until};
+use skerry_tests::processes::{Cluster, Process, free_port, http, until};
 
 use super::certificates::Certificates;
-use super::guarded::{Guarded, GuardedEdge};
+use super::guarded::{BINARIES, Guarded, GuardedEdge};
 
 const ALERTS: &str = include_str!("../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../deploy/dashboard.json");
@@ -39,8 +39,11 @@ fn metric_names(text: &str) -> impl Iterator<Item = &str> {
 fn alerts_and_dashboard_name_metrics_that_exist() {
     let certificates = Certificates::new();
     let (core, _edge) = in_use(&certificates, 1);
+    let linked = Cluster::start(BINARIES, 1, 1);
+    core.operator(&["replica", "link", &linked.url(0)]).unwrap();
     let token = core.token("prometheus", "monitor");
     let shows = |line: &str| until(line, || Some(core.text("/metrics", &token)).filter(|page| page.contains(line)));
+    shows("\nskerry_link_in_contact");
     let page = shows("skerry_conflicts_open{collection=\"notes\",policy=\"json\"} 1\n");
     assert!(metric_names(ALERTS).count() > 10 && metric_names(DASHBOARD).count() > 15);
     for name in metric_names(ALERTS).chain(metric_names(DASHBOARD)) {

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, stream};
 use reqwest::Method;
 use serde_json::{Value, json};
-use skerry_tests::cities::{Line, city, replica};
-use skerry_tests::processes::{Binaries, Cluster, http, http_client, memory, until};
+use skerry_channel::subscription::{Entry, Subscription};
+use skerry_tests::cities::{Line, Mesh, city, replica};
+use skerry_tests::crowd::Crowd;
+use skerry_tests::processes::{Binaries, Cluster, http, http_client, memory, metrics, until};
 use tokio::runtime::Builder;
 
 use super::clients::{Load, run};
@@ -201,4 +203,55 @@ fn measure_two_clusters_that_were_apart_and_the_cost_of_a_link() {
     let alone = puts(&alone, 64).per_second();
     let linked = puts(&Pair::start(Duration::ZERO).clusters[0], 64).per_second();
     println!("puts/s: {alone:.0} alone, {linked:.0} linked, ratio {:.2}", linked / alone);
+}
+
+#[test]
+#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+fn measure_how_often_a_change_reaches_each_of_five_clusters() {
+    const CHANGES: u32 = 2_000;
+    let mesh = Mesh::start(Binaries::release(), 5, 1);
+    mesh.cities[0].cli(&["collection", "create", "load", "--policy", "lww"]).unwrap();
+    for city in &mesh.cities {
+        until("the collection", || city.cli(&["collection", "show", "load"]).ok());
+    }
+    let carried = || mesh.lines.values().map(Line::bytes).sum::<u64>();
+    let before = carried();
+    send((0..CHANGES as usize).map(|number| {
+        let kilobyte: String = (0..5).map(|part| text(5 * number + part)).collect();
+        let at = format!("{}/v1/collections/load/documents/{number}", mesh.url(number % 5));
+        (Method::PUT, at, json!({ "text": kilobyte }))
+    }));
+    mesh.until_current();
+    let count = |how: &str| -> f64 {
+        let name = format!("skerry_link_documents_total{{how=\"{how}\"}}");
+        (0..5).map(|city| metrics(&mesh.url(city), &name)).sum()
+    };
+    let (times, bytes) =
+        ((count("sent") + count("asked")) / f64::from(4 * CHANGES), (carried() - before) / u64::from(4 * CHANGES));
+    println!("a change of 1 KB reaches each other cluster {times:.3} times, with {bytes} bytes on the lines");
+}
+
+#[test]
+#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+fn measure_a_comparison_and_the_list_of_many_edges() {
+    const EDGES: usize = 10_000;
+    let pair = Pair::start(Duration::ZERO);
+    pair.catch_up(&[0], || {});
+    let steer = |command| pair.clusters[1].cli(&["replica", command, NAMES[0]]).unwrap();
+    steer("pause");
+    send((0..10).map(|number| (Method::PUT, pair.at(0, "load", &format!("0-{number}")), json!({}))));
+    steer("recopy");
+    let (began, before) = (Instant::now(), pair.line.bytes());
+    steer("resume");
+    until("the last document", || (http(&pair.at(1, "load", "0-9"), "GET", None).ok()?.1 == json!({})).then_some(()));
+    pair.until_equal();
+    let (time, bytes) = (began.elapsed(), pair.line.bytes() - before);
+    println!("{DOCUMENTS} documents of which 10 differ are compared in {time:.1?}, with {bytes} bytes");
+
+    let cluster = &pair.clusters[0];
+    let entry = |number| Entry { collection: "visitors".parse().unwrap(), prefix: format!("{number}/") };
+    let _crowd = Crowd::start(&cluster.urls(), EDGES, |number| Subscription::only(vec![entry(number)]).unwrap());
+    let began = Instant::now();
+    let listed = cluster.cli(&["replica", "list"]).unwrap().lines().count() - 1;
+    println!("`skerry replica list` shows {listed} replicas in {:.1?}", began.elapsed());
 }

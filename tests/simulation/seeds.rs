@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use skerry_host::telemetry::logs;
 use skerry_tests::simulation::faults::Counts;
-use skerry_tests::simulation::{Setup, run};
+use skerry_tests::simulation::{Failure, Report, Setup, cities, run};
 
 /// The number of seeds in an ordinary test run, and its longest duration. The output says how many of them were run.
 const SEEDS: u64 = 60;
@@ -35,9 +35,17 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is no number")))
 }
 
-/// The world of a seed. With SKERRY_ARCHIVED it has an archive.
-fn world(seed: u64) -> Setup {
-    if std::env::var_os("SKERRY_ARCHIVED").is_some() { Setup::archived(seed) } else { Setup::of(seed) }
+/// Runs the world of a seed. One in three has linked clusters, or all with SKERRY_LINKED. With SKERRY_ARCHIVED each has one
+/// cluster with an archive.
+fn live(seed: u64) -> Result<Report, Box<Failure>> {
+    let is_set = |variable| std::env::var_os(variable).is_some();
+    if is_set("SKERRY_ARCHIVED") {
+        run(&Setup::archived(seed))
+    } else if is_set("SKERRY_LINKED") || seed % 3 == 1 {
+        cities::run(seed)
+    } else {
+        run(&Setup::of(seed))
+    }
 }
 
 /// The seed decides everything: two runs must deliver the same bytes at the same times.
@@ -45,7 +53,7 @@ fn world(seed: u64) -> Setup {
 fn one_seed_gives_one_trace() {
     let mut stored = 0;
     for seed in 1..=8 {
-        let traces = [(); 2].map(|()| run(&world(seed)).unwrap_or_else(|failure| panic!("{failure}")));
+        let traces = [(); 2].map(|()| live(seed).unwrap_or_else(|failure| panic!("{failure}")));
         let pairs = traces[0].deliveries.iter().zip(&traces[1].deliveries).enumerate();
         let differs = pairs.into_iter().find(|(_, (one, other))| one != other);
         assert!(differs.is_none(), "seed {seed}: the first frame that differs is {differs:?}");
@@ -62,7 +70,7 @@ fn one_seed_gives_one_trace() {
 fn every_seed_holds() {
     if let Some(seed) = number("SKERRY_SEED") {
         logs::begin("info", false);
-        let report = run(&world(seed)).unwrap_or_else(|failure| panic!("{failure}"));
+        let report = live(seed).unwrap_or_else(|failure| panic!("{failure}"));
         println!("seed {seed} passed: trace {}, {:?}", report.trace, report.faults);
         return;
     }
@@ -77,7 +85,7 @@ fn every_seed_holds() {
             if seed >= from + seeds {
                 return;
             }
-            let report = run(&world(seed)).unwrap_or_else(|failure| {
+            let report = live(seed).unwrap_or_else(|failure| {
                 failed.store(true, Ordering::Relaxed);
                 panic!("{failure}")
             });

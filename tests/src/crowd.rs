@@ -65,7 +65,8 @@ impl SimulatedEdge {
     async fn run(self, subscription: Subscription, copied: Arc<AtomicUsize>) {
         let (replica, incarnation) =
             (self.replica.clone(), Incarnation { number: 1, nonce: Nonce::from_bytes([1; 16]) });
-        let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation, timeline: None, secret: None };
+        let hello =
+            Hello { protocol: OLDEST_PROTOCOL, replica, incarnation, timeline: None, secret: None, cluster: None };
         let Answer::Welcome(welcome) = self.ask(&Request::Hello(hello)).await else { return };
         let cursor = |shard| Cursor {
             timeline: welcome.timeline,

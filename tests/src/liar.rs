@@ -51,8 +51,14 @@ impl Liar {
     pub fn new(core: &str, name: &str) -> Self {
         let (replica, incarnation): (Origin, _) = (name.parse().expect("it is a valid name"), incarnation());
         let mark = ChainMark::start(&replica, &incarnation, SHARD);
-        let hello =
-            Hello { protocol: OLDEST_PROTOCOL, replica: replica.clone(), incarnation, timeline: None, secret: None };
+        let hello = Hello {
+            protocol: OLDEST_PROTOCOL,
+            replica: replica.clone(),
+            incarnation,
+            timeline: None,
+            secret: None,
+            cluster: None,
+        };
         let answer = post(core, frame::encode(&Request::Hello(hello)).expect("a hello is small"));
         let welcome = match answer {
             Ok(Answer::Welcome(welcome)) => Some(welcome),

@@ -541,6 +541,12 @@ impl Edge {
         self.run(&cores);
     }
 
+    /// Restarts the edge with the URLs of another cluster.
+    pub fn point_at(&mut self, cluster: &Cluster) {
+        self.cores = cluster.urls();
+        self.restart();
+    }
+
     /// Restarts the edge without a core that it can reach.
     pub fn restart_offline(&mut self) {
         self.run(&[format!("http://127.0.0.1:{}", free_port())]);

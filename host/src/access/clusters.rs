@@ -15,8 +15,7 @@ use skerry_model::{ClusterId, PublicKey};
 use super::AccessService;
 use crate::shard::catalog::links::{Links, OwnCluster};
 
-pub(crate) const NOT_LINKED: &str =
-    "the sender is not linked with this cluster, or was removed: link it with `skerry replica link`";
+pub(crate) const NOT_LINKED: &str = "the sender is not linked with this cluster, or was removed: run `skerry replica link`, after a removal with --again";
 const PREFIX: &str = "skerry_link_";
 const PURPOSE: &str = "skerry access, key of a linked cluster";
 

@@ -58,6 +58,21 @@ async fn list(
     Ok(Json(Audit { entries: entries.collect() }))
 }
 
+/// Adds an entry to the audit log.
+pub(super) async fn note(
+    access: &AccessService,
+    (principal, client): (&Principal, Option<Client>),
+    method: String,
+    path: String,
+) {
+    let from = client.map_or_else(String::new, |client| client.address.to_string());
+    tracing::info!(%principal, from, %method, path, "administrative request");
+    let (principal, time_ms) = (principal.to_string(), SystemClock.now_ms());
+    if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
+        tracing::warn!(%error, "the audit log lacks this request");
+    }
+}
+
 /// Records each request that has changed the cluster, its collections, plugins, tokens or edges. Also records a request
 /// whose outcome is unknown, because its client has left or the leader has lost its quorum.
 pub(super) async fn record(
@@ -70,7 +85,7 @@ pub(super) async fn record(
         return next.run(request).await;
     }
     let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
-    let from = request.extensions().get::<Client>().map_or_else(String::new, |client| client.address.to_string());
+    let client = request.extensions().get::<Client>().cloned();
     let (succeeded, has_succeeded) = oneshot::channel();
     // On its own task, because this function is cancelled when the client leaves.
     let recording = tokio::spawn(async move {
@@ -79,11 +94,7 @@ pub(super) async fn record(
             Ok(false) => return,
             Err(_never_sent) => path + " (outcome unknown)",
         };
-        tracing::info!(%principal, from, %method, path, "administrative request");
-        let (principal, time_ms) = (principal.to_string(), SystemClock.now_ms());
-        if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
-            tracing::warn!(%error, "the audit log lacks this request");
-        }
+        note(&access, (&principal, client), method, path).await;
     });
     let response = next.run(request).await;
     let outcome = response.extensions().get::<Problem>().and_then(|problem| problem.outcome);

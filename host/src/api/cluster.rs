@@ -147,8 +147,8 @@ fn health(report: &HealthReport, all: &BTreeMap<NodeId, HealthReport>) -> NodeHe
         all.values().filter_map(|other| other.applied.get(shard)?.checked_sub(*own)).max().unwrap_or_default()
     };
     let lag = report.applied.iter().enumerate().map(behind).fold(0, u64::saturating_add);
-    let HealthReport { disk_free, disk_low, disk_hangs, clock_ahead_ms, .. } = *report;
-    NodeHealth { lag, disk_free, disk_low, disk_hangs, clock_ahead_ms }
+    let HealthReport { disk_free, disk_low, disk_hangs, clock_ahead_ms, is_recopying, .. } = *report;
+    NodeHealth { lag, disk_free, disk_low, disk_hangs, clock_ahead_ms, recopies: is_recopying }
 }
 
 /// The documents for which reads and writes have waited within the last minute.

@@ -11,12 +11,14 @@ use skerry_api::memory::ANSWERS;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::serve::Client;
 use skerry_channel::frame;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use super::{Services, frames};
+use super::{Services, audit, frames};
 use crate::env::executor::compute;
 use crate::limits::LINK_FRAME_BYTES_MAX;
+use crate::links::message::{Call, Request};
 
 pub(super) fn routes(services: Services) -> Router {
     Router::new()
@@ -37,13 +39,19 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn exchange(
-    State(Services { node, links, .. }): State<Services>,
+    State(Services { node, links, access, .. }): State<Services>,
     Extension(sender): Extension<Principal>,
+    client: Option<Extension<Client>>,
     RawBody(body): RawBody,
 ) -> Result<Response, ProblemResponse> {
-    let (request, turn) = frames::decode(&node, body, LINK_FRAME_BYTES_MAX).await?;
+    let (request, turn): (Request, _) = frames::decode(&node, body, LINK_FRAME_BYTES_MAX).await?;
+    let joins = matches!(request.call, Call::Join { .. }).then_some(request.from);
     let reply = links.serve(request, &sender).await?;
     drop(turn);
+    if let Some(cluster) = joins {
+        let (client, path) = (client.map(|Extension(client)| client), format!("/v1/link (cluster {cluster} joins)"));
+        audit::note(&access, (&sender, client), "POST".to_owned(), path).await;
+    }
     let encoded = compute(node.readers(), move || frame::encode(&reply)).await.ok_or_else(frames::failed)?;
     let frame = encoded.map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
     let frame = match frame.len() {

@@ -21,7 +21,6 @@ mod rights;
 mod sync;
 mod tokens;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -39,7 +38,7 @@ use skerry_model::problem::{Outcome, Problem};
 use crate::access::AccessService;
 use crate::archive::{self, ArchiveService};
 use crate::documents::DocumentService;
-use crate::links::LinkService;
+use crate::links::{LinkOptions, LinkService};
 use crate::membership::MembershipService;
 use crate::node::Node;
 use crate::plugins::PluginService;
@@ -68,20 +67,21 @@ impl Services {
         documents: DocumentService,
         audit: AuditOptions,
         archive: archive::Options,
-        authority: Option<PathBuf>,
+        links: LinkOptions,
         answers: &'static Memory,
         random: Arc<dyn Random>,
     ) -> Self {
         let node = documents.node().clone();
         let plugins = PluginService::new(node.clone(), documents.clone(), audit);
+        let links = LinkService::new(documents.clone(), plugins.clone(), Arc::clone(&random), links);
         Self {
-            links: LinkService::new(documents.clone(), plugins.clone(), Arc::clone(&random), authority),
             plugins,
             membership: MembershipService::new(node.clone()),
             archive: ArchiveService::new(node.clone(), archive),
             transactions: TransactionService::new(documents.clone(), Arc::clone(&random)),
             access: AccessService::new(node.clone(), random),
             sync: SyncService::new(node.clone(), documents.clone(), answers),
+            links,
             documents,
             node,
         }

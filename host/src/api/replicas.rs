@@ -69,7 +69,10 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     for (path, summary) in [
         ("/v1/replicas/{name}/pause", "Pauses the replication with an edge or a cluster, or drains a node"),
         ("/v1/replicas/{name}/resume", "Ends a pause"),
-        ("/v1/replicas/{name}/recopy", "Lets an edge or a cluster compare all its documents"),
+        (
+            "/v1/replicas/{name}/recopy",
+            "Lets an edge or a cluster compare all its documents, or a node copy all its shards",
+        ),
         ("/v1/replicas/{name}/block", "Refuses the key of an edge"),
         ("/v1/replicas/{name}/unblock", "Accepts the key of an edge again"),
     ] {
@@ -83,7 +86,9 @@ async fn enrol(
 ) -> Result<Json<Enrolled>, ProblemResponse> {
     let (edge, receipt) = access.enrol(replica.clone(), key, &proof).await?;
     let cluster = node.peers().founding().cluster;
-    Ok(Json(Enrolled { replica, cluster, may: edge.rights.into(), receipt }))
+    let members = node.catalog_shard().state.catalog().links.members.keys().copied().collect::<Vec<_>>();
+    let linked = members.into_iter().filter(|member| *member != cluster).collect();
+    Ok(Json(Enrolled { replica, cluster, may: edge.rights.into(), receipt, linked }))
 }
 
 async fn list(State(services): State<Services>) -> Result<Json<Replicas>, ProblemResponse> {
@@ -119,10 +124,7 @@ async fn steer(
     let pauses = command == Command::Pause;
     let of_edge = |command| node.change_catalog(CatalogStep::Edge { name: name.clone(), command });
     match (find(&services, &name).await?.0, command) {
-        (ReplicaId::Node(id), Command::Recopy) => {
-            let detail = format!("a node gets a fresh copy as a new node: run `skerry cluster replace {id}`");
-            Err(Problem::new(ProblemKind::Refused, detail))
-        }
+        (ReplicaId::Node(id), Command::Recopy) => membership.ask_to_recopy(id).await,
         (ReplicaId::Node(id), _) => membership.change_members(MemberStep::Drain(id, pauses)).await,
         (ReplicaId::Cluster(id), Command::Recopy) => links.step(LinkStep::Recopy(id)).await,
         (ReplicaId::Cluster(id), _) => links.step(LinkStep::Pause(id, pauses)).await,
@@ -205,10 +207,12 @@ fn describe_node(cluster: &Cluster, member: &Member) -> Replica {
         (false, ..) => {
             (ReplicaState::Silent, Some(format!("start it, or run `skerry cluster replace {id}` if it is lost")))
         }
-        (_, true, _) => {
-            (ReplicaState::Paused, Some(format!("it leads no shard: `skerry replica resume node-{id}` ends that")))
-        }
+        (_, true, _) => (
+            ReplicaState::Paused,
+            Some(format!("it hands its shards to other leaders: `skerry replica resume node-{id}` ends that")),
+        ),
         (.., false) => (ReplicaState::Copying, None),
+        _ if member.health.as_ref().is_some_and(|health| health.recopies) => (ReplicaState::Copying, None),
         _ if lag_changes > Some(BEHIND_ENTRIES) => {
             (ReplicaState::Behind, Some("check its disk and its network".to_owned()))
         }
@@ -255,7 +259,9 @@ impl KnownEdge {
             _ if control.is_paused => {
                 (ReplicaState::Paused, Some(format!("`skerry replica resume {name}` lets it sync again")))
             }
-            _ if silence.is_none_or(|silence| silence > EDGE_SILENT_AFTER) => (ReplicaState::Silent, None),
+            _ if silence.is_none_or(|silence| silence > EDGE_SILENT_AFTER) => {
+                (ReplicaState::Silent, control.closed.map(|_| "it has asked to move to a linked cluster".to_owned()))
+            }
             None => (ReplicaState::Copying, None),
             Some(lag) if lag > BEHIND_AFTER => (ReplicaState::Behind, None),
             Some(_) => (ReplicaState::Current, None),

@@ -97,7 +97,7 @@ enum Command {
     /// Show the state of the cluster; add, replace, drain and remove nodes
     #[command(subcommand, after_help = "Example:\n  skerry cluster status")]
     Cluster(cluster::Cluster),
-    /// List, show, block and unblock edges
+    /// List all nodes, edges and linked clusters; link, pause, compare and remove them; block the key of an edge
     #[command(subcommand, after_help = "Example:\n  skerry replica list")]
     Replica(replica::Replica),
     /// Create, list and revoke tokens, with which people and programs use guarded nodes

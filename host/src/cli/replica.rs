@@ -29,7 +29,7 @@ pub(super) enum Replica {
         /// Base URLs of the other cluster's nodes, or of a proxy before them
         #[arg(required = true, value_name = "URL")]
         urls: Vec<String>,
-        /// File with a token of the other cluster that has the right peer. It is used once
+        /// File with a token of the other cluster that has the right peer. Revoke it afterwards
         #[arg(long, value_name = "@FILE")]
         peer_token: Option<TokenFile>,
         /// PEM file of the authority that signs the other cluster's certificates [default: the public ones]
@@ -51,10 +51,10 @@ pub(super) enum Replica {
         /// Name of the replica
         name: Origin,
     },
-    /// Let an edge or a cluster compare all its documents with this cluster, and get those that differ
+    /// Let an edge or a cluster compare all its documents with this cluster, and get those that differ. A node copies all shards
     #[command(after_help = "Example:\n  skerry replica recopy shop-1")]
     Recopy {
-        /// Name of the edge or cluster
+        /// Name of the replica
         name: Origin,
     },
     /// Remove a replica. The name of a node or an edge cannot be used again
@@ -100,7 +100,11 @@ impl Replica {
                 (name, ReplicaCommand::Pause, format!("paused {name}: `skerry replica resume {name}` ends that"))
             }
             Self::Resume { name } => (name, ReplicaCommand::Resume, format!("resumed {name}")),
-            Self::Recopy { name } => (name, ReplicaCommand::Recopy, format!("{name} will compare all its documents")),
+            Self::Recopy { name } => (
+                name,
+                ReplicaCommand::Recopy,
+                format!("{name} gets a fresh copy: `skerry replica show {name}` says when it is current"),
+            ),
             Self::Block { name } => (
                 name,
                 ReplicaCommand::Block,

@@ -14,7 +14,7 @@ use super::{Context, WorkingDocument};
 use crate::consensus::network::link::{
     LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version,
 };
-use crate::limits::LINKED_VERSION_BYTES_MAX;
+use crate::limits::{LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::feed::Received;
 use crate::shard::record::{DocumentEffect, VersionEffect};
@@ -59,6 +59,9 @@ struct LinkedMerge<'a> {
 
 impl LinkedMerge<'_> {
     fn run(&self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
+        if self.document.epoch.get() > LINKED_EPOCH_MAX {
+            return Err(malformed(&format!("its epoch is above the limit of {LINKED_EPOCH_MAX}")));
+        }
         if working.head().is_none() {
             working.create_in_epoch(self.context, self.collection, self.document.epoch);
         }
@@ -81,7 +84,9 @@ impl LinkedMerge<'_> {
     }
 
     fn has_strict(&self, working: &WorkingDocument) -> bool {
-        working.head().is_some_and(|head| strict_version(head.revision, working.view.as_ref()) >= self.document.version)
+        working
+            .head()
+            .is_some_and(|head| strict_version(head.linked_revision(), working.view.as_ref()) >= self.document.version)
     }
 
     fn replace(

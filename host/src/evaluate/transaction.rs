@@ -153,7 +153,7 @@ impl PartBuilder<'_> {
 /// The outcome of a document that is not written. `version` is the version to read; `None` if there is none.
 ///
 /// # Errors
-/// A problem when rows cannot be read.
+/// A problem when rows cannot be read, or a strict collection still waits for the writes of a linked cluster.
 pub fn read_outcome(
     rows: &dyn OrderedStore,
     context: &Context,
@@ -161,6 +161,7 @@ pub fn read_outcome(
     plan: &DocumentPlan,
     version: Option<VersionId>,
 ) -> Result<DocumentOutcome, Problem> {
+    context.catalog.links.check_read(&plan.at.collection, collection, context.timeline)?;
     let found = version.map(|version| read::version(rows, collection.id, &plan.at.key, version)).transpose();
     let found = found.map_err(|error| storage_problem(&error))?.filter(|found| found.view.is_some());
     let version = found.as_ref().map(|found| {

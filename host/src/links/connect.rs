@@ -84,7 +84,7 @@ impl LinkService {
 
     async fn run(self, Task { cluster, flow, target }: Task) {
         let connection = loop {
-            match Connection::new(target.clone()) {
+            match Connection::new(&*self.options.dialer, target.clone()) {
                 Ok(connection) => break connection,
                 Err(problem) => self.report_failure(cluster, &problem),
             }

@@ -13,7 +13,7 @@ use skerry_store::{Direction, Limit, OrderedStore};
 use super::message::Want;
 use crate::consensus::network::link::{LinkedChanges, LinkedContent, LinkedDocument, ViewHash, strict_version};
 use crate::consensus::state_machine::Progress;
-use crate::limits::{FEED_STEP, LINK_READ_BYTES_MAX, RELAYED_BYTES_MAX, SCAN_STEP};
+use crate::limits::{FEED_STEP, LINK_READ_BYTES_MAX, LINKED_AT_ONCE_BYTES_MAX, RELAYED_BYTES_MAX, SCAN_STEP};
 use crate::shard::DocumentId;
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::keys::change::StoredChanges;
@@ -69,8 +69,9 @@ impl<'a> StoredDocument<'a> {
         let (version, content) = match self.engine {
             EngineKind::Json => (stored.version.seen.clone().unwrap_or_default(), None),
             EngineKind::Strict => {
-                let content = LinkedContent::Strict { revision: head.revision, view: stored.view.clone() };
-                (strict_version(head.revision, stored.view.as_ref()), Some(content))
+                let revision = head.linked_revision();
+                let content = LinkedContent::Strict { revision, view: stored.view.clone() };
+                (strict_version(revision, stored.view.as_ref()), Some(content))
             }
             EngineKind::State => {
                 let whole = read::newest_state(*rows, *collection, key, head)?.map(|newest| newest.state);
@@ -314,7 +315,7 @@ impl<'a> LinkFeed<'a> {
     /// The first of the wanted documents with their changes, and how many of the wanted ones this covers.
     pub(super) fn wanted(mut self, wanted: &[Want]) -> Result<(Vec<LinkedDocument>, usize), Error> {
         let mut documents = Vec::new();
-        for (covered, Want { collection: name, key, after, .. }) in wanted.iter().enumerate() {
+        for (covered, Want { collection: name, key, after, is_at_once, .. }) in wanted.iter().enumerate() {
             if self.budget.is_spent() {
                 return Ok((documents, covered));
             }
@@ -325,11 +326,12 @@ impl<'a> LinkFeed<'a> {
                 continue;
             };
             let (named, version, whole) = stored.at(stored.head.version)?;
+            let bytes = if *is_at_once { LINKED_AT_ONCE_BYTES_MAX } else { self.budget.send };
             let (content, rest) = match whole {
                 Some(whole) => (whole, None),
-                None => stored
-                    .deltas_after(*after, self.budget.send)
-                    .map(|(deltas, rest)| (LinkedContent::Deltas(deltas), rest))?,
+                None => {
+                    stored.deltas_after(*after, bytes).map(|(deltas, rest)| (LinkedContent::Deltas(deltas), rest))?
+                }
             };
             let document = LinkedDocument { changes: Some(self.with_writer(&version, content, rest)), ..named };
             self.budget.spend(document.approximate_bytes(), stored.read_bytes());

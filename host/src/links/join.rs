@@ -26,7 +26,8 @@ impl LinkService {
     /// A problem that says what stands in the way.
     pub async fn link(&self, NewLink { urls, token, authority, again }: NewLink) -> Result<ClusterId, Problem> {
         let urls = check_urls(&urls, authority.as_deref())?;
-        let mut connection = Connection::new(Target { urls: urls.clone(), authority: authority.clone(), token })?;
+        let mut connection =
+            Connection::new(&*self.options.dialer, Target { urls: urls.clone(), authority: authority.clone(), token })?;
         let mut theirs = self.ask_introduction(&connection, Call::Introduce).await;
         for _ in 1..urls.len() {
             if theirs.as_ref().is_err_and(|problem| problem.kind == ProblemKind::Unavailable) {

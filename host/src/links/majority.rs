@@ -111,7 +111,7 @@ impl LinkedClusters for LinkService {
         }
         count(&self.counts.unconfirmed, 1);
         let detail = "the write is committed in this cluster and on its way, but no majority of the linked clusters has confirmed \
-                      it yet: do not repeat it";
+                      it yet: repeat it only with the same Idempotency-Key";
         Err(Problem::unavailable(Outcome::Here, detail))
     }
 }

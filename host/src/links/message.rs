@@ -1,7 +1,7 @@
 //! The messages between linked clusters. Each request and each reply is one frame of `POST /v1/link`. `mod.rs` explains the
 //! protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
@@ -13,7 +13,8 @@ use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, Plugi
 
 use super::malformed;
 use crate::consensus::network::link::{Chunk, HeldPart, LinkedDocument};
-use crate::limits::HELD_LISTED_MAX;
+use crate::limits::{ARRIVING_EDGES_MAX, HELD_LISTED_MAX};
+use crate::shard::catalog::links::MovingEdge;
 use crate::shard::catalog::shared::{Birth, Introduction, Member, SharedCatalog};
 use crate::shard::keys::link::{LinkCursor, Round};
 
@@ -95,6 +96,8 @@ pub struct Question {
     pub held: BTreeMap<CollectionName, HeldPart>,
     /// The version of the source's catalog that it has followed. `None` asks shard 0 for the catalog in any case.
     pub catalog: Option<CatalogVersion>,
+    /// Edges of the source that move to the reader. The source closes their chains before it answers [`Urgency::CatchUp`].
+    pub arriving: BTreeSet<MovingEdge>,
     pub wish: Wish,
 }
 
@@ -126,12 +129,14 @@ pub struct Want {
     pub after: VersionId,
     /// Whether the reader has asked for all changes before that version too.
     pub is_whole: bool,
+    /// Whether it needs as many changes as fit into one version. The first ones alone have made the document too long.
+    pub is_at_once: bool,
 }
 
 impl Want {
     #[must_use]
     pub fn new(Address { collection, key }: Address, after: VersionId) -> Self {
-        Self { collection, key, after, is_whole: after == VersionId::ZERO }
+        Self { collection, key, after, is_whole: after == VersionId::ZERO, is_at_once: false }
     }
 
     #[must_use]
@@ -167,7 +172,7 @@ pub enum Reach {
         /// The position in the feed at which the batch begins. Zero in a comparison.
         after: VersionId,
         to: LinkCursor,
-        /// Whether the source has more already.
+        /// Whether the source has more already, or cannot confirm a move yet.
         more: bool,
     },
     /// The first so many of the wanted documents. Those that the source does not have are left out.
@@ -185,6 +190,7 @@ impl Question {
         let listed = |part: &HeldPart| if let HeldPart::Documents(hashes) = part { hashes.len() } else { 0 };
         within("held collections", self.held.len(), 2 * COLLECTIONS_MAX)?;
         within("held documents", self.held.values().map(listed).sum(), HELD_LISTED_MAX)?;
+        within("arriving edges", self.arriving.len(), ARRIVING_EDGES_MAX)?;
         let wanted = if let Wish::Documents { wanted, .. } = &self.wish { wanted.len() } else { 0 };
         within("wanted documents", wanted, PULL_DOCUMENTS_MAX)
     }
@@ -198,7 +204,7 @@ impl Answer {
     pub fn check(&self) -> Result<(), Problem> {
         within("documents", self.documents.len(), PULL_DOCUMENTS_MAX)?;
         within("collections", self.births.len(), COLLECTIONS_MAX)?;
-        let mut named = std::collections::BTreeSet::new();
+        let mut named = BTreeSet::new();
         let is_wrong = |it: &&LinkedDocument| !self.births.contains_key(&it.collection) || !named.insert(it.address());
         match self.documents.iter().find(is_wrong) {
             Some(wrong) => Err(malformed(format!("the answer has {} twice, or lacks its collection", wrong.address()))),

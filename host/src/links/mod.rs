@@ -36,7 +36,7 @@
 //!   were apart.
 //!
 //! Every question states the reader's cursor. All nodes of the source hear of it (`reports.rs`), so that each one can list the
-//! lag and wait for a majority (`majority.rs`).
+//! lag and wait for a majority (`majority.rs`). `host/src/sync/moves.rs` explains how an edge moves to another cluster.
 
 mod connect;
 mod feed;
@@ -51,7 +51,7 @@ mod serve;
 mod source;
 mod status;
 mod upkeep;
-mod wire;
+pub mod wire;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -63,6 +63,7 @@ use skerry_model::{ClusterId, ShardId};
 
 pub use self::majority::is_majority;
 use self::reports::Reports;
+use self::wire::{Dialer, OverHttp};
 use crate::documents::DocumentService;
 use crate::env::executor::compute;
 use crate::env::slots::Slots;
@@ -73,6 +74,20 @@ use crate::shard::catalog::Catalog;
 use crate::shard::keys::link::{RemoteShard, Round};
 use crate::shard::read;
 
+/// How a node connects to linked clusters.
+#[derive(Clone)]
+pub struct LinkOptions {
+    /// The file with the authority that signs the HTTP certificates of this cluster. `None` for a public authority.
+    pub authority: Option<PathBuf>,
+    pub dialer: Arc<dyn Dialer>,
+}
+
+impl Default for LinkOptions {
+    fn default() -> Self {
+        Self { authority: None, dialer: Arc::new(OverHttp) }
+    }
+}
+
 /// Replicates between this cluster and the linked ones. Cheap to clone.
 #[derive(Clone)]
 pub struct LinkService {
@@ -80,8 +95,7 @@ pub struct LinkService {
     documents: DocumentService,
     plugins: PluginService,
     random: Arc<dyn Random>,
-    /// The file with the authority that signs the HTTP certificates of this cluster. `None` for a public authority.
-    authority: Option<PathBuf>,
+    options: LinkOptions,
     reports: Arc<Reports>,
     counts: Arc<LinkCounts>,
     /// A node takes one answer of each remote shard at a time.
@@ -116,10 +130,10 @@ impl LinkService {
         documents: DocumentService,
         plugins: PluginService,
         random: Arc<dyn Random>,
-        authority: Option<PathBuf>,
+        options: LinkOptions,
     ) -> Self {
         let (node, reports, counts) = (documents.node().clone(), Arc::default(), Arc::default());
-        Self { node, documents, plugins, random, authority, reports, counts, taking: Slots::new(1) }
+        Self { node, documents, plugins, random, options, reports, counts, taking: Slots::new(1) }
     }
 
     pub(crate) fn counts(&self) -> &LinkCounts {

@@ -1,6 +1,8 @@
 //! Takes the answers of a linked cluster, and asks the next questions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_model::ids::document_hash;
@@ -15,7 +17,9 @@ use super::message::{Answer, Question, Reach, Then, Urgency, Want, Wish};
 use super::{LinkService, malformed};
 use crate::consensus::network::link::{HeldPart, LinkRequest, LinkedDocument, MergeOutcome};
 use crate::evaluate::storage_problem;
-use crate::limits::{HELD_LISTED_MAX, HELD_LISTED_OF_A_COLLECTION, HELD_RETRIED_EVERY, HELD_RETRY_STEP, LINK_POLL};
+use crate::limits::{
+    HELD_LISTED_MAX, HELD_LISTED_OF_A_COLLECTION, HELD_RETRIED_EVERY, HELD_RETRY_STEP, HELD_WATCHED_MAX, LINK_POLL,
+};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::shared::{Birth, End};
 use crate::shard::catalog::{Catalog, CatalogStep};
@@ -188,7 +192,7 @@ impl LinkService {
         remote: RemoteShard,
         question: &Question,
         answer: &Answer,
-    ) -> Result<std::sync::Arc<Catalog>, Problem> {
+    ) -> Result<Arc<Catalog>, Problem> {
         let first = RemoteShard { shard: ShardId::new(0), ..remote };
         let is_ready = || {
             let catalog = self.catalog();
@@ -227,10 +231,8 @@ impl LinkService {
         // The holds are read after the cursor. So they include all that were logged before it.
         let LinkProgress { step, cursor, caught_up, held, clashes, retry } = self.progress(remote)?;
         let rows = self.cursor_shard(remote).state.store();
-        let is_due = retry.after.is_some()
-            || retry.catalog != catalog.version
-            || u128::from(self.node.clock().now_ms().abs_diff(retry.at_ms)) >= HELD_RETRIED_EVERY.as_millis();
-        let is_due = is_due && (held > 0 || !clashes.is_empty());
+        let is_due = (held > 0 || !clashes.is_empty())
+            && self.is_retry_due(remote, &retry, &catalog).map_err(|error| storage_problem(&error))?;
         let mut followed = cursor.as_ref().map(|cursor| cursor.catalog);
         let wish = match link.catch_up.as_ref().filter(|catch_up| catch_up.since > caught_up) {
             _ if is_due && may_retry => {
@@ -246,7 +248,28 @@ impl LinkService {
         } else {
             BTreeMap::new()
         };
-        Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, wish })
+        let arriving = link.catch_up.as_ref().map(|catch_up| catch_up.arriving.clone()).unwrap_or_default();
+        Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, arriving, wish })
+    }
+
+    /// Whether it is time to try the holds again, or the catalog or one of the first held documents has changed here.
+    fn is_retry_due(&self, remote: RemoteShard, retry: &Retry, catalog: &Catalog) -> Result<bool, read::Error> {
+        let waited = Duration::from_millis(self.node.clock().now_ms().abs_diff(retry.at_ms));
+        if retry.after.is_some() || retry.catalog != catalog.version || waited >= HELD_RETRIED_EVERY {
+            return Ok(true);
+        }
+        if waited < LINK_POLL {
+            return Ok(false);
+        }
+        let rows = self.cursor_shard(remote).state.store();
+        for ((name, key), _) in link::holds(&rows, &link::all_holds(remote), HELD_WATCHED_MAX)? {
+            let Some((collection, key)) = catalog.collection(&name).zip(key) else { continue };
+            let head = read::head(&self.node.shard_of(&name, &key).state.store(), collection.id, &key)?;
+            if head.is_some_and(|head| head.version.scn.millis() >= retry.at_ms) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Logs an update and waits until this node has applied it. Returns `false` if there was nothing to log.
@@ -297,11 +320,14 @@ impl Update {
         let after = held.as_ref().map_or(after, |held| held.after);
         let rest = document.changes.as_ref().and_then(|changes| changes.rest);
         let reason = match (outcome, want) {
+            (MergeOutcome::Held(_), Some(want)) if rest.is_some() && !want.is_at_once => {
+                return Ok(Some(Want { is_at_once: true, ..want }));
+            }
             (MergeOutcome::Held(reason), _) => Some(reason),
             (MergeOutcome::Complete | MergeOutcome::OtherView, _) => None,
             (MergeOutcome::Incomplete | MergeOutcome::Unfounded(_), None) => return Ok(Some(Want::new(at, after))),
             (MergeOutcome::Incomplete, Some(want)) if let Some(after) = rest.filter(|rest| *rest > want.after) => {
-                return Ok(Some(Want { after, ..want }));
+                return Ok(Some(Want { after, is_at_once: false, ..want }));
             }
             (_, Some(want)) if !want.is_whole => return Ok(Some(Want::new(at, VersionId::ZERO))),
             (MergeOutcome::Unfounded(reason), Some(_)) => Some(reason),

@@ -22,10 +22,16 @@ impl LinkService {
                 format!("the clusters speak the link protocols {PROTOCOL} and {protocol}: upgrade the older one");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
-        if matches!(sender.proof, Proof::Cluster(cluster) if cluster != from) {
+        let may_send = match sender.proof {
+            Proof::Cluster(cluster) => cluster == from,
+            Proof::Operator | Proof::Nothing => true,
+            // A token only links a cluster.
+            Proof::Token(_) | Proof::Edge(_) | Proof::Session { .. } => !matches!(call, Call::Linked { .. }),
+        };
+        if !may_send {
             return Err(Problem::new(
                 ProblemKind::NotAllowed,
-                format!("{sender} cannot send requests for another cluster"),
+                format!("{sender} cannot send requests for cluster {from}"),
             ));
         }
         let body = match call {

@@ -1,6 +1,6 @@
 //! Answers the questions of a linked cluster. Any node can, from its own rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skerry_channel::limits::PULL_BYTES_MIN;
@@ -16,9 +16,10 @@ use crate::consensus::network::link::{Chunk, LinkedDocument, ShardReport};
 use crate::evaluate::storage_problem;
 use crate::limits::{LINK_BATCH_BYTES_MAX, LINK_POLL};
 use crate::node::Shard;
-use crate::shard::catalog::Catalog;
+use crate::shard::catalog::links::MovingEdge;
+use crate::shard::catalog::{Catalog, CatalogStep, EdgeCommand};
 use crate::shard::keys::link::{LinkCursor, Round};
-use crate::shard::keys::plugin;
+use crate::shard::keys::{edge_control, plugin};
 use crate::shard::read;
 
 impl LinkService {
@@ -104,6 +105,22 @@ impl LinkService {
         shard.await_resolved(shard.state.progress().scn).await
     }
 
+    /// Closes the chains of edges that move to the reader. Returns `false` if this cluster was restored, and may still get changes
+    /// of these edges back.
+    async fn close_chains(&self, edges: &BTreeSet<MovingEdge>) -> Result<bool, Problem> {
+        if !edges.is_empty() && self.catalog().links.check_restored(self.node.timeline()).is_err() {
+            return Ok(false);
+        }
+        for MovingEdge { name, chains } in edges {
+            let control = edge_control::read(&self.node.catalog_shard().state.store(), name);
+            if !control.map_err(|error| storage_problem(&error))?.has_closed(*chains) {
+                let command = EdgeCommand::Close(*chains);
+                self.node.change_catalog(CatalogStep::Edge { name: name.clone(), command }).await?;
+            }
+        }
+        Ok(true)
+    }
+
     /// Reads the batch after a cursor. If it has no news and the reader is patient, waits for some.
     async fn next_batch(
         &self,
@@ -113,6 +130,8 @@ impl LinkService {
         urgency: Urgency,
         bytes: usize,
     ) -> Result<Answer, Problem> {
+        let lets_edges_go = self.close_chains(&question.arriving).await?;
+        let urgency = if lets_edges_go { urgency } else { Urgency::Patient };
         if cursor.is_none() || matches!(urgency, Urgency::CatchUp(_)) {
             self.be_complete(shard).await?;
         }
@@ -133,7 +152,8 @@ impl LinkService {
                 count(&self.counts.named, documents.len() - sent);
                 let to = LinkCursor { source, reader: question.reader, catalog: catalog.version, position: to };
                 let after = if is_comparison { VersionId::ZERO } else { after };
-                return Ok(answer(question, known, &catalog, documents, Reach::Batch { after, to, more }));
+                let reach = Reach::Batch { after, to, more: more || !lets_edges_go };
+                return Ok(answer(question, known, &catalog, documents, reach));
             }
             // The entries up to here came from the reader itself, or belong to local collections.
             position = to;

@@ -68,7 +68,9 @@ impl LinkService {
             untaken.held > 0 || !untaken.clashes.is_empty() || report.shards.values().any(|it| !it.held.is_empty());
         let state = match lag_ms {
             _ if link.is_paused => ReplicaState::Paused,
-            _ if !self.is_in_contact(id) => ReplicaState::Silent,
+            _ if !self.is_in_contact(id) || report.clock.is_some_and(|(_, ms)| check_clocks(ms).is_err()) => {
+                ReplicaState::Silent
+            }
             None => ReplicaState::Copying,
             Some(_) if holds => ReplicaState::Holding,
             Some(lag_ms) if u128::from(lag_ms) > BEHIND_AFTER.as_millis() => ReplicaState::Behind,
@@ -135,7 +137,7 @@ impl LinkService {
             (_, Err(clocks), _) => advice.push(clocks.detail),
             (_, _, Some(failure)) => advice.push(failure),
             (ReplicaState::Silent, ..) if !catalog.links.connects_to(id) => advice.push(format!(
-                "{name} opens the connections, but does not: run `skerry replica show {own}` there, or `skerry replica link` here"
+                "this cluster waits for {name} to connect: run `skerry replica show {own}` there, or `skerry replica link` here"
             )),
             _ => {}
         }

@@ -50,7 +50,7 @@ impl LinkService {
         let known = links.members.get(&own.cluster);
         let urls = self.node.members_now().into_values().map(|address| address.http);
         // If the file cannot be read at the moment, the authority stays as it is.
-        let authority = self.authority.as_ref().and_then(|path| match std::fs::read_to_string(path) {
+        let authority = self.options.authority.as_ref().and_then(|path| match std::fs::read_to_string(path) {
             Ok(pem) if links::fits(&[], Some(&pem)) => Some(certificates_in(&pem)),
             Ok(_) | Err(_) => known?.description.authority.clone(),
         });

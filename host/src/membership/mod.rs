@@ -2,6 +2,7 @@
 //! step by step until the group has these nodes.
 
 mod plan;
+mod recopy;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 //!
 //! So the node compares its wall clock with two others, all measured on the monotonic clock:
 //! - **Its own earlier readings.** The node believes a jump ahead only after the clock has stayed ahead for
-//!   [`CLOCK_JUMP_DOUBTED`].
+//!   [`CLOCK_JUMP_DOUBTED`], or if it undoes a jump back within that time.
 //! - **Its peers' clocks.** Each node sends its time when it connects, and every
 //!   [`CLOCK_TOLD_EVERY`](crate::limits::CLOCK_TOLD_EVERY). If a node's clock differs from the median of all clocks by
 //!   more than [`CLOCKS_APART_MS_MAX`], the node uses the median.
@@ -37,6 +37,8 @@ struct Witnesses {
     own: Option<i64>,
     /// When the clock jumped ahead, in milliseconds on the monotonic clock. `None` if there is no jump in doubt.
     ahead_since: Option<i64>,
+    /// When the clock last jumped back, and its reading before that.
+    jumped_back: Option<(i64, i64)>,
     peers: BTreeMap<NodeId, i64>,
 }
 
@@ -45,7 +47,15 @@ impl Witnesses {
     fn note(&mut self, now: i64, shown: i64) {
         let jump = self.own.map_or(0, |known| shown.saturating_sub(known));
         let doubted = i64::try_from(CLOCK_JUMP_DOUBTED.as_millis()).expect("limits.rs keeps it small");
-        if jump > CLOCKS_APART_MS_MAX && now - *self.ahead_since.get_or_insert(now) < doubted {
+        if jump < -CLOCKS_APART_MS_MAX {
+            self.jumped_back = self.own.map(|before| (now, before));
+        }
+        let is_undone =
+            |(at, before): (i64, i64)| now - at < doubted && shown.saturating_sub(before) <= CLOCKS_APART_MS_MAX;
+        if jump > CLOCKS_APART_MS_MAX
+            && !self.jumped_back.is_some_and(is_undone)
+            && now - *self.ahead_since.get_or_insert(now) < doubted
+        {
             return;
         }
         (self.own, self.ahead_since) = (Some(shown), None);
@@ -156,6 +166,15 @@ mod tests {
         check(future, &[now], now, false);
         check(now, &[future], now, false);
         check(future, &[now, future, now, future], future, false);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_was_behind_for_a_moment_is_believed_again_at_once() {
+        let (wall, clock) = clock(&[]);
+        for (shown, believed) in [(START_MS, START_MS), (0, 0), (START_MS + YEAR_MS, 0), (START_MS, START_MS)] {
+            wall.set(shown);
+            assert_eq!(clock.now_ms(), believed);
+        }
     }
 
     #[tokio::test(start_paused = true)]

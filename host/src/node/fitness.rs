@@ -34,6 +34,11 @@ impl Node {
         &self.0.disk
     }
 
+    /// Whether this node copies its shards anew.
+    pub(crate) fn recopying(&self) -> &tokio::sync::watch::Sender<bool> {
+        &self.0.recopying
+    }
+
     pub(crate) fn health(&self) -> HealthReport {
         HealthReport {
             applied: self.shards().iter().map(|shard| shard.state.progress().index).collect(),
@@ -41,6 +46,7 @@ impl Node {
             disk_low: self.0.disk.is_low(),
             disk_hangs: self.disk_hangs(),
             clock_ahead_ms: self.0.clock.deviation_ms(),
+            is_recopying: *self.0.recopying.borrow(),
         }
     }
 

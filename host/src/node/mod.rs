@@ -26,7 +26,7 @@ use skerry_model::ids::shard_of;
 use skerry_model::{CollectionName, DocumentKey, NodeId, ShardId, Timeline};
 use skerry_store::disk::DiskMonitor;
 use skerry_store::{LogWriter, LogWriterCounters};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -76,6 +76,8 @@ struct Inner {
     thresholds: Thresholds,
     votes_from: Instant,
     hot: HotDocuments,
+    /// Whether this node has been asked to copy its shards anew, and has not finished.
+    recopying: watch::Sender<bool>,
     /// What the other nodes ran when they last connected.
     releases: Mutex<BTreeMap<NodeId, Release>>,
     /// Whether this node was told to stop. It still serves then, but is not ready for new clients.
@@ -102,6 +104,7 @@ impl Node {
             thresholds,
             votes_from,
             hot: HotDocuments::default(),
+            recopying: watch::Sender::default(),
             releases: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             ending: CancellationToken::new(),

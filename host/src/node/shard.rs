@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::SnapshotResponse;
 use skerry_model::{NodeId, Scn, ShardId, Term};
 use tokio::sync::{Semaphore, mpsc};
 
@@ -15,10 +16,10 @@ use super::leadership::ServiceState;
 use super::propose::ProposalCounts;
 use crate::consensus::log_store::LogReader;
 use crate::consensus::quorum;
-use crate::consensus::snapshot::{Fetches, Receiver};
+use crate::consensus::snapshot::{self, Fetches, Receiver, Snapshot};
 use crate::consensus::state_machine::{ShardState, StateMachine};
 use crate::limits::{GROUP_QUEUE_MAX, IN_FLIGHT_BYTES_MAX};
-use crate::shard::raft::Raft;
+use crate::shard::raft::{Raft, TypeConfig, Vote};
 
 pub struct Shard {
     pub id: ShardId,
@@ -31,6 +32,8 @@ pub struct Shard {
     pub(crate) service: ServiceState,
     /// Receives snapshots from the leader.
     pub(crate) snapshots: Receiver,
+    /// Set while this node copies the shard anew (`host/src/membership/recopy.rs`).
+    pub(crate) refuses_entries: AtomicBool,
     /// Sends snapshots to nodes that cannot start without one.
     pub(crate) fetches: Fetches,
     /// One permit for each byte that may be in flight: proposed, but not applied yet.
@@ -65,6 +68,7 @@ impl Shard {
             cut,
             service: ServiceState::default(),
             snapshots,
+            refuses_entries: AtomicBool::new(false),
             fetches,
             room: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX)),
             last_proposed: AtomicU64::new(0),
@@ -79,6 +83,16 @@ impl Shard {
     /// All records that this node proposes from now on get a higher SCN than this one, which may be of another shard.
     pub(crate) fn propose_after(&self, scn: Scn) {
         self.last_proposed.fetch_max(scn.bits().saturating_add(1), Ordering::Relaxed);
+    }
+
+    /// Passes a complete snapshot of the leader with this vote to openraft.
+    pub(crate) async fn install_snapshot(
+        &self,
+        vote: Vote,
+        whole: Snapshot,
+    ) -> Result<SnapshotResponse<TypeConfig>, snapshot::Error> {
+        let installed = self.raft.install_full_snapshot(vote, whole).await;
+        installed.map_err(|fatal| snapshot::Error::Stopped(fatal.to_string()))
     }
 
     /// The leader, as far as this node knows.

@@ -43,6 +43,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(promise(node.clone()));
     tasks.spawn(announce(node.clone(), membership.clone(), own_address));
     tasks.spawn(node.clone().watch_fitness());
+    tasks.spawn(membership.clone().recopy_when_asked());
     tasks.spawn(membership.clone().raise_format());
     tasks.spawn(plugins.clone().watch_plugins());
     tasks.spawn(archive.clone().make_bases());

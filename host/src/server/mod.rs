@@ -42,6 +42,7 @@ use crate::limits::{
     ARCHIVE_FINISH_TIMEOUT, EVALUATION_THREADS, HAND_OVER_TIMEOUT, READER_THREADS, REQUESTS_FINISHED_WITHIN,
     STOP_TIMEOUT,
 };
+use crate::links::LinkOptions;
 use crate::node::Reads;
 use crate::plugins::audit::AuditOptions;
 use crate::shard::raft::NodeAddress;
@@ -292,7 +293,10 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
         listen: options.node_address.clone(),
         bootstrap: options.bootstrap,
         serves_caches: options.tls.is_some() || options.http.exposure == Exposure::Local,
-        authority: options.tls.as_ref().map(|tls| tls.authority.clone()),
+        links: LinkOptions {
+            authority: options.tls.as_ref().map(|tls| tls.authority.clone()),
+            ..LinkOptions::default()
+        },
         shards: options.shards.unwrap_or_else(default_shards),
         thresholds: Thresholds::default(),
         reads: options.reads,

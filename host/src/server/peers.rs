@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
@@ -96,7 +97,8 @@ impl Handler for PeerServer {
     }
 
     fn raft(&self, shard: ShardId) -> Option<Raft<StateMachine>> {
-        self.node().shard(shard).map(|shard| shard.raft.clone())
+        let taking = self.node().shard(shard).filter(|shard| !shard.refuses_entries.load(Ordering::Relaxed));
+        taking.map(|shard| shard.raft.clone())
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
@@ -263,6 +265,10 @@ impl PeerServer {
             Request::HotDocuments => Response::HotDocuments(node.hot_documents()),
             Request::Contacts => Response::Contacts(sync.contacts()),
             Request::Health => Response::Health(node.health()),
+            Request::Recopy => {
+                self.services.membership.begin_recopy();
+                Response::Health(node.health())
+            }
             Request::PassScn(scn) => reached(self.node().pass_scn(shard, scn).await),
             Request::Archive(scn) if shard.raft.is_leader() => Response::Archived(archive.hurry(shard, scn)),
             Request::Archive(_) => Response::NotLeader(shard.leader()),
@@ -327,11 +333,7 @@ impl PeerServer {
 impl PeerServer {
     async fn take_snapshot(&self, shard: &Shard, part: snapshot::Part) -> Response {
         let own = shard.raft.server_metrics().borrow_watched().vote;
-        let install = |vote, whole| async move {
-            let installed = shard.raft.install_full_snapshot(vote, whole).await;
-            installed.map_err(|fatal| snapshot::Error::Stopped(fatal.to_string()))
-        };
-        match shard.snapshots.take(part, own, install).await {
+        match shard.snapshots.take(part, own, |vote, whole| shard.install_snapshot(vote, whole)).await {
             Ok(reply) => Response::Snapshot(reply),
             Err(error) => {
                 tracing::error!(shard = %shard.id, %error, "a part of a snapshot could not be stored");

@@ -11,12 +11,11 @@ use skerry_model::{NodeId, ShardId};
 
 use super::start::StartError;
 use crate::consensus::log_store::LogStore;
-use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::network::peers::Peers;
-use crate::consensus::snapshot::{self, Part, Receiver, Reply};
+use crate::consensus::snapshot::{self, Receiver};
 use crate::consensus::state_machine::StateMachine;
-use crate::limits::{JOIN_PAUSE, SNAPSHOT_CHUNK_TIMEOUT};
-use crate::shard::raft::{LogId, TypeConfig, Vote};
+use crate::limits::JOIN_PAUSE;
+use crate::shard::raft::{LogId, TypeConfig};
 
 pub(super) struct Recovery<'a> {
     pub(super) node: NodeId,
@@ -74,27 +73,13 @@ impl Recovery<'_> {
     /// Copies the whole state of a peer. Returns `false` if the peer has none that includes `purged`, or stops
     /// answering.
     async fn fetch(&mut self, peer: NodeId, purged: LogId) -> Result<bool, snapshot::Error> {
-        let mut at = None;
-        loop {
-            let asked = Request::Fetch { node: self.node, at };
-            let answer = self.peers.call(peer, Lane::Bulk, self.shard, asked, SNAPSHOT_CHUNK_TIMEOUT).await;
-            let Ok(Response::Fetched(Some(part))) = answer else { return Ok(false) };
-            let (Part::Begin { id, .. } | Part::Chunk { id, .. } | Part::End { id, .. }) = part;
-            if id.index < purged.index {
-                return Ok(false);
-            }
-            let machine = &mut *self.machine;
-            let install = |vote, whole: snapshot::Snapshot| async move {
-                let installed = machine.install_snapshot(&whole.meta, whole.snapshot).await;
-                installed.map_err(|error| snapshot::Error::Stopped(error.to_string()))?;
-                Ok(SnapshotResponse::<TypeConfig>::new(vote))
-            };
-            match self.receiver.take(part, Vote::new(0, self.node), install).await? {
-                Reply::Wanted(number) => at = Some((id, number)),
-                Reply::Installed(_) => return Ok(true),
-                Reply::Unknown => return Ok(false),
-            }
-        }
+        let machine = &mut *self.machine;
+        let install = |vote, whole: snapshot::Snapshot| async move {
+            let installed = machine.install_snapshot(&whole.meta, whole.snapshot).await;
+            installed.map_err(|error| snapshot::Error::Stopped(error.to_string()))?;
+            Ok(SnapshotResponse::<TypeConfig>::new(vote))
+        };
+        self.receiver.fetch(self.peers, (self.node, peer), |_, id| id.index >= purged.index, install).await
     }
 
     /// Removes all entries of the log if it has another entry at the index of `applied`. That entry was never

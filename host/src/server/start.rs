@@ -52,6 +52,7 @@ use crate::limits::{
     CACHE_CONNECTIONS_SHARE, CLUSTER_SIZES, ELECTION_TIMEOUT_MAX, HEARTBEAT, JOIN_PAUSE, PROMISE_PAUSE,
     SNAPSHOT_STALL_TIMEOUT, STOP_TIMEOUT,
 };
+use crate::links::LinkOptions;
 use crate::node::grants::Grants;
 use crate::node::group::Submission;
 use crate::node::{self, Node, Reads, Shard, fitness};
@@ -74,8 +75,7 @@ pub struct Options {
     pub bootstrap: bool,
     /// Whether cache nodes may connect. They have all rights without a token.
     pub serves_caches: bool,
-    /// The file with the authority that signs the certificates of the nodes. Linked clusters learn it, to check them.
-    pub authority: Option<PathBuf>,
+    pub links: LinkOptions,
     /// Number of shards of a new cluster.
     pub shards: u16,
     pub thresholds: Thresholds,
@@ -241,7 +241,7 @@ pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running
     let metrics = Metrics::new(node.log_counters());
     let documents = DocumentService::new(node, evaluator, live, options.retention.renewal);
     let random = Arc::clone(&options.random);
-    let services = Services::new(documents, options.audit, options.archive, options.authority, options.answers, random);
+    let services = Services::new(documents, options.audit, options.archive, options.links, options.answers, random);
     metrics.include(TransactionMetrics {
         documents: services.documents.clone(),
         transactions: services.transactions.clone(),

@@ -215,13 +215,15 @@ pub enum CatalogStep {
     Edge { name: Origin, command: EdgeCommand },
 }
 
-/// What an operator can decide about the replication with an edge.
+/// What an operator or a linked cluster can decide about the replication with an edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EdgeCommand {
     Pause,
     Resume,
     Recopy,
     Remove,
+    /// The edge moves to a linked cluster.
+    Close(links::ClosedChains),
 }
 
 impl CatalogStep {
@@ -646,6 +648,7 @@ impl Catalog {
             text: collection.text.clone(),
             settle: collection.settle,
             inbox: collection.inbox.clone(),
+            birth: collection.shared().map(|shared| shared.birth.digest()),
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

@@ -48,6 +48,6 @@ impl SyncService {
     }
 }
 
-fn control(shard: &Shard, edge: &Origin) -> Result<EdgeControl, Problem> {
+pub(super) fn control(shard: &Shard, edge: &Origin) -> Result<EdgeControl, Problem> {
     edge_control::read(&shard.state.store(), edge).map_err(|error| storage_problem(&error))
 }

@@ -5,6 +5,7 @@ mod contacts;
 mod control;
 pub mod feed;
 mod lookup;
+mod moves;
 mod push;
 pub(crate) mod retention;
 mod service;

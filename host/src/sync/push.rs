@@ -13,6 +13,7 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Origin, Secret};
 
 use super::SyncService;
+use super::moves::is_closed;
 use crate::documents::worker::panicked;
 use crate::evaluate::{
     ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
@@ -79,6 +80,12 @@ impl SyncService {
                 }
             };
             let context = self.documents.context(shard);
+            // Checked after the context was taken. A later step that closes the chain makes the record stale.
+            if is_closed(shard, push)? {
+                // If the edge has stayed here after all, it reapplies its changes under a new incarnation.
+                self.node.local_read_index(shard).await?;
+                return completed(Pushed::EpochEnded { published: None });
+            }
             let mut checked = check_changes(&context, push)?;
             refuse_beyond(&mut checked, &context.catalog, rights);
             self.drop_claims(&mut checked, push.secret.as_ref())?;

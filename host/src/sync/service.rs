@@ -114,17 +114,19 @@ impl SyncService {
             let detail = format!("the core speaks sync protocol {OLDEST_PROTOCOL}, the edge only {}", hello.protocol);
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         }
-        if let Some(detail) = self.belongs_to_another(&hello.replica, hello.secret.as_ref())? {
+        let (founding, is_move) = (self.node.peers().founding(), self.await_move(hello).await?);
+        let name_taken = self.belongs_to_another(&hello.replica, hello.secret.as_ref())?;
+        // An edge that moves needs its name until it has found out which of its changes are here.
+        if let Some(detail) = name_taken.clone().filter(|_| !is_move) {
             return Ok(Answer::Refused(Refusal { kind: NAME_TAKEN.to_owned(), detail }));
         }
-        let founding = self.node.peers().founding();
         let restored = match hello.timeline {
             Some(known) if known != founding.timeline => {
-                let confirmed = self.taken(&hello.replica).await?;
+                let confirmed = if name_taken.is_some() { Vec::new() } else { self.taken(&hello.replica).await? };
                 // This node may only now have applied the steps of the restore.
                 self.admit(&hello.replica)?;
                 let (links, replay) = (&self.node.catalog_shard().state.catalog().links, founding.replay_edges);
-                let linked = links.own.map(|_| LinkedRestore { replay });
+                let linked = links.own.map(|_| LinkedRestore { replay: replay || is_move, is_move });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }
             Some(_) | None => None,

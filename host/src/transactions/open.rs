@@ -327,6 +327,7 @@ impl OpenTransaction {
         // A plugin that fails here must not count towards its rollback: the leader counts that at the commit.
         let (context, rows) = (Context { health: Arc::default(), ..documents.context(shard) }, shard.state.store());
         let collection = known(&context.catalog, &at.collection)?.clone();
+        context.catalog.links.check_read(&at.collection, &collection, context.timeline)?;
         let newest = read::newest(&rows, collection.id, &at.key).map_err(|error| storage_problem(&error))?;
         if plan.writes.is_empty() {
             let seen = newest.as_ref().map(|(head, _)| head.version).into();

@@ -259,12 +259,15 @@ pub struct Enrolled {
     pub may: Vec<Right>,
     /// Proves the enrolment to a cluster that was restored to an earlier moment.
     pub receipt: String,
+    /// The clusters that are linked with this one, or were. Their edges can move here.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub linked: Vec<ClusterId>,
 }
 
 /// Answer of `GET /v1/replicas`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Replicas {
-    /// The edges that were enrolled, and those that a node has heard of since its start, in the order of their names.
+    /// The nodes, the linked clusters, and the edges that were enrolled or that a node has heard of since its start.
     pub replicas: Vec<Replica>,
 }
 
@@ -641,6 +644,9 @@ pub struct NodeHealth {
     pub disk_hangs: bool,
     /// How far its clock is ahead of the other nodes, in milliseconds. `None` if the difference does no harm.
     pub clock_ahead_ms: Option<i64>,
+    /// Whether it copies its shards anew, after `skerry replica recopy`.
+    #[serde(default)]
+    pub recopies: bool,
 }
 
 /// Body of `POST /v1/cluster/members/{id}`: the addresses of a new node.

@@ -45,8 +45,14 @@ fn the_documented_frames_are_sent() {
     let replica: Origin = "shop".parse().unwrap();
     let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes([1; 16]) };
     let shard = ShardId::new(3);
-    let hello =
-        Hello { protocol: OLDEST_PROTOCOL, replica: replica.clone(), incarnation, timeline: None, secret: None };
+    let hello = Hello {
+        protocol: OLDEST_PROTOCOL,
+        replica: replica.clone(),
+        incarnation,
+        timeline: None,
+        secret: None,
+        cluster: None,
+    };
     check("the hello", &cbor(&Request::Hello(hello)));
 
     let start = ChainMark::start(&replica, &incarnation, shard);
@@ -122,6 +128,7 @@ fn the_documented_answers_are_given() {
         text: Vec::new(),
         settle: false,
         inbox: None,
+        birth: None,
     };
     let welcome = Welcome {
         protocol: OLDEST_PROTOCOL,

@@ -81,6 +81,9 @@ pub struct Hello {
     /// Proves that the replica id belongs to this edge: see [`owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// The cluster of the edge. A cluster that is linked with that one lets the edge move there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterId>,
 }
 
 /// The kind of [`Refusal`] for an edge whose replica id belongs to another edge. It must take another id.
@@ -106,12 +109,20 @@ pub struct Welcome {
     /// The core's clock, in milliseconds since 1970. The edge corrects its own clock by it.
     pub now_ms: u64,
     pub catalog: Catalog,
-    /// Only for an edge that knows another timeline: the core was restored.
+    /// Only for an edge that knows another timeline: the core was restored, or the edge moves to a linked cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
     /// What the core lets this edge do.
     #[serde(default = "Rights::all", skip_serializing_if = "Rights::are_all")]
     pub may: Rights,
+}
+
+impl Welcome {
+    /// Whether the edge comes from a linked cluster, and may move to this one now.
+    #[must_use]
+    pub fn is_move(&self) -> bool {
+        self.restored.as_ref().and_then(|restored| restored.linked).is_some_and(|linked| linked.is_move)
+    }
 }
 
 const fn oldest_protocol() -> u16 {
@@ -144,6 +155,9 @@ pub struct Restored {
 pub struct LinkedRestore {
     /// Replaces [`Restored::replay`].
     pub replay: bool,
+    /// Whether the edge comes from a linked cluster, and may move to this one now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_move: bool,
 }
 
 /// Asks a restored core which of an edge's changes its documents contain.
@@ -314,8 +328,9 @@ pub enum Pushed {
         #[serde(default, skip_serializing_if = "SequenceRuns::is_empty")]
         runs: SequenceRuns,
     },
-    /// The first change of the batch belongs to an epoch of its document that has ended. The core has judged nothing. The
-    /// edge reapplies its unsent changes to the documents that the core has published.
+    /// The first change of the batch belongs to an epoch of its document that has ended, or to a chain that was closed for a
+    /// move to a linked cluster. The core has judged nothing. The edge takes a new incarnation, and reapplies its unsent
+    /// changes to the documents that the core has published.
     EpochEnded {
         /// The last version that the shard has published. The edge's feed must reach it first.
         published: Option<VersionId>,
@@ -578,4 +593,7 @@ pub struct Collection {
     /// The key prefix for documents that Automerge clients create.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inbox: Option<Inbox>,
+    /// Identifies the collection among linked clusters, which give it different ids. `None` if it is not shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub birth: Option<Nonce>,
 }

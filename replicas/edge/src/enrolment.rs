@@ -47,7 +47,7 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
-    /// The folder has the documents of another cluster than the one of the token.
+    /// The folder has the documents of another cluster than the one of the token, and the two were never linked.
     #[error(
         "this edge belongs to cluster {own}, but the token to cluster {other}: create a token in cluster {own}, or one with --replace-key for an empty folder"
     )]
@@ -135,9 +135,9 @@ impl Enrolment {
         let http = Http::new(&enrolment.cores, &CoreTrust { token: None, authority: authority.clone() }, heard_ms)?;
         let proof = token.secret.reveal();
         let request = Enrol { replica: enrolment.replica.clone(), key: key.public(), proof };
-        let Enrolled { cluster, receipt, .. } = http.enrol_at_any(&enrolment.cores, &request).await?;
+        let Enrolled { cluster, receipt, linked, .. } = http.enrol_at_any(&enrolment.cores, &request).await?;
         let own = present.and_then(|known| known.accepted).map(|accepted| accepted.cluster);
-        if let Some(own) = own.filter(|own| *own != cluster && data.join("edge").exists()) {
+        if let Some(own) = own.filter(|own| *own != cluster && !linked.contains(own) && data.join("edge").exists()) {
             return Err(Error::OtherCluster { own, other: cluster });
         }
         enrolment.accepted = Some(Accepted { cluster, receipt });

@@ -93,6 +93,8 @@ pub const KEPT_BYTES_MAX: u64 = 256 << 20;
 pub const LEFT_TIMELINES_MAX: usize = 64;
 /// How many former names of an edge its folder remembers.
 pub const FORMER_NAMES_MAX: usize = 8;
+/// Earlier clusters that an edge remembers. It needs them as long as it keeps changes that it has written there.
+pub const FORMER_CLUSTERS_MAX: usize = 1_024;
 /// How many names of deleted collections an edge remembers, unless more were deleted at once.
 pub const DELETED_NAMES_MAX: usize = 256;
 /// A second fork within this time means that two copies of a folder are running, in milliseconds: an hour.

@@ -54,7 +54,8 @@
 //!   reapplies the unsent changes that the core does not have (`fork.rs`).
 //! - *Restored core*: the core was restored from older data and is on a new timeline. The edge copies its content, and
 //!   then reapplies the unsent changes. Documents with such changes keep their view until then. Acknowledged
-//!   changes that the core has lost are stranded or sent again, as the core's operator chose (`timeline.rs`).
+//!   changes that the core has lost are stranded or sent again, as the core's operator chose (`timeline.rs`). An edge
+//!   that moves to a linked cluster does the same (`moving.rs`).
 //!
 //! Until a shard's content has arrived, the edge sends no changes of that shard. Local reads and writes continue.
 //!
@@ -109,6 +110,7 @@ mod install;
 mod kept;
 pub(crate) mod known;
 mod live;
+mod moving;
 mod outbox;
 mod progress;
 mod read;
@@ -445,6 +447,7 @@ impl Replica {
                 forked_ms: None,
                 copy_of: None,
                 former: Vec::new(),
+                moved_from: Vec::new(),
                 secret: None,
                 may: None,
                 asked: None,
@@ -635,9 +638,13 @@ impl Replica {
             self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
         }
         self.store_time(false);
+        // In another cluster, or on another timeline, the ids of collections can have another meaning. So readers must not get
+        // the old ids once they can read the new rows.
+        let has_other_ids = self.shared.read().home != self.known.home;
+        let locked = has_other_ids.then(|| self.shared.write());
         self.table.commit()?;
         self.committed = std::mem::take(&mut self.changed);
-        *self.shared.write() = self.known.clone();
+        *locked.unwrap_or_else(|| self.shared.write()) = self.known.clone();
         Ok(())
     }
 

@@ -45,7 +45,7 @@ pub enum Error {
     },
     /// The core belongs to another cluster.
     #[error(
-        "this edge belongs to cluster {own}, but the core to cluster {found}: name a core node of cluster {own}. \
+        "this edge belongs to cluster {own}, but the core to cluster {found}: name a core node of cluster {own}, or of a linked one. \
          If that cluster is lost, restore it from its archive, without --copy, and keep this edge's folder. Only if \
          there is no archive, save the output of `skerry-edge scan` and start with an empty folder"
     )]
@@ -141,7 +141,7 @@ impl Exchange {
     /// Sends a hello and passes the welcome to the replica.
     pub(crate) async fn hello(&self) -> Result<(), Error> {
         let hello = self.owner.run(|replica| Ok(replica.hello())).await?;
-        let (name, sent_ms) = (hello.replica.clone(), self.clock.now_ms());
+        let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.now_ms());
         let welcome = match self.core.exchange(&Request::Hello(hello), Duration::ZERO).await? {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
@@ -158,9 +158,15 @@ impl Exchange {
             // The lookup has taken some time, which must not count as a difference of the clocks.
             let waited_ms = self.clock.now_ms().saturating_sub(sent_ms);
             let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
-            let now_ms = self.clock.now_ms();
-            let follow = move |replica: &mut Replica| replica.welcomed_after_lookup(welcome, now_ms, &contained);
-            return self.check_welcome(self.owner.run(follow).await?);
+            let (now_ms, is_move) = (self.clock.now_ms(), welcome.is_move());
+            let follow = move |replica: &mut Replica| match is_move && replica.hello().incarnation != incarnation {
+                // The old cluster has closed only the chains up to the incarnation in the hello.
+                true => Ok(Welcomed::OtherTimeline(welcome.timeline)),
+                false => replica.welcomed_after_lookup(welcome, now_ms, &contained),
+            };
+            self.check_welcome(self.owner.run(follow).await?)?;
+            // Only the next hello finds out whether the edge's name is free in the new cluster.
+            return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }
         self.check_welcome(self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await?)
     }

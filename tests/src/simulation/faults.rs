@@ -70,10 +70,20 @@ pub enum FaultKind {
     AnswerLost,
     /// A request of an edge arrived a second time, later.
     RequestRepeated,
+    /// Two linked clusters could not reach each other.
+    LinkCut,
+    /// Requests and replies between two linked clusters were delayed and lost for a while.
+    LinkLossy,
+    /// Requests of a linked cluster arrived, but no reply came back.
+    LinkOneWay,
+    /// A linked cluster was lost and removed.
+    ClusterRemoved,
+    /// An edge was pointed at a linked cluster.
+    EdgeMoved,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 41] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -110,6 +120,11 @@ impl FaultKind {
         Self::RequestLost,
         Self::AnswerLost,
         Self::RequestRepeated,
+        Self::LinkCut,
+        Self::LinkLossy,
+        Self::LinkOneWay,
+        Self::ClusterRemoved,
+        Self::EdgeMoved,
     ];
 }
 

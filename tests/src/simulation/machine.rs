@@ -16,6 +16,7 @@ use skerry_host::documents::sweep::Retention;
 use skerry_host::env::executor::Inline;
 use skerry_host::env::runtime::{seed_of_this_thread, seed_this_thread};
 use skerry_host::env::uptime::Uptime;
+use skerry_host::links::LinkOptions;
 use skerry_host::node::{Node, Reads};
 use skerry_host::plugins::audit::AuditOptions;
 use skerry_host::server::start::{Options, Running, start};
@@ -83,6 +84,7 @@ pub struct Plan {
     pub reads: Reads,
     pub retention: Retention,
     pub archive: archive::Options,
+    pub links: LinkOptions,
     /// Each world has its own, so that worlds do not wait for each other.
     pub answers: &'static Memory,
     pub flaw: Flaw,
@@ -244,7 +246,7 @@ impl Machine {
             listen: own.node,
             bootstrap: self.id == plan.founders[0].0,
             serves_caches: true,
-            authority: None,
+            links: plan.links.clone(),
             shards: plan.shards,
             thresholds: plan.thresholds,
             reads: plan.reads,

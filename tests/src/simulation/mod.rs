@@ -4,7 +4,7 @@
 //!
 //! **What the seed decides.** [`Setup::of`] draws the world from the seed: 1 to 7 nodes, up to 2 spare machines, 1 to 4
 //! shards, up to 3 edges, when logs are purged, how long faults happen, and whether the core is lost and restored.
-//! In half of the worlds clients run transactions ([`transactions`]).
+//! In half of the worlds clients run transactions ([`transactions`]). [`cities`] links several clusters in one world.
 //! Every random choice of the run follows from the seed too: those of network, disks, faults, clients and edges, and of
 //! the nodes themselves. So one seed gives the same run each time, as long as the code is the same.
 //!
@@ -34,11 +34,13 @@
 //!
 //! **Replay.** A failure prints its seed. `cargo xtask sim --seed N` runs that seed again, with the nodes' logs.
 
+pub mod cities;
 mod clients;
 mod edges;
 pub mod faults;
 mod flawed;
 pub mod history;
+mod lines;
 pub mod machine;
 pub mod network;
 mod restore;
@@ -63,6 +65,7 @@ use skerry_host::consensus::log_store::inspect;
 use skerry_host::consensus::snapshot::Thresholds;
 use skerry_host::documents::sweep::Retention;
 use skerry_host::evaluate::RenewalRule;
+use skerry_host::links::LinkOptions;
 use skerry_host::node::{Node, Reads};
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::format::Format;
@@ -77,6 +80,7 @@ use skerry_model::{CollectionName, NodeId, ShardId};
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit};
 
+use self::cities::City;
 use self::clients::Clients;
 use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, TEXT, shown_by_node};
 use self::faults::{Counts, FaultKind, Flaw};
@@ -137,6 +141,8 @@ pub struct Setup {
     pub transactions: bool,
     /// A flaw that all nodes have on purpose.
     pub flaw: Flaw,
+    /// Set if the cluster is one of several linked ones.
+    pub city: Option<City>,
 }
 
 impl Setup {
@@ -169,6 +175,7 @@ impl Setup {
             restored,
             transactions,
             flaw,
+            city: None,
         }
     }
 
@@ -198,6 +205,7 @@ impl Setup {
             restored,
             transactions,
             flaw,
+            city: None,
         }
     }
 }
@@ -339,6 +347,9 @@ pub struct World {
     apart_ms: u64,
     /// Votes that nodes granted to other nodes.
     granted: usize,
+    city: Option<City>,
+    /// The other clusters. They live as this one ticks, each with its faults unless these have ended.
+    linked: Vec<(World, Option<Storm>)>,
 }
 
 impl World {
@@ -346,7 +357,8 @@ impl World {
     #[must_use]
     pub fn new(setup: &Setup) -> Self {
         let mut random = StdRng::seed_from_u64(setup.seed);
-        let address = |id: u64| NodeAddress { node: format!("node-{id}:1"), http: format!("http://node-{id}") };
+        let domain = setup.city.as_ref().map_or_else(String::new, |city| format!(".{}", city.name()));
+        let address = |id: u64| NodeAddress { node: format!("node-{id}:1"), http: format!("http://node-{id}{domain}") };
         let members = (1..=setup.nodes).map(|id| (NodeId::new(id), address(id)));
         let spares = setup.nodes + 1..=setup.nodes + setup.spares;
         let store = SimulatedStore::new(setup.seed);
@@ -356,6 +368,7 @@ impl World {
         let plan = Plan {
             answers: Box::leak(Box::new(Memory::for_answers())),
             archive: archive::Options { stores: Arc::new(store.clone()), every, segment_bytes },
+            links: setup.city.as_ref().map_or_else(LinkOptions::default, City::options),
             founders: members.collect(),
             spares: spares.map(|id| (NodeId::new(id), address(id))).collect(),
             shards: setup.shards,
@@ -380,7 +393,7 @@ impl World {
             clients: Clients::new(random.random(), REGISTERS.map(|(name, _)| name).as_slice()),
             list_clients: ListClients::new(!setup.seed),
             versions: setup.transactions.then(Versions::default),
-            edges: Edges::new(random.random(), setup.edges, cores, setup.restored.is_some()),
+            edges: Edges::new(random.random(), setup, cores),
             checkers_of_core: checkers::of_core(),
             checkers_of_edges: checkers::of_edges(),
             logs_due_us: 0,
@@ -393,6 +406,8 @@ impl World {
             sizes: BTreeSet::new(),
             apart_ms: 0,
             granted: 0,
+            city: setup.city.clone(),
+            linked: Vec::new(),
         }
     }
 
@@ -428,18 +443,23 @@ impl World {
     fn endure(&mut self, storm: &mut Storm, for_us: u64) -> Result<(), String> {
         let end = self.now_us + for_us;
         while self.now_us < end {
-            storm.blow(self);
-            // A restored core may lack writes that clients saw acknowledged, so their history ends with the restore.
-            if self.retired.is_empty() {
-                self.clients.ask(&self.machines, self.now_us);
-            }
-            if self.versions.is_some() {
-                self.list_clients.begin_some();
-            }
-            self.edges.live(self.now_us, &self.machines, &mut self.faults);
+            self.stir(storm);
             self.tick()?;
         }
         Ok(())
+    }
+
+    /// Begins the faults and requests of one tick.
+    fn stir(&mut self, storm: &mut Storm) {
+        storm.blow(self);
+        // A restored core may lack writes that clients saw acknowledged, so their history ends with the restore.
+        if self.retired.is_empty() {
+            self.clients.ask(&self.machines, self.now_us);
+        }
+        if self.versions.is_some() {
+            self.list_clients.begin_some();
+        }
+        self.edges.live(self.now_us, &self.machines, &mut self.faults);
     }
 
     /// Starts every node and edge that does not run. Spare machines start only if a node was added there before.
@@ -465,14 +485,20 @@ impl World {
     /// # Errors
     /// A check that failed, or a timeout.
     pub fn found(&mut self) -> Result<(), String> {
-        let steps = REGISTERS.into_iter().chain(SHARED).map(|(name, policy)| {
+        let mut collections: Vec<_> = REGISTERS.into_iter().chain(SHARED).collect();
+        // So each linked cluster gives them other ids.
+        collections.rotate_left(self.city.as_ref().map_or(0, |city| city.number));
+        let is_linked = self.city.is_some();
+        let steps = collections.into_iter().map(|(name, policy)| {
+            // Reads are linearizable only within one cluster.
+            let local = is_linked && REGISTERS.iter().any(|(register, _)| *register == name);
             let name = CollectionName::new(name).expect("it is a valid name");
             // The text field comes from the template, so all replicas edit the same text object from the start.
             let has_text = name.as_str() == GROWING;
             let template = serde_json::Map::from_iter([(TEXT.to_owned(), "".into())]);
             let template = has_text.then(|| document::View::of(&template).expect("it is a small document"));
             let text = if has_text { vec![format!("/{TEXT}")] } else { Vec::new() };
-            CatalogStep::CreateCollection { name, policy, template, text, settle: false, inbox: None, local: false }
+            CatalogStep::CreateCollection { name, policy, template, text, settle: false, inbox: None, local }
         });
         for step in steps {
             self.ask_until_done("creating the collections", move |services| {
@@ -665,6 +691,7 @@ impl World {
     pub fn tick(&mut self) -> Result<(), String> {
         self.now_us += TICK_US;
         self.wires.advance_to(self.now_us);
+        self.tick_linked()?;
         for machine in &mut self.machines {
             machine.tick(self.now_us, TICK);
         }
@@ -841,22 +868,28 @@ impl World {
         let end = self.now_us + HEAL_US_MAX;
         loop {
             // Without a leader the voters are unknown. Documents are compared last, because that takes longest.
-            let are_in_step = self.edges.are_in_step();
-            let converge = are_in_step && !self.voters().is_empty() && self.show_the_same();
+            let are_in_step = self.cities().all(|city| city.edges.are_in_step());
+            let knows_voters = self.cities().all(|city| city.is_lost() || !city.voters().is_empty());
+            let converge = are_in_step && knows_voters && self.show_the_same();
             if converge || (self.now_us > end && are_in_step) {
                 break;
             }
             if self.now_us > end {
-                return Err(format!("edges and core have not exchanged all changes: {}", self.edges.states()));
+                let states: Vec<_> = self.cities().map(|city| city.edges.states()).collect();
+                return Err(format!("edges and core have not exchanged all changes: {}", states.join("; ")));
             }
             self.pass(COMPARE_EVERY)?;
         }
-        self.edges.ask_for_stranded();
+        self.cities().for_each(|city| city.edges.ask_for_stranded());
         self.pass(COMPARE_EVERY)?;
-        let stranded = self.edges.stranded().ok_or("an edge does not say what is stranded")?;
-        let mut view = self.view(true)?;
-        let (stored, asked) = (self.edges.stored(), self.edges.asked());
-        view.rest = Some(RestView { replicas: self.shown(), stored, stranded, asked });
+        let mut rest =
+            RestView { replicas: self.shown(), stored: Vec::new(), stranded: Vec::new(), asked: BTreeMap::new() };
+        for Self { edges, .. } in self.cities() {
+            rest.stranded.extend(edges.stranded().ok_or("an edge does not say what is stranded")?);
+            rest.stored.extend(edges.stored());
+            edges.asked().into_iter().for_each(|(counter, asked)| *rest.asked.entry(counter).or_default() += asked);
+        }
+        let view = View { rest: Some(rest), ..self.view(true)? };
         self.look(&view)?;
         for node in self.voters().into_iter().filter_map(|at| self.machines[at].node()) {
             for shard in node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::CONSOLE) {
@@ -872,11 +905,15 @@ impl World {
 
     /// The documents that edges write to, as each voter and each edge shows them.
     fn shown(&self) -> Vec<(String, checkers::Shown)> {
-        let nodes = self.voters().into_iter().filter_map(|at| {
+        self.cities().flat_map(|city| city.shown_by_voters().into_iter().chain(city.edges.shown())).collect()
+    }
+
+    fn shown_by_voters(&self) -> Vec<(String, checkers::Shown)> {
+        let shown = |at: usize| {
             let machine = &self.machines[at];
-            Some((format!("node {}", machine.id), shown_by_node(&machine.node()?)?))
-        });
-        nodes.chain(self.edges.shown()).collect()
+            Some((self.plan.address(machine.id).http, shown_by_node(&machine.node()?)?))
+        };
+        self.voters().into_iter().filter_map(shown).collect()
     }
 
     /// The nodes that still have to answer a membership request. A node that has stopped, for example after its

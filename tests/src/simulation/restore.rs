@@ -54,12 +54,22 @@ impl Restored {
 
 impl World {
     pub(super) fn live_with_restore(&mut self, mut storm: Storm, restored: &Restored) -> Result<(), String> {
-        self.endure(&mut storm, restored.until_copied_us)?;
+        self.lose_and_restore(&mut storm, restored)?;
+        self.endure(&mut storm, restored.afterwards_us)?;
+        storm.end(self);
+        self.edges.calm();
+        self.heal()?;
+        self.rest()
+    }
+
+    /// Lets faults happen until the core is lost, and restores it.
+    pub(super) fn lose_and_restore(&mut self, storm: &mut Storm, restored: &Restored) -> Result<(), String> {
+        self.endure(storm, restored.until_copied_us)?;
         let mut random = StdRng::seed_from_u64(restored.seed);
         let mut copies: Vec<(usize, Disk)> =
             (0..self.machines.len()).map(|at| (at, self.machines[at].disk.copy())).collect();
         copies.shuffle(&mut random);
-        self.endure(&mut storm, restored.until_lost_us)?;
+        self.endure(storm, restored.until_lost_us)?;
         storm.end(self);
         if restored.at_rest {
             self.edges.calm();
@@ -102,12 +112,9 @@ impl World {
         if named.is_some_and(|(_, before)| before != shown) {
             return Err("the restored cluster shows other documents than the lost one at the same moment".to_owned());
         }
-        self.edges.find_core(&shown);
-        self.endure(&mut storm, restored.afterwards_us)?;
-        storm.end(self);
-        self.edges.calm();
-        self.heal()?;
-        self.rest()
+        self.forget_lost_writes(Some(shown));
+        self.edges.find_core();
+        Ok(())
     }
 
     /// Creates a restore point. Returns its name, and the documents at that moment.

@@ -118,6 +118,8 @@ pub enum Request {
     Contacts,
     /// Asks how the node is doing.
     Health,
+    /// Asks the node to copy all shards anew. Answered like `Health`.
+    Recopy,
     /// Asks for the next part of a snapshot, which `node` needs before it can start.
     Fetch {
         node: NodeId,
@@ -233,6 +235,9 @@ pub struct HealthReport {
     pub disk_hangs: bool,
     /// `None` if the clock is near enough to those of the other nodes.
     pub clock_ahead_ms: Option<i64>,
+    /// Whether it copies its shards anew.
+    #[serde(default)]
+    pub is_recopying: bool,
 }
 
 /// What a node last heard of an edge.

@@ -44,6 +44,7 @@ pub trait Handler: Send + Sync + 'static {
 
     fn refusals(&self) -> &Refusals;
 
+    /// The group that takes the log entries of a shard. `None` if this node takes none.
     fn raft(&self, shard: ShardId) -> Option<Raft<StateMachine>>;
 
     /// Answers a request other than an append.
@@ -193,7 +194,7 @@ async fn take_requests(
         match request {
             Request::Append(entries) => {
                 let Some(raft) = handler.raft(shard) else {
-                    reply(&replies, id, Response::Failed(format!("there is no shard {shard}"))).await;
+                    reply(&replies, id, Response::Failed(format!("this node takes no entries of shard {shard}"))).await;
                     continue;
                 };
                 let lane = appends.entry(shard).or_insert_with(|| {

@@ -9,12 +9,16 @@ use std::sync::Arc;
 
 use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;
+use skerry_model::NodeId;
 use skerry_store::Keyspace;
 use tokio::sync::Semaphore;
 
 use super::chunk::{self, Chain};
 use super::{Error, Generations, Part, Received, Reply, Snapshot, SnapshotHandle};
+use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::peers::Peers;
 use crate::consensus::state_machine::ShardState;
+use crate::limits::SNAPSHOT_CHUNK_TIMEOUT;
 use crate::shard::keys::header;
 use crate::shard::raft::{LogId, SnapshotMeta, TypeConfig, Vote};
 
@@ -97,6 +101,39 @@ impl Receiver {
                     self.generations.delete(generation).await?;
                 }
                 Ok(Reply::Installed(answer.vote))
+            }
+        }
+    }
+
+    /// Asks a peer for all parts of a snapshot, and installs it. Returns `false` if the peer stops answering, or its vote and
+    /// the snapshot's log id are not `wanted`.
+    ///
+    /// # Errors
+    /// As for [`Self::take`].
+    pub async fn fetch<F>(
+        &self,
+        peers: &Peers,
+        (node, peer): (NodeId, NodeId),
+        wanted: impl Fn(&Vote, &LogId) -> bool,
+        install: impl FnOnce(Vote, Snapshot) -> F,
+    ) -> Result<bool, Error>
+    where
+        F: Future<Output = Result<SnapshotResponse<TypeConfig>, Error>>,
+    {
+        let (mut at, mut install) = (None, Some(install));
+        loop {
+            let answer =
+                peers.call(peer, Lane::Bulk, self.state.id, Request::Fetch { node, at }, SNAPSHOT_CHUNK_TIMEOUT).await;
+            let Ok(Response::Fetched(Some(part))) = answer else { return Ok(false) };
+            let id = match &part {
+                Part::Begin { vote, id } | Part::End { vote, id, .. } if !wanted(vote, id) => return Ok(false),
+                Part::Begin { id, .. } | Part::Chunk { id, .. } | Part::End { id, .. } => *id,
+            };
+            let once = |vote, whole| install.take().expect("the loop ends with the last part")(vote, whole);
+            match self.take(part, Vote::new(0, node), once).await? {
+                Reply::Wanted(number) => at = Some((id, number)),
+                Reply::Installed(_) => return Ok(true),
+                Reply::Unknown => return Ok(false),
             }
         }
     }

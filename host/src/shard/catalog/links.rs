@@ -6,13 +6,15 @@ use serde::{Deserialize, Serialize};
 use skerry_channel::limits::SHARDS_MAX;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
-use skerry_model::{CatalogVersion, ClusterId, CollectionName, Origin, PluginDigest, PluginName, Secret, Timeline};
+use skerry_model::{
+    CatalogVersion, ClusterId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
+};
 
 use super::shared::{Birth, Description, End, Member, Shared, SharedCollection, Sharing};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin};
 use crate::limits::{
-    AUTHORITY_BYTES_MAX, ENDED_COLLECTIONS_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX, LINKED_CLUSTERS_MAX,
-    LISTED_CLUSTERS_MAX, VERSION_CHARS_MAX,
+    ARRIVING_EDGES_MAX, AUTHORITY_BYTES_MAX, ENDED_COLLECTIONS_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX,
+    LINKED_CLUSTERS_MAX, LISTED_CLUSTERS_MAX, VERSION_CHARS_MAX,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,6 +48,32 @@ pub struct Link {
     /// When it rises, both clusters compare all documents.
     pub round: u32,
     pub catch_up: Option<CatchUp>,
+    /// The edges of the last [`CatchUp`] that had any. They may move here now.
+    pub arrived: BTreeSet<MovingEdge>,
+}
+
+/// An edge that moves from one linked cluster to another.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MovingEdge {
+    pub name: Origin,
+    pub chains: ClosedChains,
+}
+
+/// The chains of an edge from which its old cluster takes no more changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClosedChains {
+    /// The proof of the edge's secret. So nobody can close the chains of another edge.
+    pub owner: Option<Nonce>,
+    /// The number of the last incarnation.
+    pub up_to: u32,
+}
+
+impl ClosedChains {
+    /// Whether all of the `other` chains are among these.
+    #[must_use]
+    pub fn include(self, other: Self) -> bool {
+        self.owner == other.owner && self.up_to >= other.up_to
+    }
 }
 
 /// How an operator has told this cluster to reach another one.
@@ -67,6 +95,10 @@ pub struct CatchUp {
     pub is_restore: bool,
     /// Strict collections that wait because this cluster has become their home.
     pub collections: BTreeSet<CollectionName>,
+    /// Edges of the other cluster that wait to move here. It must first close their chains.
+    pub arriving: BTreeSet<MovingEdge>,
+    /// Removed clusters whose edges wait to move here. The other cluster may have their last changes.
+    pub removed: BTreeSet<ClusterId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -80,6 +112,8 @@ pub enum LinkStep {
     /// Pauses the link with a cluster, or resumes it if `false`.
     Pause(ClusterId, bool),
     Recopy(ClusterId),
+    /// An edge of a linked cluster wants to move here.
+    Arrive(ClusterId, MovingEdge),
     /// Removes a cluster, and gives its collections a new home.
     Remove {
         cluster: ClusterId,
@@ -148,6 +182,8 @@ pub enum Error {
     NotShared(CollectionName),
     #[error("{cluster} is the home of {count} of the collections, such as {first}: name their new home with --home")]
     StillHome { cluster: Origin, count: usize, first: CollectionName },
+    #[error("{ARRIVING_EDGES_MAX} edges are already waiting to move here: try again")]
+    TooManyArrivals,
     #[error("at most {LINKED_CLUSTERS_MAX} clusters can be linked: remove one first")]
     TooManyClusters,
     #[error("{LISTED_CLUSTERS_MAX} clusters have been linked with this one over time, which is the limit")]
@@ -158,7 +194,7 @@ pub enum Error {
     TooManyEnded,
     #[error("the clusters together would have more than {COLLECTIONS_MAX} collections or {PLUGINS_MAX} plugins")]
     TooMuchTogether,
-    #[error("two clusters would be called {0}: rename one with `skerry cluster name`")]
+    #[error("two clusters would be called {0}: rename one with `skerry cluster name`, or remove one that is lost")]
     NameTaken(Origin),
     #[error("collection {name} exists in both clusters, with {differing}: delete one of the two")]
     OtherCollection { name: CollectionName, differing: &'static str },
@@ -168,12 +204,30 @@ pub enum Error {
     NotYetDeleted(CollectionName),
     #[error("collection {0} is strict, and both clusters have written to it: delete one of the two")]
     TwoStrict(CollectionName),
+    #[error("collection {0} is strict, and has documents only here: delete it in the other cluster, then link again")]
+    EmptyStrict(CollectionName),
     #[error("the collections {own} and {theirs} both have an inbox, but linked clusters can have only one: delete one")]
     TwoInboxes { own: CollectionName, theirs: CollectionName },
     #[error("plugin {0} has another version in each cluster: deploy the same one to both")]
     OtherPlugin(PluginName),
     #[error("another cluster has sent {0} that is not valid")]
     Malformed(&'static str),
+}
+
+impl Link {
+    /// Lets this cluster wait for everything that the other one has at this version of the catalog.
+    fn catch_up_from(&mut self, version: CatalogVersion) -> &mut CatchUp {
+        let catch_up = self.catch_up.get_or_insert_default();
+        catch_up.since = version;
+        catch_up
+    }
+
+    fn end_catch_up(&mut self, since: CatalogVersion) {
+        let ended = self.catch_up.take_if(|catch_up| catch_up.since <= since);
+        if let Some(ended) = ended.filter(|ended| !ended.arriving.is_empty()) {
+            self.arrived = ended.arriving;
+        }
+    }
 }
 
 impl Links {
@@ -240,6 +294,24 @@ impl Links {
             return Err(Error::Restoring);
         }
         self.check_caught_up(|catch_up| catch_up.is_restore)
+    }
+
+    /// Checks that this cluster has all changes that the edges of a removed cluster have brought to any other one.
+    ///
+    /// # Errors
+    /// [`Error::CatchingUp`].
+    pub fn check_heard_of(&self, removed: ClusterId) -> Result<(), Error> {
+        self.check_caught_up(|catch_up| catch_up.removed.contains(&removed))
+    }
+
+    fn check_arrival(&self, cluster: ClusterId, edge: &MovingEdge) -> Result<bool, Error> {
+        let (_, link) = self.other(cluster)?;
+        match link.catch_up.as_ref().map(|catch_up| &catch_up.arriving) {
+            _ if link.arrived.contains(edge) => Ok(false),
+            Some(arriving) if arriving.contains(edge) => Ok(false),
+            Some(arriving) if arriving.len() >= ARRIVING_EDGES_MAX => Err(Error::TooManyArrivals),
+            _ => Ok(true),
+        }
     }
 
     fn check_caught_up(&self, matters: impl Fn(&CatchUp) -> bool) -> Result<(), Error> {
@@ -332,9 +404,15 @@ impl Links {
         let before = std::mem::take(link);
         link.round = before.round.wrapping_add(1);
         if is_linked && is_restoring {
-            link.catch_up = Some(CatchUp { since: version, is_restore: true, collections: BTreeSet::new() });
+            link.catch_up_from(version).is_restore = true;
+        }
+        if is_linked {
+            return;
         }
         // Any other cluster may have the last writes of the removed one.
+        for other in self.others().map(|(id, ..)| id).collect::<Vec<_>>() {
+            self.change(other, |link| link.catch_up_from(version).removed.extend([cluster]));
+        }
         before
             .catch_up
             .into_iter()
@@ -349,9 +427,7 @@ impl Links {
             Err(_) => self.others().map(|(id, ..)| id).collect(),
         };
         for (_, link) in self.links.iter_mut().filter(|(id, _)| awaited.contains(id)) {
-            let catch_up = link.catch_up.get_or_insert_default();
-            catch_up.since = version;
-            catch_up.collections.insert(name.clone());
+            link.catch_up_from(version).collections.insert(name.clone());
         }
     }
 
@@ -384,6 +460,7 @@ impl Catalog {
             LinkStep::Route(cluster, route) => links.other(*cluster)?.1.route.as_ref() != Some(route),
             LinkStep::Pause(cluster, is_paused) => links.other(*cluster)?.1.is_paused != *is_paused,
             LinkStep::Recopy(cluster) => links.other(*cluster).map(|_| true)?,
+            LinkStep::Arrive(cluster, edge) => links.check_arrival(*cluster, edge)?,
             LinkStep::Remove { cluster, home } => self.check_removal(*cluster, *home).map(|()| true)?,
             LinkStep::SetHome { name, home } => {
                 let known = self.collections.get(name).ok_or_else(|| super::Error::NoCollection(name.clone()))?;
@@ -511,8 +588,9 @@ impl Catalog {
             LinkStep::Recopy(cluster) => links.change(cluster, |link| link.round = link.round.wrapping_add(1)),
             LinkStep::Remove { cluster, home } => self.remove_cluster(cluster, home),
             LinkStep::SetHome { name, home } => self.move_home(&name, home),
-            LinkStep::CaughtUp { cluster, since } => {
-                links.change(cluster, |link| drop(link.catch_up.take_if(|catch_up| catch_up.since <= since)));
+            LinkStep::CaughtUp { cluster, since } => links.change(cluster, |link| link.end_catch_up(since)),
+            LinkStep::Arrive(cluster, edge) => {
+                links.change(cluster, |link| link.catch_up_from(version).arriving.extend([edge]))
             }
             LinkStep::Restored { cluster, timeline, pauses } => self.begin_timeline(cluster, timeline, pauses),
             LinkStep::Ended(ended) => {
@@ -582,8 +660,11 @@ impl Catalog {
         }
         own.timeline = timeline;
         for link in self.links.links.values_mut() {
-            let catch_up = link.catch_up.get_or_insert_default();
-            (catch_up.since, catch_up.is_restore) = (self.version, true);
+            let catch_up = link.catch_up_from(self.version);
+            catch_up.is_restore = true;
+            // A cluster confirms moves only after its own restore. Two restored clusters would wait for each other.
+            catch_up.arriving.clear();
+            link.arrived.clear();
             link.is_paused |= pauses;
         }
     }

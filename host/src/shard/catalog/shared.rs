@@ -12,7 +12,7 @@ use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
-use skerry_model::{ClusterId, CollectionId, CollectionName, Origin, PluginName, PublicKey, Timeline};
+use skerry_model::{ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginName, PublicKey, Timeline};
 
 use super::links::{Error, LinkStep};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin, PluginVersion};
@@ -26,6 +26,15 @@ pub struct Birth {
     /// A restored cluster may give the same id to another collection.
     pub timeline: Timeline,
     pub id: CollectionId,
+}
+
+impl Birth {
+    /// A hash of it, by which an edge recognizes the collection in another cluster.
+    #[must_use]
+    pub fn digest(&self) -> Nonce {
+        let parts = [&self.cluster.as_bytes()[..], self.timeline.as_bytes(), &self.id.get().to_be_bytes()];
+        Nonce::from_bytes(*blake3::hash(&parts.concat()).as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    }
 }
 
 /// Why a [`Birth`] is no longer in use. The later variant wins.
@@ -260,8 +269,11 @@ impl Catalog {
             let Some(birth) = births.0 else { continue };
             // A cluster that was restored to a moment before its link has its own collections under another birth.
             let is_own = (birth.cluster, birth.id) == (births.1.cluster, births.1.id);
-            if own.filled.contains(name) && theirs.filled.contains(name) && !is_own {
-                return Err(Error::TwoStrict(name.clone()));
+            match (own.filled.contains(name) && !is_own, theirs.filled.contains(name)) {
+                (true, true) => return Err(Error::TwoStrict(name.clone())),
+                // The other cluster would take writes as the home before it has these documents.
+                (true, false) => return Err(Error::EmptyStrict(name.clone())),
+                (false, _) => {}
             }
             replaced.insert(*birth, End::Replaced);
         }

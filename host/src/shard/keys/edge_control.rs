@@ -9,6 +9,7 @@ use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use super::RowKind;
 use crate::shard::catalog::EdgeCommand;
+use crate::shard::catalog::links::ClosedChains;
 use crate::shard::read::Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -18,18 +19,27 @@ pub struct EdgeControl {
     pub is_removed: bool,
     /// If the edge has read the shard only up to an earlier SCN, it compares all its documents.
     pub recopy_before: Scn,
+    /// Set if the edge has moved to a linked cluster, or wanted to.
+    pub closed: Option<ClosedChains>,
 }
 
 impl EdgeControl {
     /// The row after a command in the record with this SCN.
     #[must_use]
-    pub const fn after(self, command: EdgeCommand, scn: Scn) -> Self {
+    pub fn after(self, command: EdgeCommand, scn: Scn) -> Self {
         match command {
             EdgeCommand::Pause => Self { is_paused: true, ..self },
             EdgeCommand::Resume => Self { is_paused: false, ..self },
             EdgeCommand::Recopy => Self { recopy_before: scn, ..self },
             EdgeCommand::Remove => Self { is_removed: true, ..self },
+            EdgeCommand::Close(chains) if self.has_closed(chains) => self,
+            EdgeCommand::Close(chains) => Self { closed: Some(chains), ..self },
         }
+    }
+
+    #[must_use]
+    pub fn has_closed(self, chains: ClosedChains) -> bool {
+        self.closed.is_some_and(|closed| closed.include(chains))
     }
 }
 

@@ -28,6 +28,14 @@ pub struct Head {
     pub revision: u64,
 }
 
+impl Head {
+    /// The revision of a strict document for linked clusters. A version from before the first link has none, so its SCN counts.
+    #[must_use]
+    pub const fn linked_revision(&self) -> u64 {
+        if self.revision == 0 { self.version.scn.bits() } else { self.revision }
+    }
+}
+
 fn is_zero(revision: &u64) -> bool {
     *revision == 0
 }

@@ -27,6 +27,7 @@ mod tests {
             text: vec!["/body".to_owned()],
             settle: false,
             inbox: None,
+            birth: None,
         };
         let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
         check_golden(&ROWS.key(()), "03");

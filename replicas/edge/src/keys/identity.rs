@@ -9,7 +9,7 @@ use skerry_model::limits::ORIGIN_CHARS_MAX;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Incarnation, Origin, Secret, Timeline, Writer};
 
 use super::{RowKind, Rows};
-use crate::limits::FORMER_NAMES_MAX;
+use crate::limits::{FORMER_CLUSTERS_MAX, FORMER_NAMES_MAX};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -33,6 +33,9 @@ pub(crate) struct Identity {
     /// Earlier names of the folder, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former: Vec<FormerName>,
+    /// Linked clusters to which the edge has belonged before, the newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) moved_from: Vec<FormerCluster>,
     /// Proves that the name belongs to this folder. A folder of an older version may lack it until it is opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) secret: Option<Secret>,
@@ -55,7 +58,27 @@ pub(crate) struct FormerName {
     pub(crate) before: u32,
 }
 
+/// An earlier cluster of the edge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FormerCluster {
+    cluster: ClusterId,
+    /// The last incarnation there.
+    until: u32,
+}
+
 impl Identity {
+    /// Notes a move to a linked cluster. The caller must take a new incarnation.
+    pub(crate) fn move_to(&mut self, found: KnownCluster) {
+        let until = self.incarnation.number;
+        self.moved_from.extend(self.home.replace(found).map(|left| FormerCluster { cluster: left.cluster, until }));
+        self.moved_from.drain(..self.moved_from.len().saturating_sub(FORMER_CLUSTERS_MAX));
+    }
+
+    /// The cluster for which the changes of an incarnation were written. `None` if the edge has not moved since.
+    pub(crate) fn former_cluster(&self, incarnation: &Incarnation) -> Option<ClusterId> {
+        self.moved_from.iter().find(|former| incarnation.number <= former.until).map(|former| former.cluster)
+    }
+
     /// This edge, as the author of its changes.
     pub(crate) fn author(&self) -> Writer {
         let name = || self.replica.clone().into();
@@ -125,6 +148,7 @@ mod tests {
             forked_ms: None,
             copy_of: None,
             former: Vec::new(),
+            moved_from: Vec::new(),
             secret: None,
             may: None,
             asked: None,

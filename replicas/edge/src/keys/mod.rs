@@ -159,6 +159,16 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
     }
 }
 
+/// Replaces the collection in a key that begins with a [`DocumentId`] or a [`DocumentEpoch`].
+pub(crate) fn in_other_collection(key: &[u8], other: impl Fn(CollectionId) -> CollectionId) -> Result<Bytes, Error> {
+    let (kind, mut rest) = key.split_at(key.len().min(1));
+    let collection = CollectionId::read(&mut rest).map_err(|reason| Error { row: "document", reason })?;
+    let mut replaced = kind.to_vec();
+    other(collection).write(&mut replaced);
+    replaced.extend_from_slice(rest);
+    Ok(replaced.into())
+}
+
 fn number<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], String> {
     let (number, left) = rest.split_first_chunk::<N>().ok_or("its key is too short")?;
     *rest = left;

@@ -89,6 +89,11 @@ impl OutboxEntry {
         Change::decode(&self.change).map_err(|error| Error { row: ROWS.name, reason: error.to_string() })
     }
 
+    pub(crate) fn with_change(self, change: &Change) -> Result<Self, Error> {
+        let change = change.encode().map_err(|error| Error { row: ROWS.name, reason: error.to_string() })?;
+        Ok(Self { change, ..self })
+    }
+
     /// The change in the form that the channel sends.
     pub(crate) fn waiting(&self) -> Result<UnsentChange, Error> {
         let Change { sequence, original, .. } = self.change()?;

@@ -187,9 +187,9 @@ impl Replica {
         self.reapply_all_unsent()
     }
 
-    /// Reapplies the unsent changes of all shards. A shard that waits for its feed after a fork does so when the feed arrives.
+    /// Reapplies the unsent changes of all shards. A shard that waits for content of the core does so when that arrives.
     pub(super) fn reapply_all_unsent(&mut self) -> Result<(), Error> {
-        let ready = self.shards.iter().filter(|(_, shard)| shard.standing.reapply_after.is_none());
+        let ready = self.shards.iter().filter(|(_, shard)| shard.may_send());
         ready.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().try_for_each(|id| self.reapply_unsent(id).map(drop))
     }
 
@@ -359,7 +359,7 @@ impl Replica {
     }
 
     /// Where a change that was never reapplied was written.
-    fn original(&self, entry: &OutboxEntry, change: &Change) -> Original {
+    pub(super) fn original(&self, entry: &OutboxEntry, change: &Change) -> Original {
         let (replica, incarnation) = (self.identity.writer(&entry.incarnation).clone(), entry.incarnation);
         Original { replica, incarnation, sequence: change.sequence }
     }

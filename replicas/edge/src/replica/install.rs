@@ -38,7 +38,7 @@ pub enum Welcomed {
         /// The cluster that answered.
         found: ClusterId,
     },
-    /// The core has been restored, and this edge follows it. It copies the core's content. Changes that the core has
+    /// The core has been restored or is a linked cluster, and this edge follows it. It copies the core's content. Changes that the core has
     /// lost are stranded, or wait to be sent again.
     Returning,
     /// The core is on another timeline, but its welcome does not say how far it has come with this edge: send another
@@ -167,7 +167,7 @@ impl Replica {
         let found = KnownCluster { cluster: welcome.cluster, timeline: welcome.timeline, shards: welcome.shards };
         let before = self.identity.clone();
         match self.identity.home {
-            Some(own) if own.cluster != found.cluster => {
+            Some(own) if own.cluster != found.cluster && !welcome.is_move() => {
                 return Ok(Welcomed::OtherCluster { own: own.cluster, found: found.cluster });
             }
             Some(_) if self.identity.left.contains(&found.timeline) => return Ok(Welcomed::Left(found.timeline)),

@@ -46,8 +46,8 @@ impl Replica {
     #[must_use]
     pub fn hello(&self) -> Hello {
         let (replica, incarnation) = (self.identity.replica.clone(), self.identity.incarnation);
-        let timeline = self.identity.home.map(|home| home.timeline);
-        Hello { protocol: newest_protocol(), replica, incarnation, timeline, secret: self.identity.secret }
+        let (cluster, timeline) = self.identity.home.map(|home| (home.cluster, home.timeline)).unzip();
+        Hello { protocol: newest_protocol(), replica, incarnation, timeline, secret: self.identity.secret, cluster }
     }
 
     /// Shards that have changes to send and no batch in flight.

@@ -31,15 +31,29 @@ impl Reader {
         self.known.read().clone()
     }
 
+    /// Reads again if the ids of the collections have got another meaning meanwhile.
+    fn with_known<T>(&self, read: impl Fn(&ClusterView) -> T) -> T {
+        loop {
+            let known = self.known();
+            let found = read(&known);
+            if self.known.read().home == known.home {
+                return found;
+            }
+        }
+    }
+
     /// Reads a document.
     ///
     /// # Errors
     /// [`RequestError`]; `Refused` when there is no such document.
     pub fn get(&self, at: &Address) -> Result<Read, RequestError> {
-        let known = self.known();
+        self.with_known(|known| self.get_in(known, at))
+    }
+
+    fn get_in(&self, known: &ClusterView, at: &Address) -> Result<Read, RequestError> {
         let collection = known.collection(&at.collection)?;
         let place = DocumentId { collection: collection.id, key: at.key.clone() };
-        let read = self.shown(&place)?.and_then(|shown| shown.read(&known, collection));
+        let read = self.shown(&place)?.and_then(|shown| shown.read(known, collection));
         let read = read.ok_or_else(|| {
             if known.subscription.covers(&at.collection, &at.key) {
                 return document_not_found(at);
@@ -69,10 +83,11 @@ impl Reader {
     /// # Errors
     /// The same as [`Reader::get`].
     pub fn scan(&self, name: &CollectionName, scan: &Scan) -> Result<Page, RequestError> {
-        let known = self.known();
-        let collection = known.collection(name)?;
-        let after = scan.cursor.as_deref().map(decode_cursor).transpose()?;
-        Ok(self.page(&known, collection, scan, after)?)
+        self.with_known(|known| {
+            let collection = known.collection(name)?;
+            let after = scan.cursor.as_deref().map(decode_cursor).transpose()?;
+            Ok(self.page(known, collection, scan, after)?)
+        })
     }
 
     fn page(

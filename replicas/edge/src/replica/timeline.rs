@@ -31,10 +31,10 @@ use crate::keys::outbox::{OutboxEntry, Withdrawal};
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits;
 
-const EVERYTHING: Limit = Limit { rows: usize::MAX, bytes: usize::MAX };
+pub(super) const EVERYTHING: Limit = Limit { rows: usize::MAX, bytes: usize::MAX };
 
-/// Identifies a change of this edge by its shard, its incarnation and its sequence number.
-pub type ChangeId = (ShardId, Incarnation, u64);
+/// Identifies a change of this edge by its position and its incarnation.
+pub type ChangeId = (u64, Incarnation);
 
 /// What the restored core has said about this edge's changes.
 struct CoreProgress<'a> {
@@ -50,8 +50,8 @@ impl<'a> CoreProgress<'a> {
         Self { chains: taken.filter_map(|(id, taken)| Some((id, taken.as_ref()?))).collect(), contained }
     }
 
-    fn contains(&self, shard: ShardId, entry: &OutboxEntry) -> Result<bool, Error> {
-        Ok(self.contained.contains(&(shard, entry.incarnation, entry.change()?.sequence)))
+    fn contains(&self, slot: OutboxSlot, entry: &OutboxEntry) -> bool {
+        self.contained.contains(&(slot.position, entry.incarnation))
     }
 }
 
@@ -74,13 +74,14 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn doubtful_changes(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
-        let Some(restored) = &welcome.restored else { return Ok(Vec::new()) };
+        let (Some(restored), Some(home)) = (&welcome.restored, self.identity.home) else { return Ok(Vec::new()) };
         let nothing = BTreeSet::new();
         let reached = CoreProgress::new(restored, &nothing);
         let mut entries = self.entries(&keys::outbox::ROWS.all(), EVERYTHING)?;
         for (_, slot, entry) in self.acknowledged()? {
-            if matches!(self.fate(slot.shard, &entry, &reached)?, RestoredChange::Past | RestoredChange::OfAnotherName)
-            {
+            let fate =
+                if home.cluster == welcome.cluster { self.fate(slot, &entry, &reached)? } else { RestoredChange::Past };
+            if matches!(fate, RestoredChange::Past | RestoredChange::OfAnotherName) {
                 entries.push((slot, entry, 0));
             }
         }
@@ -90,26 +91,29 @@ impl Replica {
             let (Some(known), Some(engine)) = (self.known.by_id(collection), self.engines.get(&collection)) else {
                 continue;
             };
-            let writer = Writer::edge(self.identity.writer(&entry.incarnation), welcome.cluster);
+            let cluster = self.identity.former_cluster(&entry.incarnation).unwrap_or(home.cluster);
+            let writer = Writer::edge(self.identity.writer(&entry.incarnation), cluster);
             if let Some(version) = engine.version_with(&delta, &writer, (entry.incarnation.number, sequence)) {
                 let at = Address { collection: known.name.clone(), key };
-                doubtful.push(((slot.shard, entry.incarnation, sequence), at, version));
+                doubtful.push(((slot.position, entry.incarnation), at, version));
             }
         }
         Ok(doubtful)
     }
 
-    /// Follows a restored core to its timeline. No changes of a shard are sent until its content has been copied.
+    /// Follows a restored core to its timeline, or moves to a linked cluster. No changes of a shard are sent until its content has been copied.
     pub(super) fn follow(
         &mut self,
         found: KnownCluster,
         (restored, contained): (&Restored, &BTreeSet<ChangeId>),
         catalog: Catalog,
     ) -> Result<(), Error> {
-        let before = self.known.clone();
         let reached = CoreProgress::new(restored, contained);
         let replay = restored.linked.map_or(restored.replay, |linked| linked.replay);
-        if let Some(left) = self.identity.home.replace(found) {
+        if let Some(left) = self.identity.home.filter(|left| left.cluster != found.cluster) {
+            tracing::warn!(from = %left.cluster, to = %found.cluster, "this edge moves to a linked cluster");
+            self.renumber(found, &catalog)?;
+        } else if let Some(left) = self.identity.home.replace(found) {
             self.identity.left.push(left.timeline);
             let over = self.identity.left.len().saturating_sub(limits::LEFT_TIMELINES_MAX);
             self.identity.left.drain(..over);
@@ -118,6 +122,7 @@ impl Replica {
                 "the core has been restored: following it to its new timeline"
             );
         }
+        let before = self.known.clone();
         // Answers that are still on their way come from the lost core.
         self.connection_lost();
         let known = reached.chains.values().map(|taken| taken.confirmed.incarnation).max_by_key(|known| known.number);
@@ -162,15 +167,19 @@ impl Replica {
     }
 
     /// What the restored core has of a change, found by its incarnation and number alone.
-    fn fate(&self, shard: ShardId, entry: &OutboxEntry, reached: &CoreProgress<'_>) -> Result<RestoredChange, Error> {
-        if reached.contains(shard, entry)? {
+    fn fate(&self, slot: OutboxSlot, entry: &OutboxEntry, reached: &CoreProgress<'_>) -> Result<RestoredChange, Error> {
+        if reached.contains(slot, entry) {
             return Ok(RestoredChange::InCore);
+        }
+        // The watermarks of this cluster say nothing about the changes that another one has taken.
+        if self.identity.former_cluster(&entry.incarnation).is_some() {
+            return Ok(RestoredChange::Past);
         }
         if *self.identity.writer(&entry.incarnation) != self.identity.replica {
             return Ok(RestoredChange::OfAnotherName);
         }
         let sequence = entry.change()?.sequence;
-        let Some(taken) = reached.chains.get(&shard) else { return Ok(RestoredChange::Past) };
+        let Some(taken) = reached.chains.get(&slot.shard) else { return Ok(RestoredChange::Past) };
         let Confirmed { incarnation, mark } = taken.confirmed;
         // Once the core has taken a change of a later incarnation, it takes none of an earlier one.
         let is_within = entry.incarnation.number < incarnation.number
@@ -199,8 +208,8 @@ impl Replica {
             let written = written.into_iter().enumerate().map(|(at, entry)| (at < on_chain, entry));
             for (may_be_within, (slot, entry, bytes)) in replayed.into_iter().map(|entry| (true, entry)).chain(written)
             {
-                let may_be_there = may_be_within || reached.contains(id, &entry)?;
-                let fate = if may_be_there { self.fate(id, &entry, reached)? } else { RestoredChange::Past };
+                let may_be_there = may_be_within || reached.contains(slot, &entry);
+                let fate = if may_be_there { self.fate(slot, &entry, reached)? } else { RestoredChange::Past };
                 let place = entry.place()?;
                 touched.insert(place.clone());
                 if let RestoredChange::Past | RestoredChange::OfAnotherName = fate {
@@ -254,7 +263,7 @@ impl Replica {
     ) -> Result<(), Error> {
         for (kept, slot, entry) in self.acknowledged()? {
             let place = entry.place()?;
-            let fate = self.fate(slot.shard, &entry, reached)?;
+            let fate = self.fate(slot, &entry, reached)?;
             match kept {
                 _ if matches!(fate, RestoredChange::InCore) => continue,
                 Some((key, row)) => self.forget_kept(key, &row),
@@ -309,7 +318,7 @@ impl Replica {
                 let bytes = keys::outbox::ROWS.encode(&entry).len();
                 self.take_waiting(pending.slot, bytes);
                 self.forget_pending(&place, pending.slot);
-                let detail = "the restored core does not have the collection".to_owned();
+                let detail = "the core was restored or is another one, and does not have the collection".to_owned();
                 self.strand(pending.slot, entry, Refusal { kind: COLLECTION_GONE.to_owned(), detail });
             }
         }

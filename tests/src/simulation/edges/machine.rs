@@ -128,6 +128,13 @@ impl EdgeMachine {
         self.start();
     }
 
+    /// Restarts the edge with the URLs of other nodes.
+    pub(crate) fn point_at(&mut self, cores: Vec<String>) {
+        self.kill();
+        self.cores = cores;
+        self.start();
+    }
+
     /// Another machine with a copy of this one's disk. It is turned off.
     pub(crate) fn twin(&mut self, seed: u64) -> Self {
         self.has_twin = true;

@@ -29,6 +29,7 @@ use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
 pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOADING, TEXT};
 use self::writers::{Writers, added, added_letters, documents};
+use super::Setup;
 use super::faults::Counts;
 use super::machine::Machine;
 use super::transactions::lists;
@@ -46,12 +47,14 @@ pub(super) struct Edges {
 }
 
 impl Edges {
-    /// Creates `count` edges. `may_be_restored` says whether the core may lose writes that it acknowledged.
-    pub(super) fn new(seed: u64, count: usize, cores: Vec<String>, may_be_restored: bool) -> Self {
-        let machine = |at: usize| EdgeMachine::new(at + 1, seed ^ ((at as u64 + 1) << 32), cores.clone());
+    pub(super) fn new(seed: u64, setup: &Setup, cores: Vec<String>) -> Self {
+        let city = setup.city.as_ref().map(|city| city.number);
+        let may_be_restored = setup.restored.is_some() || setup.city.as_ref().is_some_and(|city| city.has_losses);
+        let first = 1 + 10 * city.unwrap_or(0);
+        let machine = |at: usize| EdgeMachine::new(first + at, seed ^ ((at as u64 + 1) << 32), cores.clone());
         Self {
-            machines: (0..count).map(machine).collect(),
-            writers: Writers::new(seed ^ 0x3217, may_be_restored),
+            machines: (0..setup.edges).map(machine).collect(),
+            writers: Writers::new(seed ^ 0x3217, may_be_restored, city),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored),
             runs: vec![0; cores.len()],
             cores,
@@ -82,10 +85,23 @@ impl Edges {
         self.machines.iter().for_each(|edge| edge.wire.set_lost(true));
     }
 
-    /// A restored core runs and shows `shown`. Writes of the core's clients that it lacks are no longer expected.
-    pub(super) fn find_core(&self, shown: &Shown) {
-        self.writers.forget_at_core(shown);
+    /// A restored core runs.
+    pub(super) fn find_core(&self) {
         self.machines.iter().for_each(|edge| edge.wire.set_lost(false));
+    }
+
+    /// Writes of the core's clients that none of these nodes shows are no longer expected.
+    pub(super) fn forget_at_core(&self, left: &[Shown]) {
+        self.writers.forget_at_core(left);
+    }
+
+    /// Restarts the last edge with the URLs of another cluster. Returns `false` if there is none.
+    pub(super) fn move_one(&mut self, to: &mut Self) -> bool {
+        self.storm.forget(self.machines.len().saturating_sub(1), &mut self.machines);
+        let Some(mut edge) = self.machines.pop() else { return false };
+        edge.point_at(to.cores.clone());
+        to.machines.push(edge);
+        true
     }
 
     /// Passes requests that have arrived to the nodes, then moves time on by one tick.
@@ -195,6 +211,7 @@ impl Edges {
 
     /// Asks every edge for its stranded changes. [`Self::stranded`] returns the answers later.
     pub(super) fn ask_for_stranded(&self) {
+        self.stranded.lock().clear();
         for (at, machine) in self.machines.iter().enumerate() {
             let Some(edge) = machine.edge().cloned() else { continue };
             let stranded = Arc::clone(&self.stranded);

@@ -92,6 +92,11 @@ impl EdgeStorm {
         None
     }
 
+    /// Undoes the faults of an edge that leaves for another cluster.
+    pub(crate) fn forget(&mut self, at: usize, edges: &mut [EdgeMachine]) {
+        self.until.extract_if(.., |(_, of, _)| *of == at).for_each(|(.., undo)| undo_one(&mut edges[at], &undo));
+    }
+
     /// Undoes all faults and starts every edge that does not run.
     pub(crate) fn end(&mut self, edges: &mut [EdgeMachine]) {
         for (_, at, undo) in std::mem::take(&mut self.until) {

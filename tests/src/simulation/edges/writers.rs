@@ -41,6 +41,8 @@ const BASED: f64 = 0.4;
 const LOADED: f64 = 0.3;
 /// The chance that a writer begins a write in a tick.
 const CHANCE: f64 = 0.006;
+/// Each linked cluster has this many numbers for its writes.
+const WRITES_OF_A_CITY_MAX: u64 = 5_000;
 
 /// All documents that edges write to.
 pub(crate) fn documents() -> impl Iterator<Item = Address> {
@@ -63,6 +65,8 @@ pub(crate) struct Writers {
     /// How often each counter was to be incremented.
     asked: BTreeMap<String, usize>,
     may_be_restored: bool,
+    /// Whether two writes can be too long together. Linked clusters would hold such a document back for good.
+    loads: bool,
     /// Edges that were restarted on another folder. They may hide a write until the core has told apart what each
     /// folder wrote, so their writes are checked only at the end of the world.
     anew: BTreeSet<Origin>,
@@ -71,11 +75,13 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
-    pub(crate) fn new(seed: u64, may_be_restored: bool) -> Self {
+    /// `city` is the number of the cluster among linked ones.
+    pub(crate) fn new(seed: u64, may_be_restored: bool, city: Option<usize>) -> Self {
         let random = StdRng::seed_from_u64(seed);
         Self {
             random,
-            number: 0,
+            number: city.unwrap_or(0) as u64 * WRITES_OF_A_CITY_MAX,
+            loads: city.is_none(),
             stored: Arc::default(),
             asked: BTreeMap::new(),
             may_be_restored,
@@ -95,9 +101,9 @@ impl Writers {
         self.asked.clone()
     }
 
-    /// Forgets the writes of the core's clients that a restored core does not show.
-    pub(crate) fn forget_at_core(&self, shown: &Shown) {
-        self.stored.lock().retain(|write| write.by.is_some() || shows(shown, write));
+    /// Forgets the writes of the core's clients that none of the nodes shows which are left after a loss.
+    pub(crate) fn forget_at_core(&self, left: &[Shown]) {
+        self.stored.lock().retain(|write| write.by.is_some() || left.iter().any(|shown| shows(shown, write)));
     }
 
     /// Notes that an edge was restarted on another folder. Its earlier writes come back from the core, so only the end
@@ -173,7 +179,7 @@ impl Writers {
                 let add = Write::Operation(json!({ "add": part }));
                 return self.planned(address(COLLECTING, key), Want::Write(add), Some(Added::Part(part)), None);
             }
-            8 if self.random.random_bool(LOADED) => {
+            8 if self.loads && self.random.random_bool(LOADED) => {
                 let load = Write::Patch(json!({ &part: "x".repeat(LOAD_BYTES) }));
                 (address(LOADING, key), Want::Write(load), Added::Part(part))
             }

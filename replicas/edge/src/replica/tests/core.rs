@@ -91,6 +91,7 @@ impl Core {
             text: Vec::new(),
             settle: false,
             inbox: None,
+            birth: None,
         };
         self.catalog.collections.retain(|other| other.name != collection.name);
         self.catalog.collections.push(collection);

@@ -1,0 +1,179 @@
+//! Moves this edge to a cluster that is linked with its own.
+//!
+//! The two clusters give a collection different ids, and may have different numbers of shards. So the edge first stores all
+//! its rows under the new ones. Then it follows the new cluster like a restored core (`timeline.rs`): it compares all
+//! documents, and reapplies the changes that the new cluster lacks. `host/src/sync/moves.rs` explains why the edge must wait
+//! for this.
+//!
+//! The move is one commit. So it needs as much memory as the documents whose collections get another id.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use skerry_channel::change::{Change, Original};
+use skerry_channel::message::{Catalog, Collection};
+use skerry_model::ids::shard_of;
+use skerry_model::{CollectionId, CollectionName, Incarnation, Nonce, Secret, ShardId};
+use skerry_store::KeyRange;
+
+use super::known::ClusterView;
+use super::timeline::EVERYTHING;
+use super::{Error, Replica};
+use crate::keys::cursor::CursorRole;
+use crate::keys::identity::KnownCluster;
+use crate::keys::outbox::OutboxEntry;
+use crate::keys::stranded::Stranded;
+use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
+
+/// Set in the ids of collections that the new cluster lacks. No cluster counts that far.
+const LEFT_BEHIND: u32 = 1 << 31;
+
+/// Where the documents of the old cluster belong in the new one.
+struct Renumbering {
+    /// The new id and the name of each collection that both clusters have, by its old id.
+    shared: BTreeMap<CollectionId, (CollectionId, CollectionName)>,
+    shards: u16,
+}
+
+impl Renumbering {
+    fn new(old: &ClusterView, new: &Catalog, shards: u16) -> Self {
+        let pair = |new: &Collection| {
+            let old = old.collection(&new.name).ok()?;
+            // The edge may not have synced since the clusters were linked.
+            let is_same = new.birth.is_some() && old.birth.is_none_or(|birth| Some(birth) == new.birth);
+            is_same.then(|| (old.id, (new.id, new.name.clone())))
+        };
+        Self { shared: new.collections.iter().filter_map(pair).collect(), shards }
+    }
+
+    fn collection(&self, old: CollectionId) -> CollectionId {
+        self.shared.get(&old).map_or(CollectionId::new(old.get() | LEFT_BEHIND), |(new, _)| *new)
+    }
+
+    fn document(&self, old: DocumentId) -> DocumentId {
+        DocumentId { collection: self.collection(old.collection), ..old }
+    }
+}
+
+impl Replica {
+    /// Stores all rows as they are called in the cluster `found`, which has this catalog.
+    pub(super) fn renumber(&mut self, found: KnownCluster, catalog: &Catalog) -> Result<(), Error> {
+        let ids = Renumbering::new(&self.known, catalog, found.shards);
+        self.forget_ended_epochs()?;
+        self.renumber_changes(&ids)?;
+        self.renumber_documents(&keys::head::ROWS.all(), &ids)?;
+        self.renumber_documents(&keys::provisional::ROWS.all(), &ids)?;
+        self.renumber_documents(&keys::withheld::ROWS.all(), &ids)?;
+        self.renumber_documents(&keys::history::ROWS.all(), &ids)?;
+        self.renumber_documents(&keys::deltas::ROWS.all(), &ids)?;
+        for role in [CursorRole::Main, CursorRole::Joining] {
+            self.take_rows(&role.rows())?;
+        }
+        self.delete_core_marks()?;
+
+        let renumbered = |old: &Arc<Collection>| Collection { id: ids.collection(old.id), ..(**old).clone() };
+        let old =
+            Catalog { version: self.known.catalog, collections: self.known.collections().map(renumbered).collect() };
+        self.known = Arc::new((*self.known).clone().with_catalog(&old));
+        let deleted = std::mem::take(&mut self.identity.deleted).into_iter();
+        self.identity.deleted = deleted.map(|(id, name)| (ids.collection(id), name)).collect();
+        self.identity.move_to(found);
+        self.changed = std::mem::take(&mut self.changed).into_iter().map(|place| ids.document(place)).collect();
+        self.pending.clear();
+        self.unsettled.clear();
+        self.needs_whole_states.clear();
+        self.live.clear();
+        self.make_engines();
+        self.load()
+    }
+
+    /// Forgets the kept changes to documents that have begun a new epoch since. These documents contain the changes, but can
+    /// no longer tell.
+    fn forget_ended_epochs(&mut self) -> Result<(), Error> {
+        for (key, row) in self.table.scan(&keys::kept::ROWS.all(), EVERYTHING)? {
+            let entry = keys::kept::ROWS.decode(&row)?;
+            let epoch = entry.change()?.epoch;
+            if self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
+                self.forget_kept(key, &row);
+            }
+        }
+        Ok(())
+    }
+
+    fn renumber_changes(&mut self, ids: &Renumbering) -> Result<(), Error> {
+        for rows in [keys::outbox::ROWS, keys::accepted::ROWS] {
+            for (slot, entry) in self.take_rows(&rows)? {
+                let (slot, entry) = self.renumbered(slot, entry, ids)?;
+                self.table.put(rows.key(slot), rows.encode(&entry));
+            }
+        }
+        self.tally.kept_bytes = 0;
+        for ((ran_ms, slot), entry) in self.take_rows(&keys::kept::ROWS)? {
+            let (slot, entry) = self.renumbered(slot, entry, ids)?;
+            let row = keys::kept::ROWS.encode(&entry);
+            self.tally.kept_bytes += row.len() as u64;
+            self.table.put(keys::kept::ROWS.key((ran_ms, slot)), row);
+        }
+        for (slot, stranded) in self.take_rows(&keys::stranded::ROWS)? {
+            let (slot, entry) = self.renumbered(slot, stranded.entry, ids)?;
+            self.table
+                .put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&Stranded { entry, ..stranded }));
+        }
+        Ok(())
+    }
+
+    fn renumbered(
+        &self,
+        slot: OutboxSlot,
+        entry: OutboxEntry,
+        ids: &Renumbering,
+    ) -> Result<(OutboxSlot, OutboxEntry), Error> {
+        let change = entry.change()?;
+        let name = ids.shared.get(&change.collection).map(|(_, name)| name);
+        let shard = name.map_or(ShardId::new(0), |name| shard_of(name, &change.key, ids.shards));
+        let Original { replica, incarnation, sequence } =
+            change.original.clone().unwrap_or_else(|| self.original(&entry, &change));
+        // Each old shard has counted from 1. Its changes must not look like repeats of those of another shard.
+        let nonce = nonce_in(incarnation.nonce, slot.shard);
+        let original = Some(Original { replica, incarnation: Incarnation { nonce, ..incarnation }, sequence });
+        let change =
+            entry.with_change(&Change { collection: ids.collection(change.collection), original, ..change })?;
+        Ok((OutboxSlot { shard, ..slot }, change))
+    }
+
+    /// Renumbers the rows of one kind, whose keys begin with the id of a collection.
+    fn renumber_documents(&mut self, all: &KeyRange, ids: &Renumbering) -> Result<(), Error> {
+        let mut moved: Vec<(Bytes, Bytes, Bytes)> = Vec::new();
+        self.table.for_each(all.clone(), |old, row| {
+            let new = keys::in_other_collection(&old, |id| ids.collection(id))?;
+            moved.extend((new != old).then_some((old, new, row)));
+            Ok::<_, Error>(())
+        })?;
+        // The new key of one row can be the old key of another.
+        moved.iter().for_each(|(old, ..)| self.table.delete(old.clone()));
+        moved.into_iter().for_each(|(_, new, row)| self.table.put(new, row));
+        Ok(())
+    }
+
+    /// Deletes all rows of one kind, and returns them.
+    fn take_rows<K: KeyPart, V: Serialize + DeserializeOwned>(
+        &mut self,
+        rows: &Rows<K, V>,
+    ) -> Result<Vec<(K, V)>, Error> {
+        let mut taken = Vec::new();
+        for (key, row) in self.table.scan(&rows.all(), EVERYTHING)? {
+            taken.push((rows.decode_key(&key)?, rows.decode(&row)?));
+            self.table.delete(key);
+        }
+        Ok(taken)
+    }
+}
+
+/// A nonce that stands for an incarnation in one shard.
+fn nonce_in(nonce: Nonce, shard: ShardId) -> Nonce {
+    Secret::new(nonce)
+        .prove("skerry edge, an incarnation in a shard of an earlier cluster", &[&shard.get().to_be_bytes()])
+}

@@ -1,0 +1,94 @@
+//! Edges that move between linked clusters, and edges of a cluster that is lost.
+
+use serde_json::json;
+use skerry_tests::cities::{Line, Mesh, city};
+use skerry_tests::processes::{Edge, until};
+
+use super::links::{increment, link, put, until_collection, until_count, until_read};
+use super::requests::{BINARIES, create, read, sync_status};
+
+#[track_caller]
+fn until_it_says(edge: &Edge, words: &str) {
+    let what = std::fmt::from_fn(|f| write!(f, "the edge to say {words:?}: {:?}", edge.status()));
+    until(what, || edge.status().filter(|status| status.to_string().contains(words)));
+}
+
+/// Counts visitors, and appends a line to a list. A line that is written twice is there twice.
+fn work(edge: &Edge, visitors: i64, lines: &[&str]) {
+    increment(&edge.url(), visitors);
+    put(&edge.url(), "items/log", &json!({ "lines": lines }));
+}
+
+#[test]
+fn an_edge_moves_to_a_cluster_with_other_ids_and_shards_and_back() {
+    let (berlin, munich) = (city(BINARIES, "berlin", 1, 3), city(BINARIES, "munich", 1, 2));
+    let urls = [berlin.url(0), munich.url(0)];
+    berlin.cli(&["collection", "create", "drafts", "--policy", "lww", "--local"]).unwrap();
+    create(&urls[0], "visitors", "counter");
+    create(&urls[0], "items", "json");
+    put(&urls[0], "drafts/plan", &json!({}));
+    put(&urls[0], "items/log", &json!({ "lines": [] }));
+    let line = Line::to(&urls[0]);
+    link(&munich, &line.url());
+    until_collection(&munich, "visitors");
+    until_read(&urls[1], "items/log", &json!({ "lines": [] }));
+    // Munich has another edge with the same name.
+    let namesake = Edge::start(&munich, "shop-1");
+    increment(&namesake.url(), 1_000);
+    let mut shop = Edge::start(&berlin, "shop-1");
+    until_count(&shop.url(), 1_000);
+    shop.synced();
+
+    line.cut();
+    work(&shop, 1, &["at berlin"]);
+    shop.synced();
+    shop.restart_offline();
+    work(&shop, 10, &["at berlin", "offline"]);
+    (0..20).for_each(|number| put(&shop.url(), &format!("items/{number}"), &json!({})));
+    shop.point_at(&munich);
+    until_it_says(&shop, "moves to munich once that has the latest writes of berlin");
+    work(&shop, 100, &["at berlin", "offline", "waiting"]);
+    line.heal();
+    for url in [&urls[0], &urls[1], &shop.url()] {
+        until_count(url, 1_111);
+        until_read(url, "items/log", &json!({ "lines": ["at berlin", "offline", "waiting"] }));
+        (0..20).for_each(|number| until_read(url, &format!("items/{number}"), &json!({})));
+    }
+    assert_eq!(read(&shop.url(), "drafts", "plan"), None);
+
+    shop.point_at(&berlin);
+    until_read(&shop.url(), "drafts/plan", &json!({}));
+    increment(&shop.url(), 10_000);
+    [&urls[0], &urls[1], &shop.url(), &namesake.url()].iter().for_each(|url| until_count(url, 11_111));
+    assert_eq!(sync_status(&shop, "stranded"), 0);
+}
+
+#[test]
+fn the_edges_of_a_lost_cluster_bring_what_nobody_else_had() {
+    let mut mesh = Mesh::start(BINARIES, 3, 2);
+    create(&mesh.url(0), "visitors", "counter");
+    create(&mesh.url(0), "items", "json");
+    put(&mesh.url(0), "items/log", &json!({ "lines": [] }));
+    mesh.until_current();
+    let mut shop = Edge::start(&mesh.cities[1], "shop-1");
+    shop.synced();
+    mesh.cut_off(&[0]);
+    work(&shop, 1, &["at hamburg"]);
+    until_count(&mesh.url(2), 1);
+    until_read(&mesh.url(2), "items/log", &json!({ "lines": ["at hamburg"] }));
+    mesh.cut_off(&[1]);
+    work(&shop, 10, &["at hamburg", "lost"]);
+    shop.synced();
+    mesh.cities[1].kill(0);
+    work(&shop, 100, &["at hamburg", "lost", "unsent"]);
+
+    mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    shop.point_at(&mesh.cities[0]);
+    until_it_says(&shop, "latest writes from hamburg");
+    mesh.heal();
+    for url in [mesh.url(0), mesh.url(2), shop.url()] {
+        until_count(&url, 111);
+        until_read(&url, "items/log", &json!({ "lines": ["at hamburg", "lost", "unsent"] }));
+    }
+    assert_eq!(sync_status(&shop, "stranded"), 0);
+}

@@ -1,0 +1,354 @@
+//! A world with two or three linked clusters of one or three nodes. Each cluster has edges, and all faults of a cluster that is
+//! alone. The lines between them are cut, lossy or one-sided. In half of the worlds, the clusters have documents before they
+//! are linked.
+//!
+//! In two worlds of three, there are also losses, in any order: edges move to other clusters, one cluster is recovered from an
+//! older copy of a folder, and one is lost and removed.
+//!
+//! At the end, all nodes and edges of all clusters must show the same documents. Each stored write must be in them once, or
+//! be stranded, unless only the clients of a lost cluster had seen it. Then no cluster may make a new version.
+
+use std::iter::once;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use skerry_api::bodies::NewLink;
+use skerry_host::documents::sweep::Retention;
+use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
+use skerry_host::links::LinkOptions;
+use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::catalog::links::LinkStep;
+use skerry_host::shard::keys::head;
+use skerry_host::shard::read;
+use skerry_model::env::Clock as _;
+use skerry_model::{ClusterId, VersionId};
+
+use super::faults::FaultKind;
+use super::lines::Lines;
+use super::machine::Machine;
+use super::restore::Restored;
+use super::storm::Storm;
+use super::{Failure, Report, Setup, World};
+use crate::checkers::Shown;
+use crate::cities::CITIES;
+
+/// The longest time between two losses, in microseconds.
+const BETWEEN_US_MAX: u64 = 4_000_000;
+/// How long the clusters must make no new version at the end. In this time, each one pulls each shard at least twice.
+const STILL_FOR: Duration = Duration::from_secs(5);
+
+/// The place of a cluster among linked ones.
+#[derive(Debug, Clone)]
+pub struct City {
+    pub(super) number: usize,
+    /// Whether any cluster of the world may lose writes.
+    pub(super) has_losses: bool,
+    lines: Lines,
+}
+
+impl City {
+    pub(super) const fn name(&self) -> &'static str {
+        CITIES[self.number]
+    }
+
+    pub(super) fn options(&self) -> LinkOptions {
+        LinkOptions { authority: None, dialer: self.lines.end_at(self.number) }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Loss {
+    Move,
+    Restore,
+    Removal,
+}
+
+/// Runs the world with linked clusters that a seed draws.
+///
+/// # Errors
+/// The first check that failed.
+pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
+    let mut random = StdRng::seed_from_u64(!seed);
+    let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
+    let lines = Lines::new(random.random(), count);
+    let mut city = |number| {
+        let (nodes, edges) = ([1, 3][random.random_range(0..2)], random.random_range(1..=2));
+        let city = Some(City { number, has_losses, lines: lines.clone() });
+        let mut alone = Setup { archived: None, restored: None, transactions: false, ..Setup::of(random.random()) };
+        if has_past {
+            // Two documents that have begun different epochs before the link cannot be merged.
+            alone.retention.renewal = Retention::default().renewal;
+        }
+        World::new(&Setup { nodes, spares: 0, edges, city, ..alone })
+    };
+    let mut world = city(0);
+    world.linked = (1..count).map(|number| (city(number), None)).collect();
+    let mut cities = Cities { world, storm: None, ids: Vec::new(), lines, random };
+    let result = cities.live(has_past, has_losses).map_err(|what| {
+        once(what).chain(cities.world.cities().map(World::describe_links)).collect::<Vec<_>>().join("\n")
+    });
+    result
+        .map(|()| cities.report())
+        .map_err(|what| Box::new(Failure { seed, at_ms: cities.world.now_us / 1_000, what }))
+}
+
+/// All clusters of a world. One of them is in front: only its methods can let time pass.
+struct Cities {
+    world: World,
+    storm: Option<Storm>,
+    /// The ids of the clusters, by their numbers. Empty until they are linked.
+    ids: Vec<ClusterId>,
+    lines: Lines,
+    random: StdRng,
+}
+
+impl Cities {
+    fn live(&mut self, has_past: bool, has_losses: bool) -> Result<(), String> {
+        self.with_each(|cities| {
+            cities.world.start_all();
+            cities.world.found()
+        })?;
+        if has_past {
+            self.begin_storms()?;
+            self.endure(BETWEEN_US_MAX)?;
+            self.heal()?;
+        }
+        let urls: Vec<_> = self.world.plan.founders.iter().map(|(_, address)| address.http.clone()).collect();
+        for _ in 0..self.world.linked.len() {
+            self.turn();
+            self.world.link(&urls)?;
+        }
+        self.turn();
+        self.world.rest()?;
+        let id =
+            |city: &World| city.machines.iter().find_map(|machine| Some(machine.node()?.peers().founding().cluster));
+        self.ids = self.world.cities().map(id).collect::<Option<_>>().ok_or("a cluster has no node")?;
+        self.begin_storms()?;
+        let mut losses =
+            if has_losses { vec![Loss::Move, Loss::Move, Loss::Restore, Loss::Removal] } else { Vec::new() };
+        losses.shuffle(&mut self.random);
+        self.endure(if has_losses { BETWEEN_US_MAX } else { 4 * BETWEEN_US_MAX })?;
+        for loss in losses {
+            self.suffer(loss)?;
+            self.endure(BETWEEN_US_MAX)?;
+        }
+        self.heal()?;
+        self.world.rest()?;
+        // The histories of a restored cluster were checked before the loss.
+        self.world.cities().filter(|city| !city.was_restored()).try_for_each(World::check_histories)?;
+        self.world.check_still()
+    }
+
+    /// Brings the next cluster that is not lost to the front.
+    fn turn(&mut self) {
+        loop {
+            let mut others = std::mem::take(&mut self.world.linked);
+            let (mut next, storm) = others.remove(0);
+            std::mem::swap(&mut self.world, &mut next);
+            others.push((next, std::mem::replace(&mut self.storm, storm)));
+            self.world.linked = others;
+            if !self.world.is_lost() {
+                return;
+            }
+        }
+    }
+
+    /// Brings each cluster that is not lost to the front once.
+    fn with_each(&mut self, work: impl Fn(&mut Self) -> Result<(), String>) -> Result<(), String> {
+        for _ in 0..self.world.cities().filter(|city| !city.is_lost()).count() {
+            self.turn();
+            work(self)?;
+        }
+        Ok(())
+    }
+
+    fn begin_storms(&mut self) -> Result<(), String> {
+        self.lines.set_stormy(true);
+        self.with_each(|cities| {
+            cities.storm = Some(Storm::begin(cities.random.random(), &mut cities.world));
+            Ok(())
+        })
+    }
+
+    /// Lets faults happen for a random time of up to `most_us`.
+    fn endure(&mut self, most_us: u64) -> Result<(), String> {
+        let storm = self.storm.as_mut().expect("the faults have begun");
+        self.world.endure(storm, self.random.random_range(0..most_us))
+    }
+
+    fn heal(&mut self) -> Result<(), String> {
+        self.lines.set_stormy(false);
+        self.with_each(|Self { world, storm, .. }| {
+            storm.take().into_iter().for_each(|mut storm| storm.end(world));
+            world.edges.calm();
+            Ok(())
+        })?;
+        self.with_each(|cities| cities.world.heal())?;
+        self.world.await_clocks()
+    }
+
+    fn suffer(&mut self, loss: Loss) -> Result<(), String> {
+        (0..self.random.random_range(0..3)).for_each(|_| self.turn());
+        let Self { world, storm, random, .. } = self;
+        match loss {
+            Loss::Move => {
+                let from = world.linked.iter_mut().find(|(city, _)| !city.is_lost());
+                if from.is_some_and(|(from, _)| from.edges.move_one(&mut world.edges)) {
+                    world.faults.add(FaultKind::EdgeMoved);
+                }
+                Ok(())
+            }
+            Loss::Restore => {
+                let restored = Restored { at_rest: false, ..Restored::draw(random, BETWEEN_US_MAX) };
+                world.lose_and_restore(storm.as_mut().expect("the faults have begun"), &restored)
+            }
+            Loss::Removal if world.linked.len() > 1 => self.remove_one(),
+            Loss::Removal => Ok(()),
+        }
+    }
+
+    /// Destroys another cluster, and points its edges at the one in front. Then removes it there.
+    fn remove_one(&mut self) -> Result<(), String> {
+        let Self { world, storm, .. } = self;
+        // An operator would first repair the cluster in front.
+        storm.iter_mut().for_each(|storm| storm.end(world));
+        world.heal()?;
+        let (lost, faults) = &mut world.linked[0];
+        *faults = None;
+        (0..lost.machines.len()).for_each(|at| lost.power_off(at));
+        lost.retired.extend(0..lost.machines.len());
+        while lost.edges.move_one(&mut world.edges) {}
+        let cluster = self.ids[lost.city.as_ref().map_or(0, |city| city.number)];
+        world.faults.add(FaultKind::ClusterRemoved);
+        world.forget_lost_writes(None);
+        world.remove(cluster)
+    }
+
+    fn report(&self) -> Report {
+        let mut total = self.world.report();
+        total.faults.merge(&self.lines.counts());
+        for report in self.world.linked.iter().map(|(city, _)| city.report()) {
+            total.faults.merge(&report.faults);
+            total.answered += report.answered;
+            total.stored += report.stored;
+            total.elections += report.elections;
+            total.snapshots += report.snapshots;
+            total.trace += &report.trace;
+            total.deliveries.extend(report.deliveries);
+        }
+        total
+    }
+}
+
+impl World {
+    /// This cluster and the linked ones.
+    pub(super) fn cities(&self) -> impl Iterator<Item = &Self> {
+        once(self).chain(self.linked.iter().map(|(city, _)| city))
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.retired.len() == self.machines.len()
+    }
+
+    /// Waits until no node believes a clock that is far off, because that stops its links. A node that has started with a wrong
+    /// clock doubts the right one for a while.
+    fn await_clocks(&mut self) -> Result<(), String> {
+        let end = self.now() + CLOCK_JUMP_DOUBTED + CLOCK_TOLD_EVERY;
+        let is_wrong = |city: &Self| {
+            let apart = |machine: &Machine| Some(machine.node()?.clock().now_ms().abs_diff(machine.clock().now_ms()));
+            city.voters().into_iter().filter_map(|at| apart(&city.machines[at])).any(|apart_ms| apart_ms > 10_000)
+        };
+        while self.now() < end && self.cities().any(is_wrong) {
+            self.pass(Duration::from_secs(1))?;
+        }
+        Ok(())
+    }
+
+    fn was_restored(&self) -> bool {
+        self.faults.of(FaultKind::Restore) > 0
+    }
+
+    /// What each node says about the linked clusters, for error reports.
+    fn describe_links(&self) -> String {
+        let describe = |machine: &Machine| {
+            let linked = machine.services().and_then(|services| services.links.replicas().now_or_never()?.ok());
+            let linked = linked.map(|all| Vec::from_iter(all.into_iter().map(|it| (it.name, it.state, it.advice))));
+            format!("{}: {:?}, {linked:?}", self.plan.address(machine.id).http, machine.ended())
+        };
+        self.machines.iter().map(describe).collect::<Vec<_>>().join("\n")
+    }
+
+    /// Passes the requests of linked clusters to the nodes, and lets these clusters live for one tick.
+    pub(super) fn tick_linked(&mut self) -> Result<(), String> {
+        let Some(City { lines, number, .. }) = &self.city else { return Ok(()) };
+        lines.blow(self.now_us);
+        for letter in lines.take_arrived(*number) {
+            let machine = self.machines.iter().find(|machine| self.plan.address(machine.id).http == letter.url);
+            if let Some((machine, services)) = machine.and_then(|machine| Some((machine, machine.services()?))) {
+                machine.spawn(letter.answer(services.links));
+            }
+        }
+        for (city, storm) in &mut self.linked {
+            storm.iter_mut().for_each(|storm| city.stir(storm));
+            city.tick()?;
+        }
+        Ok(())
+    }
+
+    /// After a loss, forgets the writes of the cores' clients that no node shows any more. `restored` is what the node of a
+    /// restored cluster shows.
+    pub(super) fn forget_lost_writes(&self, restored: Option<Shown>) {
+        let others = self.cities().skip(usize::from(restored.is_some()));
+        let left: Vec<_> = others.flat_map(Self::shown_by_voters).map(|(_, shown)| shown).chain(restored).collect();
+        let has_lost = |city: &&Self| city.is_lost() || city.was_restored();
+        self.cities().filter(has_lost).for_each(|city| city.edges.forget_at_core(&left));
+    }
+
+    fn link(&mut self, urls: &[String]) -> Result<(), String> {
+        self.ask_until_done("linking", |services| {
+            let link = NewLink { urls: urls.to_vec(), token: None, authority: None, again: false };
+            async move { services.links.link(link).await.is_ok() }
+        })
+    }
+
+    fn remove(&mut self, cluster: ClusterId) -> Result<(), String> {
+        self.ask_until_done("removing a cluster", |services| async move {
+            let node = services.node;
+            let removal = LinkStep::Remove { cluster, home: Some(node.peers().founding().cluster) };
+            // The answer to an earlier request may have come too late.
+            drop(node.change_catalog(CatalogStep::Links(removal)).await);
+            let catalog = node.shards()[0].state.catalog();
+            catalog.links.members.get(&cluster).is_some_and(|member| !member.is_linked())
+        })
+    }
+
+    /// Checks that the clusters have come to rest.
+    fn check_still(&mut self) -> Result<(), String> {
+        // Equal views can still lack a change that has no effect.
+        self.pass(STILL_FOR / 2)?;
+        let before = self.newest_versions();
+        self.pass(STILL_FOR)?;
+        let after = self.newest_versions();
+        if before == after {
+            Ok(())
+        } else {
+            Err(format!("the clusters still make versions: {before:?}, then {after:?}"))
+        }
+    }
+
+    /// The newest version in each shard of each cluster, except in the collections of its own clients.
+    fn newest_versions(&self) -> Vec<Option<VersionId>> {
+        let leaders = self.cities().filter_map(|city| city.machines[city.leader()?].node());
+        let shards = leaders.flat_map(|node| node.shards().to_vec());
+        let newest = shards.map(|shard| {
+            let (catalog, heads) =
+                (shard.state.catalog(), read::heads(&shard.state.store(), &head::all(), usize::MAX).ok()?);
+            let is_shared = |id| catalog.collection_by_id(id).is_some_and(|(_, known)| known.shared().is_some());
+            heads.into_iter().filter(|(id, ..)| is_shared(*id)).map(|(.., head)| head.version).max()
+        });
+        newest.collect()
+    }
+}

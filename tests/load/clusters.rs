@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, stream};
 use reqwest::Method;
 use serde_json::{Value, json};
-use skerry_channel::subscription::{Entry, Subscription};
+use skerry_channel::subscription::Subscription;
 use skerry_tests::cities::{Line, Mesh, city, replica};
 use skerry_tests::crowd::Crowd;
 use skerry_tests::processes::{Binaries, Cluster, http, http_client, memory, metrics, until};
@@ -82,13 +82,13 @@ impl Pair {
 
 /// Two masters. The later update wins.
 fn pglogical() -> ([Postgres; 2], [Line; 2]) {
-    let settings = [
+    let mut settings = vec![
         "--wal-level=logical",
         "--track-commit-timestamp=on",
         "--shared-preload-libraries=pglogical",
-        "--output-plugin-libraries=pglogical_output",
         "--pglogical.conflict-resolution=last_update_wins",
     ];
+    settings.extend(Postgres::knows("output_plugin_libraries").then_some("--output-plugin-libraries=pglogical_output"));
     let servers = [(); 2].map(|()| Postgres::start_with(&settings));
     let lines = servers.each_ref().map(|server| Line::to(&format!("127.0.0.1:{}", server.port)));
     let dsn = |line: &Line| format!("{}/postgres", line.url().replace("http://", "postgresql://load@"));
@@ -232,7 +232,7 @@ fn measure_how_often_a_change_reaches_each_of_five_clusters() {
 }
 
 #[test]
-#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs 11,000 open files, a release build and an idle machine: cargo xtask load"]
 fn measure_a_comparison_and_the_list_of_many_edges() {
     const EDGES: usize = 10_000;
     let pair = Pair::start(Duration::ZERO);
@@ -247,10 +247,13 @@ fn measure_a_comparison_and_the_list_of_many_edges() {
     pair.until_equal();
     let (time, bytes) = (began.elapsed(), pair.line.bytes() - before);
     println!("{DOCUMENTS} documents of which 10 differ are compared in {time:.1?}, with {bytes} bytes");
+    drop(pair);
 
-    let cluster = &pair.clusters[0];
-    let entry = |number| Entry { collection: "visitors".parse().unwrap(), prefix: format!("{number}/") };
-    let _crowd = Crowd::start(&cluster.urls(), EDGES, |number| Subscription::only(vec![entry(number)]).unwrap());
+    // One node takes at most 4,096 connections.
+    let cluster = Cluster::start(Binaries::release(), 3, 1);
+    cluster.cli(&["collection", "create", "load", "--policy", "lww"]).unwrap();
+    let own = |number| Subscription::only(vec![format!("load/shop-{number}/").parse().unwrap()]).unwrap();
+    let _crowd = Crowd::start(&cluster.urls(), EDGES, own);
     let began = Instant::now();
     let listed = cluster.cli(&["replica", "list"]).unwrap().lines().count() - 1;
     println!("`skerry replica list` shows {listed} replicas in {:.1?}", began.elapsed());

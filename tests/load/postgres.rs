@@ -26,6 +26,12 @@ impl Postgres {
         Self::start_with(&[])
     }
 
+    /// Whether the installed release has a setting.
+    pub(super) fn knows(setting: &str) -> bool {
+        let described = Command::new(program("postgres")).arg("--describe-config").output().unwrap();
+        String::from_utf8_lossy(&described.stdout).contains(setting)
+    }
+
     /// Starts a server with settings such as `--wal-level=logical`.
     pub(super) fn start_with(settings: &[&str]) -> Self {
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port().to_string());

@@ -72,7 +72,10 @@ impl LinkedMerge<'_> {
         }
         let changes = self.document.changes.as_ref();
         match (self.collection.policy.merges(), changes.map(|changes| (changes, &changes.content))) {
-            (true, Some((changes, LinkedContent::Deltas(deltas)))) => self.merge(working, changes, deltas),
+            (true, Some((changes, LinkedContent::Deltas(deltas)))) => match self.create(working, changes, deltas)? {
+                Some(outcome) => Ok(outcome),
+                None => self.merge(working, changes, deltas),
+            },
             (false, Some((changes, LinkedContent::Strict { revision, view }))) => {
                 self.replace(working, changes, *revision, view.as_ref())
             }
@@ -106,6 +109,24 @@ impl LinkedMerge<'_> {
             self.push(working, changes, new, None, Some(Received { from: self.from, is_copy: true }));
         }
         Ok(MergeOutcome::Complete)
+    }
+
+    /// Creates a document from its only change without a merge. `None` if the engine cannot.
+    fn create(
+        &self,
+        working: &mut WorkingDocument,
+        changes: &LinkedChanges,
+        deltas: &[Delta],
+    ) -> Result<Option<MergeOutcome>, Problem> {
+        let Self { context, collection, from, document } = *self;
+        let (None, [delta]) = (working.head(), deltas) else { return Ok(None) };
+        let first = context.engine(collection)?.and_then(|engine| engine.first_linked_version(delta));
+        let Some(first) = first.filter(|first| first.seen == document.version) else { return Ok(None) };
+        let plugin = context.catalog.digest(&collection.policy);
+        let differs = ViewHash::differ(ViewHash::of(Some(&first.view), plugin, 0), document.view);
+        working.create(&context.core, changes.time_ms, plugin, first);
+        note_source(working, changes, Some(Received { from, is_copy: true }));
+        Ok(Some(if differs { MergeOutcome::OtherView } else { MergeOutcome::Complete }))
     }
 
     fn merge(
@@ -152,8 +173,7 @@ impl LinkedMerge<'_> {
         received: Option<Received>,
     ) {
         working.push(&self.context.core, changes.time_ms, new, deltas);
-        let version = working.versions.last_mut().expect("it was just added");
-        (version.origin, version.shared.received) = (changes.origin.clone(), received);
+        note_source(working, changes, received);
     }
 
     /// Compares a merge document with the version that its sender has named.
@@ -170,6 +190,12 @@ impl LinkedMerge<'_> {
             MergeOutcome::Complete
         }
     }
+}
+
+/// Notes in the newest version who has written it, and from which cluster it came.
+fn note_source(working: &mut WorkingDocument, changes: &LinkedChanges, received: Option<Received>) {
+    let version = working.versions.last_mut().expect("it was just added");
+    (version.origin, version.shared.received) = (changes.origin.clone(), received);
 }
 
 fn merge_document(working: &mut WorkingDocument) -> &mut dyn MergeDocument {

@@ -186,7 +186,12 @@ impl Engine for JsonEngine {
     }
 
     fn first_version(&self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
-        self.empty.clone().first_version(delta, author, now_ms)
+        let sender = UntrustedSender { author: Some(author), now_ms };
+        self.empty.clone().first_version(delta, ChangeSource::Untrusted(sender))
+    }
+
+    fn first_linked_version(&self, delta: &Delta) -> Option<FirstVersion> {
+        self.empty.clone().first_version(delta, ChangeSource::LinkedCluster)
     }
 
     fn version_of(&self, before: Option<&Version>, deltas: &[Delta]) -> Option<Version> {
@@ -560,7 +565,8 @@ impl MergeDocument for JsonDocument {
         let (changes, operations) = (count(stats.num_changes), count(stats.num_ops));
         let content = self.history.measured + self.history.added;
         let content = content.saturating_sub(changes.saturating_mul(CHANGE_OVERHEAD_BYTES));
-        changes.saturating_mul(CHANGE_MEMORY_BYTES) + operations.saturating_mul(OPERATION_MEMORY_BYTES) + content
+        let history = changes.saturating_mul(CHANGE_MEMORY_BYTES) + operations.saturating_mul(OPERATION_MEMORY_BYTES);
+        EMPTY_MEMORY_BYTES + history + content
     }
 
     fn scratch(&self) -> Box<dyn MergeDocument> {
@@ -574,3 +580,5 @@ impl MergeDocument for JsonDocument {
 const CHANGE_MEMORY_BYTES: usize = 190;
 const OPERATION_MEMORY_BYTES: usize = 40;
 const CHANGE_OVERHEAD_BYTES: usize = 120;
+/// The memory of even the smallest document, in bytes. Automerge allocates each of its columns.
+const EMPTY_MEMORY_BYTES: usize = 12 << 10;

@@ -490,6 +490,12 @@ pub trait Engine: Send + Sync {
         None
     }
 
+    /// Like [`Self::first_version`], for [`MergeDocument::merge_linked`].
+    fn first_linked_version(&self, delta: &Delta) -> Option<FirstVersion> {
+        let _ = delta;
+        None
+    }
+
     /// The version that a document at `before` has after merging these deltas. Without `before`, the document starts
     /// empty. `None` when the version can only be found by merging.
     fn version_of(&self, before: Option<&Version>, deltas: &[Delta]) -> Option<Version> {

@@ -10,15 +10,15 @@ use serde_json::{Map, Value};
 
 use super::bytes::{Changes, SeenHeads};
 use super::limits::PLAIN_OPERATIONS_MAX;
-use super::merge::{ChangeSource, UntrustedSender, guarded, limited};
+use super::merge::{ChangeSource, guarded, limited};
 use super::{JsonDocument, choose, chunk, table};
-use crate::engine::{Author, Delta, FirstVersion};
+use crate::engine::{Delta, FirstVersion};
 use crate::limits::DOCUMENT_DEPTH_MAX;
 
 impl JsonDocument {
-    /// The result of merging an edge's delta into this empty document. `None` unless the delta is one plain change
+    /// The result of merging a delta of an edge or a linked cluster into this empty document. `None` unless the delta is one plain change
     /// that passes all checks.
-    pub(super) fn first_version(mut self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
+    pub(super) fn first_version(mut self, delta: &Delta, source: ChangeSource<'_>) -> Option<FirstVersion> {
         let changes = Changes::decode(delta).ok()?;
         let [chunk] = &changes.chunks[..] else { return None };
         let needs_merge =
@@ -26,9 +26,10 @@ impl JsonDocument {
         if needs_merge || chunk::look_through(chunk).ok()? > PLAIN_OPERATIONS_MAX {
             return None;
         }
-        let source = ChangeSource::Untrusted(UntrustedSender { author: Some(author), now_ms });
         let admitted = self.admit(&changes.chunks, source).ok()?;
-        if !limited(&admitted.changes, &changes.corrections, now_ms).is_empty() {
+        if let ChangeSource::Untrusted(sender) = source
+            && !limited(&admitted.changes, &changes.corrections, sender.now_ms).is_empty()
+        {
             return None;
         }
         let change = admitted.changes.first()?;

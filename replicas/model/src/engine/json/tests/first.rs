@@ -18,6 +18,8 @@ fn created(engine: &JsonEngine, document: Value) -> Delta {
 #[track_caller]
 fn is_read_directly(engine: &JsonEngine, delta: &Delta, now_ms: i64) -> bool {
     let Some(first) = engine.first_version(delta, &author("shop"), now_ms) else { return false };
+    let linked = engine.first_linked_version(delta).unwrap();
+    assert_eq!((&linked.view, &linked.seen, &linked.delta), (&first.view, &first.seen, &first.delta));
     let mut merged = engine.empty();
     assert_eq!(merged.merge_from(delta, &author("shop"), now_ms).unwrap(), first.delta);
     for document in [engine.load(&merged.save()).unwrap(), merged] {

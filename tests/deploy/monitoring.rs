@@ -12,8 +12,8 @@ const ALERTS: &str = include_str!("../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../deploy/dashboard.json");
 
 /// A cluster and an edge with TLS. Some metrics exist only once they count something. So there are a conflict, a stranded
-/// change and a refused request.
-fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge) {
+/// change, a refused request and a linked cluster.
+fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge, Cluster) {
     let core = Guarded::secured(certificates, nodes, 1);
     core.operator(&["collection", "create", "notes", "--policy", "json"]).unwrap();
     let [certificate, key] = ["node-3.pem", "node-3-key.pem"].map(|name| certificates.file(name));
@@ -27,7 +27,9 @@ fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge) {
     edge.operator(&["online"]).unwrap();
     edge.operator(&["sync"]).unwrap();
     assert_eq!(core.ask("POST", "/v1/sync", Some(&admin)).0, 400);
-    (core, edge)
+    let linked = Cluster::start(BINARIES, 1, 1);
+    core.operator(&["replica", "link", &linked.url(0)]).unwrap();
+    (core, edge, linked)
 }
 
 fn metric_names(text: &str) -> impl Iterator<Item = &str> {
@@ -38,9 +40,7 @@ fn metric_names(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn alerts_and_dashboard_name_metrics_that_exist() {
     let certificates = Certificates::new();
-    let (core, _edge) = in_use(&certificates, 1);
-    let linked = Cluster::start(BINARIES, 1, 1);
-    core.operator(&["replica", "link", &linked.url(0)]).unwrap();
+    let (core, _edge, _linked) = in_use(&certificates, 1);
     let token = core.token("prometheus", "monitor");
     let shows = |line: &str| until(line, || Some(core.text("/metrics", &token)).filter(|page| page.contains(line)));
     shows("\nskerry_link_in_contact");
@@ -77,7 +77,7 @@ fn strangers_are_counted_and_cannot_add_series() {
 #[ignore = "needs Prometheus"]
 fn panels_have_data_and_alerts_fire_with_prometheus() {
     let certificates = Certificates::for_days("3");
-    let (mut core, edge) = in_use(&certificates, 3);
+    let (mut core, edge, _linked) = in_use(&certificates, 3);
     let job = |name: &str, targets: Vec<String>, token: String| {
         json!({
             "job_name": name,

@@ -138,7 +138,10 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJ
 fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let parsed = serde_json::from_slice(body)
         .map_err(|error| Problem::new(ProblemKind::Malformed, format!("the body is not valid: {error}")))?;
-    document::parse_value(body)?;
+    // serde would take an array for the fields of a struct, in their order.
+    if document::parse_value(body)?.is_array() {
+        return Err(Problem::new(ProblemKind::Malformed, "the body must be a JSON object, this is an array"));
+    }
     Ok(parsed)
 }
 

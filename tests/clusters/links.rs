@@ -204,8 +204,10 @@ fn a_document_that_would_be_too_long_is_held_and_nothing_else_waits() {
     let shown = mesh.cities[0].cli(&["replica", "show", "munich"]).unwrap();
     assert!(shown.contains("holding") && shown.contains("held: items/long"), "{shown}");
     mesh.cities[0].cli(&["put", "items", "other", "{}", "--wait", "clusters"]).unwrap();
+    // A cluster that holds a document back does not count among those that have the write.
+    assert_eq!(write(&urls[0], "PATCH", "items", "long?wait=clusters", &json!({ "n": 1 })), 503);
 
-    assert_eq!(write(&urls[0], "PATCH", "items", "long", &json!({ "half-0": null })), 200);
+    assert_eq!(write(&urls[0], "PATCH", "items", "long", &json!({ "half-0": null, "n": null })), 200);
     let rest = read(&urls[1], "items", "long").unwrap();
     until_read(&urls[0], "items/long", &rest);
     mesh.until_current();
@@ -431,14 +433,15 @@ fn a_node_copies_its_shards_anew_while_clients_write() {
     create(&cluster.url(0), "items", "lww");
     let mut written = 0;
     // The leader of shard 0, and then a follower.
-    for node in [cluster.leader(), (cluster.leader() + 1) % 3] {
+    for (node, is_busy) in [(cluster.leader(), true), ((cluster.leader() + 1) % 3, false)] {
         let (url, other, name) = (cluster.url(node), cluster.url((node + 1) % 3), format!("node-{}", node + 1));
         let generations =
             || ["0", "1"].map(|shard| metrics(&url, &format!("skerry_state_generation{{shard=\"{shard}\"")));
         let before = generations();
         until("the command to be taken", || cluster.cli(&["replica", "recopy", &name]).ok());
         until("new copies of both shards", || {
-            written += u32::from(write(&other, "PUT", "items", &written.to_string(), &json!({})) < 300);
+            // The second node copies while the cluster is idle.
+            written += u32::from(is_busy && write(&other, "PUT", "items", &written.to_string(), &json!({})) < 300);
             generations().iter().zip(before).all(|(now, before)| *now > before).then_some(())
         });
         until_listed(&other, &name, "current");

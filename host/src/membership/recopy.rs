@@ -38,10 +38,7 @@ impl MembershipService {
     /// Asks a node to copy all shards anew, if the other nodes can decide without it.
     pub(crate) async fn ask_to_recopy(&self, node: NodeId) -> Result<(), Problem> {
         self.0.await_format(Format::LINKS, "new copies of nodes").await?;
-        let healthy =
-            self.0.health_of_all().await.into_iter().filter(|(id, health)| *id != node && !health.is_recopying);
-        let others = healthy.map(|(id, _)| id).collect();
-        if !self.0.shards().iter().all(|shard| shard.is_quorum(&others)) {
+        if !self.is_quorum_without(node).await {
             let detail =
                 format!("the other nodes must form a quorum while node {node} copies: start or add nodes, or wait");
             return Err(Problem::new(ProblemKind::Refused, detail));
@@ -58,6 +55,12 @@ impl MembershipService {
                 format!("node {node} does not answer: start it, and try again"),
             )),
         }
+    }
+
+    async fn is_quorum_without(&self, node: NodeId) -> bool {
+        let healthy = self.0.health_of_all().await.into_iter();
+        let others = healthy.filter(|(id, health)| *id != node && !health.is_recopying).map(|(id, _)| id).collect();
+        self.0.shards().iter().all(|shard| shard.is_quorum(&others))
     }
 
     pub(crate) fn begin_recopy(&self) {
@@ -80,6 +83,10 @@ impl MembershipService {
     async fn recopy(&self, shard: &Shard) -> Result<(), String> {
         let generation = shard.state.generation();
         for _ in 0..RECOPY_ATTEMPTS_MAX {
+            // Clients could not write while this node takes no entries.
+            if !self.is_quorum_without(self.0.id()).await {
+                return Err("the other nodes no longer form a quorum".to_owned());
+            }
             match shard.leader() {
                 Some(leader) if leader != self.0.id() => {
                     self.fetch_from(leader, shard).await.map_err(|error| error.to_string())?

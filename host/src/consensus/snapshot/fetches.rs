@@ -43,8 +43,12 @@ impl Fetches {
     /// this replica has no rows yet.
     ///
     /// # Errors
-    /// The rows cannot be read.
+    /// The rows cannot be flushed or read.
     pub async fn next(&self, node: NodeId, at: Option<(LogId, u64)>, vote: Vote) -> Result<Option<Part>, Error> {
+        if at.is_none() {
+            // A snapshot lacks the rows that are still in the store's overlay. The node may need exactly these.
+            self.state.store().flush().await?;
+        }
         let held = self.by_node.lock().remove(&node).map(|held| held.outgoing);
         let (mut outgoing, id, number) = match (held, at) {
             (Some(outgoing), Some((id, number))) if outgoing.id() == id => (outgoing, id, number),

@@ -46,7 +46,7 @@ fn an_edge_moves_to_a_cluster_with_other_ids_and_shards_and_back() {
     work(&shop, 10, &["at berlin", "offline"]);
     (0..20).for_each(|number| put(&shop.url(), &format!("items/{number}"), &json!({})));
     shop.point_at(&munich);
-    until_it_says(&shop, "moves to munich once that has the latest writes of berlin");
+    until_it_says(&shop, "latest writes from berlin");
     work(&shop, 100, &["at berlin", "offline", "waiting"]);
     line.heal();
     for url in [&urls[0], &urls[1], &shop.url()] {
@@ -83,12 +83,44 @@ fn the_edges_of_a_lost_cluster_bring_what_nobody_else_had() {
     work(&shop, 100, &["at hamburg", "lost", "unsent"]);
 
     mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    mesh.cities[0].cli(&["replica", "pause", "hamburg"]).unwrap();
     shop.point_at(&mesh.cities[0]);
     until_it_says(&shop, "latest writes from hamburg");
     mesh.heal();
+    mesh.cities[0].cli(&["replica", "resume", "hamburg"]).unwrap();
     for url in [mesh.url(0), mesh.url(2), shop.url()] {
         until_count(&url, 111);
         until_read(&url, "items/log", &json!({ "lines": ["at hamburg", "lost", "unsent"] }));
     }
     assert_eq!(sync_status(&shop, "stranded"), 0);
+}
+
+#[test]
+fn a_moving_edge_takes_over_neither_a_removed_name_nor_a_collection_with_the_name_of_a_local_one() {
+    let (berlin, munich) = (city(BINARIES, "berlin", 1, 1), city(BINARIES, "munich", 1, 1));
+    let urls = [berlin.url(0), munich.url(0)];
+    berlin.cli(&["collection", "create", "drafts", "--policy", "lww", "--local"]).unwrap();
+    create(&urls[0], "visitors", "counter");
+    link(&munich, &urls[0]);
+    until_collection(&munich, "visitors");
+    create(&urls[1], "drafts", "lww");
+    put(&urls[1], "drafts/public", &json!({}));
+    let namesake = Edge::start(&munich, "shop-1");
+    increment(&namesake.url(), 10);
+    until_count(&urls[1], 10);
+    drop(namesake);
+    munich.cli(&["replica", "remove", "shop-1"]).unwrap();
+
+    let mut shop = Edge::start(&berlin, "shop-1");
+    until_count(&shop.url(), 10);
+    shop.synced();
+    shop.restart_offline();
+    increment(&shop.url(), 1);
+    put(&shop.url(), "drafts/private", &json!({}));
+    shop.point_at(&munich);
+    urls.iter().for_each(|url| until_count(url, 11));
+    until_read(&shop.url(), "drafts/public", &json!({}));
+    shop.synced();
+    assert_eq!(read(&urls[1], "drafts", "private"), None);
+    assert_eq!(sync_status(&shop, "stranded"), 1);
 }

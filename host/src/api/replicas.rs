@@ -259,9 +259,10 @@ impl KnownEdge {
             _ if control.is_paused => {
                 (ReplicaState::Paused, Some(format!("`skerry replica resume {name}` lets it sync again")))
             }
-            _ if silence.is_none_or(|silence| silence > EDGE_SILENT_AFTER) => {
-                (ReplicaState::Silent, control.closed.map(|_| "it has asked to move to a linked cluster".to_owned()))
-            }
+            _ if silence.is_none_or(|silence| silence > EDGE_SILENT_AFTER) => (
+                ReplicaState::Silent,
+                control.closed.first().map(|_| "it has asked to move to a linked cluster".to_owned()),
+            ),
             None => (ReplicaState::Copying, None),
             Some(lag) if lag > BEHIND_AFTER => (ReplicaState::Behind, None),
             Some(_) => (ReplicaState::Current, None),

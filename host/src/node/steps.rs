@@ -58,7 +58,10 @@ impl From<Error> for Problem {
 impl From<links::Error> for Problem {
     fn from(error: links::Error) -> Self {
         let kind = match error {
-            links::Error::CatchingUp(_) | links::Error::Restoring | links::Error::TooManyArrivals => {
+            links::Error::CatchingUp(_)
+            | links::Error::MoveWaits(_)
+            | links::Error::Restoring
+            | links::Error::TooManyArrivals => {
                 return Self::unavailable(Outcome::NotProposed, error.to_string());
             }
             links::Error::NotHome { .. } => ProblemKind::NotWritableHere,

@@ -649,6 +649,7 @@ impl Catalog {
             settle: collection.settle,
             inbox: collection.inbox.clone(),
             birth: collection.shared().map(|shared| shared.birth.digest()),
+            is_local: collection.sharing == Sharing::Local,
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

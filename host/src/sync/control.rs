@@ -14,8 +14,7 @@ use crate::shard::keys::edge_control::{self, EdgeControl};
 impl SyncService {
     /// Checks that an edge may sync now.
     pub(super) fn admit(&self, edge: &Origin) -> Result<(), Problem> {
-        let shard = self.node.catalog_shard();
-        let EdgeControl { is_paused, is_removed, .. } = control(shard, edge)?;
+        let EdgeControl { is_paused, is_removed, .. } = control(self.node.catalog_shard(), edge)?;
         if is_removed {
             let detail =
                 format!("the edge {edge} was removed from the cluster: start with a new folder and another name");
@@ -26,7 +25,16 @@ impl SyncService {
                 format!("the edge works offline until somebody runs `skerry replica resume {edge}` at the core");
             return Err(Problem::new(ProblemKind::Paused, detail));
         }
-        Ok(shard.state.catalog().links.check_restored(self.node.timeline())?)
+        self.check_restored()
+    }
+
+    /// Checks that this cluster does not wait for the writes that a restore has lost.
+    pub(super) fn check_restored(&self) -> Result<(), Problem> {
+        Ok(self.node.catalog_shard().state.catalog().links.check_restored(self.node.timeline())?)
+    }
+
+    pub(super) fn is_removed(&self, edge: &Origin) -> Result<bool, Problem> {
+        Ok(control(self.node.catalog_shard(), edge)?.is_removed)
     }
 
     /// The cursors of an edge that are older than its last `skerry replica recopy`. There is one cursor for each shard.

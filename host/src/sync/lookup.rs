@@ -69,7 +69,7 @@ impl SyncService {
     /// The changes that this cluster holds back may be those of the edge.
     fn check_not_held(&self, at: &Address) -> Result<(), Problem> {
         let catalog = self.node.catalog_shard().state.catalog();
-        for (cluster, other, _) in catalog.links.others().filter(|(.., link)| !link.is_paused) {
+        for (cluster, other, _) in catalog.links.others() {
             let remote = RemoteShard { cluster, shard: shard_of(&at.collection, &at.key, other.shards) };
             let rows = self.node.shards()[remote.local(self.node.shards().len())].state.store();
             for key in [None, Some(&at.key)] {

@@ -8,27 +8,30 @@
 //!
 //! If the old cluster was removed, the new one must instead get everything that the other clusters have.
 
+use skerry_api::access::Principal;
 use skerry_channel::message::{Hello, Push, owner};
-use skerry_model::problem::{Outcome, Problem};
+use skerry_model::problem::Problem;
 use skerry_model::{Incarnation, Secret};
 use tokio::time::timeout;
 
 use super::SyncService;
 use super::control::control;
+use super::service::may_leave_rows;
 use crate::limits::ARRIVAL_TIMEOUT;
 use crate::node::Shard;
 use crate::shard::catalog::CatalogStep;
-use crate::shard::catalog::links::{ClosedChains, LinkStep, MovingEdge};
+use crate::shard::catalog::links::{self, ClosedChains, LinkStep, MovingEdge};
 
 impl SyncService {
     /// Whether an edge comes from a linked cluster. Fails while it cannot move here yet.
-    pub(super) async fn await_move(&self, hello: &Hello) -> Result<bool, Problem> {
+    pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<bool, Problem> {
         let own = self.node.peers().founding().cluster;
         let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(false) };
         let catalog = self.node.newest_catalog().await?;
         match catalog.links.members.get(&from) {
             None => return Ok(false),
             Some(member) if !member.is_linked() => return Ok(catalog.links.check_heard_of(from).map(|()| true)?),
+            Some(_) if !may_leave_rows(sender) => return Err(sender.lacks(&"write")),
             Some(_) => {}
         }
         let chains = chains_up_to(hello.incarnation, hello.secret.as_ref());
@@ -40,11 +43,7 @@ impl SyncService {
         if matches!(timeout(ARRIVAL_TIMEOUT, progress.wait_for(|_| has_arrived())).await, Ok(Ok(_))) {
             return Ok(true);
         }
-        let (from, own) = (catalog.links.name_of(from), catalog.links.name_of(own));
-        let detail = format!(
-            "the edge moves to {own} once that has the latest writes of {from}: if {from} is lost, run `skerry replica remove {from}`"
-        );
-        Err(Problem::unavailable(Outcome::NotProposed, detail))
+        Err(links::Error::MoveWaits(catalog.links.name_of(from)).into())
     }
 }
 

@@ -66,12 +66,16 @@ impl SyncService {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
-        self.admit(replica)?;
+        match request {
+            // The edge may be moving here, and have the name of a removed one.
+            message::Request::Hello(_) | message::Request::Lookup(_) => self.check_restored()?,
+            message::Request::Push(_) | message::Request::Pull(_) => self.admit(replica)?,
+        }
         match request {
             message::Request::Lookup(lookup) => {
                 Ok((Answer::Contained(self.look_up(lookup, &sender.rights).await?), None))
             }
-            message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, &sender.rights).await?, None)),
+            message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, sender).await?, None)),
             message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
             message::Request::Pull(pull) => {
                 if let Some(missing) = sender.rights.missing_for(&pull.subscription) {
@@ -109,12 +113,16 @@ impl SyncService {
         Err(Problem::new(ProblemKind::WrongReplica, detail))
     }
 
-    async fn welcome_edge(&self, hello: &Hello, rights: &Rights) -> Result<Answer, Problem> {
+    async fn welcome_edge(&self, hello: &Hello, sender: &Principal) -> Result<Answer, Problem> {
         if hello.protocol < OLDEST_PROTOCOL {
             let detail = format!("the core speaks sync protocol {OLDEST_PROTOCOL}, the edge only {}", hello.protocol);
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         }
-        let (founding, is_move) = (self.node.peers().founding(), self.await_move(hello).await?);
+        let (founding, is_move) = (self.node.peers().founding(), self.await_move(hello, sender).await?);
+        let is_name_removed = is_move && self.is_removed(&hello.replica)?;
+        if !is_name_removed {
+            self.admit(&hello.replica)?;
+        }
         let name_taken = self.belongs_to_another(&hello.replica, hello.secret.as_ref())?;
         // An edge that moves needs its name until it has found out which of its changes are here.
         if let Some(detail) = name_taken.clone().filter(|_| !is_move) {
@@ -124,9 +132,9 @@ impl SyncService {
             Some(known) if known != founding.timeline => {
                 let confirmed = if name_taken.is_some() { Vec::new() } else { self.taken(&hello.replica).await? };
                 // This node may only now have applied the steps of the restore.
-                self.admit(&hello.replica)?;
+                self.check_restored()?;
                 let (links, replay) = (&self.node.catalog_shard().state.catalog().links, founding.replay_edges);
-                let linked = links.own.map(|_| LinkedRestore { replay: replay || is_move, is_move });
+                let linked = links.own.map(|_| LinkedRestore { replay: replay || is_move, is_move, is_name_removed });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }
             Some(_) | None => None,
@@ -139,7 +147,7 @@ impl SyncService {
             now_ms: self.node.clock().now_ms(),
             catalog: self.newest_local_catalog().for_edges(),
             restored,
-            may: rights.clone(),
+            may: Rights::clone(&sender.rights),
         }))
     }
 
@@ -182,8 +190,8 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::Malformed, detail));
         };
         let rights = &*sender.rights;
-        // Even refused changes leave a watermark. A token that may only read must not create one for any name it likes.
-        if !matches!(sender.proof, Proof::Edge(_)) && !rights.allow_some_writes() {
+        // Even refused changes leave a watermark.
+        if !may_leave_rows(sender) {
             let known =
                 read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
             known.ok_or_else(|| sender.lacks(&"write"))?;
@@ -414,6 +422,11 @@ impl SyncService {
         }
         Ok((batches, too_old, folds))
     }
+}
+
+/// Whether a sender may make the cluster store rows about an edge. A token that may only read could use any number of names.
+pub(super) fn may_leave_rows(sender: &Principal) -> bool {
+    matches!(sender.proof, Proof::Edge(_)) || sender.rights.allow_some_writes()
 }
 
 /// Moves cursors past entries of the feed that are outside the subscription: those in `empty` batches, and those that a watcher

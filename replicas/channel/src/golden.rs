@@ -129,6 +129,7 @@ fn the_documented_answers_are_given() {
         settle: false,
         inbox: None,
         birth: None,
+        is_local: false,
     };
     let welcome = Welcome {
         protocol: OLDEST_PROTOCOL,

@@ -158,6 +158,9 @@ pub struct LinkedRestore {
     /// Whether the edge comes from a linked cluster, and may move to this one now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_move: bool,
+    /// Whether the name of the moving edge was removed from this cluster. Then the edge must take another one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_name_removed: bool,
 }
 
 /// Asks a restored core which of an edge's changes its documents contain.
@@ -596,4 +599,7 @@ pub struct Collection {
     /// Identifies the collection among linked clusters, which give it different ids. `None` if it is not shared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub birth: Option<Nonce>,
+    /// Whether the collection was created with `--local`, so that it is never shared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_local: bool,
 }

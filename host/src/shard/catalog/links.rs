@@ -174,6 +174,11 @@ pub enum Error {
          cluster is away"
     )]
     CatchingUp(Origin),
+    #[error(
+        "the edge moves here once this cluster has the latest writes from {0}: resume that link if it is paused, or run \
+         `skerry replica remove {0}` if that cluster is lost"
+    )]
+    MoveWaits(Origin),
     #[error("this cluster was restored and is still starting: try again")]
     Restoring,
     #[error("cluster {0} is not linked with this one: `skerry replica list` shows those that are")]
@@ -297,11 +302,14 @@ impl Links {
     }
 
     /// Checks that this cluster has all changes that the edges of a removed cluster have brought to any other one.
+    /// Paused links count too. They would bring the changes a second time when they are resumed.
     ///
     /// # Errors
-    /// [`Error::CatchingUp`].
+    /// [`Error::MoveWaits`].
     pub fn check_heard_of(&self, removed: ClusterId) -> Result<(), Error> {
-        self.check_caught_up(|catch_up| catch_up.removed.contains(&removed))
+        let may_have_more = |link: &Link| link.catch_up.as_ref().is_some_and(|it| it.removed.contains(&removed));
+        let awaited = self.others().find(|(.., link)| may_have_more(link));
+        awaited.map_or(Ok(()), |(id, ..)| Err(Error::MoveWaits(self.name_of(id))))
     }
 
     fn check_arrival(&self, cluster: ClusterId, edge: &MovingEdge) -> Result<bool, Error> {

@@ -8,19 +8,20 @@ use skerry_model::{Origin, Scn};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use super::RowKind;
+use crate::limits::MOVED_NAMESAKES_MAX;
 use crate::shard::catalog::EdgeCommand;
 use crate::shard::catalog::links::ClosedChains;
 use crate::shard::read::Error;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct EdgeControl {
     pub is_paused: bool,
     /// The name is never used again.
     pub is_removed: bool,
     /// If the edge has read the shard only up to an earlier SCN, it compares all its documents.
     pub recopy_before: Scn,
-    /// Set if the edge has moved to a linked cluster, or wanted to.
-    pub closed: Option<ClosedChains>,
+    /// The chains of edges with this name that have moved to a linked cluster, or wanted to. One entry for each owner.
+    pub closed: Vec<ClosedChains>,
 }
 
 impl EdgeControl {
@@ -33,13 +34,16 @@ impl EdgeControl {
             EdgeCommand::Recopy => Self { recopy_before: scn, ..self },
             EdgeCommand::Remove => Self { is_removed: true, ..self },
             EdgeCommand::Close(chains) if self.has_closed(chains) => self,
-            EdgeCommand::Close(chains) => Self { closed: Some(chains), ..self },
+            EdgeCommand::Close(chains) => {
+                let others = self.closed.into_iter().filter(|closed| closed.owner != chains.owner);
+                Self { closed: [chains].into_iter().chain(others).take(MOVED_NAMESAKES_MAX).collect(), ..self }
+            }
         }
     }
 
     #[must_use]
-    pub fn has_closed(self, chains: ClosedChains) -> bool {
-        self.closed.is_some_and(|closed| closed.include(chains))
+    pub fn has_closed(&self, chains: ClosedChains) -> bool {
+        self.closed.iter().any(|closed| closed.include(chains))
     }
 }
 

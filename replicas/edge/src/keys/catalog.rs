@@ -28,6 +28,7 @@ mod tests {
             settle: false,
             inbox: None,
             birth: None,
+            is_local: false,
         };
         let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
         check_golden(&ROWS.key(()), "03");

@@ -175,6 +175,9 @@ impl Replica {
                 let Some(restored) = &welcome.restored else { return Ok(Welcomed::OtherTimeline(found.timeline)) };
                 self.set_clock(sent_ms, welcome.now_ms);
                 self.follow(found, (restored, contained), welcome.catalog)?;
+                if restored.linked.is_some_and(|linked| linked.is_name_removed) {
+                    self.leave_name(&before.replica)?;
+                }
                 self.take_rights(welcome.may)?;
                 return Ok(Welcomed::Returning);
             }

@@ -43,7 +43,8 @@ impl Renumbering {
         let pair = |new: &Collection| {
             let old = old.collection(&new.name).ok()?;
             // The edge may not have synced since the clusters were linked.
-            let is_same = new.birth.is_some() && old.birth.is_none_or(|birth| Some(birth) == new.birth);
+            let is_same =
+                new.birth.is_some() && !old.is_local && old.birth.is_none_or(|birth| Some(birth) == new.birth);
             is_same.then(|| (old.id, (new.id, new.name.clone())))
         };
         Self { shared: new.collections.iter().filter_map(pair).collect(), shards }

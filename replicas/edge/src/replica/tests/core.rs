@@ -92,6 +92,7 @@ impl Core {
             settle: false,
             inbox: None,
             birth: None,
+            is_local: false,
         };
         self.catalog.collections.retain(|other| other.name != collection.name);
         self.catalog.collections.push(collection);

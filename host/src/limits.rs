@@ -558,7 +558,7 @@ pub const LINKED_EPOCH_MAX: u32 = 1 << 16;
 pub const ARRIVING_EDGES_MAX: usize = 64;
 /// Edges with the same name whose moves to a linked cluster are remembered.
 pub const MOVED_NAMESAKES_MAX: usize = 8;
-/// How long the hello of such an edge waits. The edge then asks again.
+/// How long the hello of an edge waits for its move to this cluster. The edge then asks again.
 pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of documents that one answer to a linked cluster sends. Its last document can exceed this.
 pub const LINK_BATCH_BYTES_MAX: usize = 1 << 20;

@@ -83,7 +83,7 @@ impl MembershipService {
     async fn recopy(&self, shard: &Shard) -> Result<(), String> {
         let generation = shard.state.generation();
         for _ in 0..RECOPY_ATTEMPTS_MAX {
-            // Clients could not write while this node takes no entries.
+            // This node takes no entries while it copies, so the other nodes must commit writes without it.
             if !self.is_quorum_without(self.0.id()).await {
                 return Err("the other nodes no longer form a quorum".to_owned());
             }

@@ -67,7 +67,7 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
         match request {
-            // The edge may be moving here, and have the name of a removed one.
+            // An edge that moves here may have the name of a removed edge. So `welcome_edge` admits it later.
             message::Request::Hello(_) | message::Request::Lookup(_) => self.check_restored()?,
             message::Request::Push(_) | message::Request::Pull(_) => self.admit(replica)?,
         }
@@ -424,7 +424,8 @@ impl SyncService {
     }
 }
 
-/// Whether a sender may make the cluster store rows about an edge. A token that may only read could use any number of names.
+/// Whether a sender may make the cluster store rows about an edge. A token that may only read must not, because it could
+/// create rows for any number of names.
 pub(super) fn may_leave_rows(sender: &Principal) -> bool {
     matches!(sender.proof, Proof::Edge(_)) || sender.rights.allow_some_writes()
 }

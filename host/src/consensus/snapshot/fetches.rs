@@ -46,7 +46,8 @@ impl Fetches {
     /// The rows cannot be flushed or read.
     pub async fn next(&self, node: NodeId, at: Option<(LogId, u64)>, vote: Vote) -> Result<Option<Part>, Error> {
         if at.is_none() {
-            // A snapshot lacks the rows that are still in the store's overlay. The node may need exactly these.
+            // A snapshot lacks the rows that are still in the store's overlay. A node that copies the shard anew needs
+            // the newest entry.
             self.state.store().flush().await?;
         }
         let held = self.by_node.lock().remove(&node).map(|held| held.outgoing);

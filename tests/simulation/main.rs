@@ -12,6 +12,8 @@ mod effects;
 #[cfg(test)]
 mod history;
 #[cfg(test)]
+mod link_mistakes;
+#[cfg(test)]
 mod membership;
 #[cfg(test)]
 mod older_folders;

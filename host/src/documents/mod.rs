@@ -29,6 +29,7 @@ use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
 use crate::shard::keys::fold::{self, Fold};
 use crate::shard::live::{Live, LiveDocuments};
+use crate::shard::mistake::Mistake;
 use crate::shard::record::{DocumentEffect, Documents};
 use queues::Queues;
 use recent::RecentReads;
@@ -163,5 +164,11 @@ impl DocumentService {
 /// after a restore never means a change from before the restore.
 fn core_author(cluster: ClusterId, timeline: Timeline) -> Author {
     let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes(*timeline.as_bytes()) };
-    Author::new(Writer::core(cluster, timeline), &incarnation)
+    let (no_cluster, no_timeline) = (ClusterId::from_bytes([0; 16]), Timeline::from_bytes([0; 16]));
+    let writer = match Mistake::made() {
+        Some(Mistake::OneCoreName) => Writer::core(no_cluster, no_timeline),
+        Some(Mistake::CoreNameKept) => Writer::core(cluster, no_timeline),
+        _ => Writer::core(cluster, timeline),
+    };
+    Author::new(writer, &incarnation)
 }

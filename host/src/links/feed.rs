@@ -20,6 +20,7 @@ use crate::shard::keys::change::StoredChanges;
 use crate::shard::keys::feed::{Entry, Received};
 use crate::shard::keys::head::{self, Head};
 use crate::shard::keys::{change, horizon, version};
+use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, Error, VersionedView};
 use crate::sync::feed::Feed;
 
@@ -240,7 +241,8 @@ impl<'a> LinkFeed<'a> {
             }
             to = version;
             let is_echo = entry.received == Some(Received { from: self.reader, is_copy: true });
-            if !is_echo || version.scn <= swept {
+            let is_withheld = entry.received.is_some() && Mistake::OwnChangesOnly.is_made();
+            if (!is_echo || version.scn <= swept) && !is_withheld {
                 self.add_entry(&mut changed, version, entry)?;
             }
         }

@@ -14,6 +14,7 @@ use super::{LinkService, count};
 use crate::evaluate::storage_problem;
 use crate::limits::{LINK_CONTACT, MAJORITY_TIMEOUT};
 use crate::shard::catalog::shared::Sharing;
+use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
 /// Whether more than half of the `configured` clusters are among those that have a write.
@@ -26,7 +27,10 @@ impl LinkService {
     /// This cluster and all that are linked with it, and those of them that satisfy `counts`. This one always does.
     fn clusters_where(&self, counts: impl Fn(ClusterId) -> bool) -> (BTreeSet<ClusterId>, BTreeSet<ClusterId>) {
         let own = self.own_id();
-        let configured: BTreeSet<_> = self.catalog().links.others().map(|(id, ..)| id).chain([own]).collect();
+        let mut configured: BTreeSet<_> = self.catalog().links.others().map(|(id, ..)| id).chain([own]).collect();
+        if Mistake::MajorityOfReachable.is_made() {
+            configured.retain(|id| *id == own || self.is_in_contact(*id));
+        }
         let counted = configured.iter().copied().filter(|id| *id == own || counts(*id)).collect();
         (configured, counted)
     }
@@ -88,7 +92,7 @@ impl LinkedClusters for LinkService {
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
         let (configured, in_contact) = self.clusters_where(|cluster| self.is_in_contact(cluster));
-        if configured.len() == 1 {
+        if catalog.links.others().next().is_none() {
             let detail = "no cluster is linked with this one: leave out wait=clusters, or run `skerry replica link`";
             return Err(Problem::new(ProblemKind::Refused, detail));
         }

@@ -20,6 +20,7 @@ use crate::shard::catalog::links::MovingEdge;
 use crate::shard::catalog::{Catalog, CatalogStep, EdgeCommand};
 use crate::shard::keys::link::{LinkCursor, Round};
 use crate::shard::keys::{edge_control, plugin};
+use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
 impl LinkService {
@@ -32,8 +33,8 @@ impl LinkService {
     ) -> Result<Answer, Problem> {
         question.check()?;
         let (round, shard) = (self.round(cluster)?, self.own_shard(question.shard)?);
-        let cursor =
-            question.cursor.as_ref().filter(|cursor| cursor.source == round && cursor.reader == question.reader);
+        let is_of_this_round = |cursor: &LinkCursor| cursor.source == round && cursor.reader == question.reader;
+        let cursor = question.cursor.as_ref().filter(|it| is_of_this_round(it) || Mistake::CursorsKept.is_made());
         if let Some(cursor) = cursor {
             self.reach_cursor(shard, cursor).await?;
         }

@@ -34,6 +34,7 @@ use super::record::{
 use super::transaction::IntentId;
 use super::{DocumentId, conflicts, read};
 use crate::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
+use crate::shard::mistake::Mistake;
 
 /// Why the node must stop: its rows are damaged, or the shard has no SCN left.
 #[derive(Debug, thiserror::Error)]
@@ -288,7 +289,8 @@ fn forget_entry(
     let is_of_client = || collection.inbox.as_ref().is_some_and(|inbox| inbox.id_of(key).is_some());
     let has_intent = || intents.in_the_way(*id, key, Access::Read).next().is_some();
     let is_state = known.engine(&collection.policy) == EngineKind::State;
-    if collection.shared().is_some() || is_state || is_of_client() || has_intent() {
+    let is_shared = collection.shared().is_some() && !Mistake::DeletesForgotten.is_made();
+    if is_shared || is_state || is_of_client() || has_intent() {
         return Ok(1);
     }
     let head = read::head(rows, *id, key)?.filter(|head| head.version == version && !head.live);

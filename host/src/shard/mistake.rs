@@ -1,5 +1,5 @@
-//! Switches that each leave out one rule of the transaction protocol. Tests use them to show that the simulation finds
-//! the mistake (`tests/simulation/transactions`). A switch holds for one thread, because a simulated cluster runs on one.
+//! Switches that each leave out one rule of transactions or of linked clusters. Tests use them to show that the simulation
+//! finds the mistake (`tests/simulation`). A switch holds for one thread, because a simulated cluster runs on one.
 
 use std::cell::Cell;
 
@@ -13,6 +13,32 @@ pub enum Mistake {
     ReadsUnprotected,
     /// Some transactions visit their shards from the highest to the lowest.
     Unordered,
+    /// The cores of all linked clusters write under one name.
+    OneCoreName,
+    /// A restored core keeps the name under which it writes.
+    CoreNameKept,
+    /// A link continues at its cursor after a restore, without a comparison.
+    CursorsKept,
+    /// A restored cluster serves edges before it has caught up with the others.
+    EdgesFirst,
+    /// Only the watermarks say which changes of an edge a restored cluster has.
+    WatermarksAlone,
+    /// An edge moves before its new cluster has caught up with the old one.
+    MovesAtOnce,
+    /// A cluster passes on only the changes that it has accepted itself.
+    OwnChangesOnly,
+    /// Shared documents lose their tombstones, as local ones do.
+    DeletesForgotten,
+    /// A restored cluster takes strict writes before it has caught up with the others.
+    StrictFirst,
+    /// An edge is told what a document contains while changes to it are held.
+    HeldLookedUp,
+    /// A cluster counts for a majority although it holds the document.
+    HeldCounted,
+    /// Only the clusters that are in contact count in the total of a majority.
+    MajorityOfReachable,
+    /// Every cluster writes decided conflicts back, not only the home.
+    AllSettle,
 }
 
 thread_local! {
@@ -23,6 +49,10 @@ impl Mistake {
     /// Makes this mistake on this thread from now on, or no mistake.
     pub fn make_on_this_thread(mistake: Option<Self>) {
         MADE.set(mistake);
+    }
+
+    pub(crate) fn made() -> Option<Self> {
+        MADE.get()
     }
 
     pub(crate) fn is_made(self) -> bool {

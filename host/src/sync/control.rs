@@ -10,6 +10,7 @@ use super::SyncService;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::shard::keys::edge_control::{self, EdgeControl};
+use crate::shard::mistake::Mistake;
 
 impl SyncService {
     /// Checks that an edge may sync now.
@@ -30,11 +31,17 @@ impl SyncService {
 
     /// Checks that this cluster does not wait for the writes that a restore has lost.
     pub(super) fn check_restored(&self) -> Result<(), Problem> {
+        if Mistake::EdgesFirst.is_made() {
+            return Ok(());
+        }
         Ok(self.node.catalog_shard().state.catalog().links.check_restored(self.node.timeline())?)
     }
 
-    pub(super) fn is_removed(&self, edge: &Origin) -> Result<bool, Problem> {
-        Ok(control(self.node.catalog_shard(), edge)?.is_removed)
+    /// Like [`Self::admit`], for an edge that moves here. If this cluster has removed another edge of that name, the moving
+    /// one must take a new name, and this returns `true`.
+    pub(super) fn admit_moving(&self, edge: &Origin) -> Result<bool, Problem> {
+        let is_name_removed = control(self.node.catalog_shard(), edge)?.is_removed;
+        if is_name_removed { self.check_restored() } else { self.admit(edge) }.map(|()| is_name_removed)
     }
 
     /// The cursors of an edge that are older than its last `skerry replica recopy`. There is one cursor for each shard.

@@ -14,15 +14,18 @@ use super::SyncService;
 use crate::documents::worker::panicked;
 use crate::evaluate::{WorkingDocument, storage_problem};
 use crate::shard::keys::link::{self, RemoteShard};
+use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
 impl SyncService {
-    /// For each change, whether its document contains it.
+    /// For each change, whether its document contains it. An edge that moves here may still have the name of a removed edge, so
+    /// only the rights limit the answer.
     pub(super) async fn look_up(
         &self,
         Lookup { timeline, changes, .. }: Lookup,
         rights: &Rights,
     ) -> Result<Vec<bool>, Problem> {
+        self.check_restored()?;
         if timeline != self.node.timeline() {
             return Err(Problem::unavailable(Outcome::NotProposed, "the core was restored once more: try again"));
         }
@@ -39,7 +42,9 @@ impl SyncService {
             }
         }
         for (at, (positions, versions)) in by_document {
-            self.check_not_held(&at)?;
+            if !Mistake::HeldLookedUp.is_made() {
+                self.check_not_held(&at)?;
+            }
             let included = self.included(at, versions).await?;
             positions.into_iter().zip(included).for_each(|(position, is_included)| contained[position] = is_included);
         }

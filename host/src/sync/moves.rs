@@ -21,16 +21,19 @@ use crate::limits::ARRIVAL_TIMEOUT;
 use crate::node::Shard;
 use crate::shard::catalog::CatalogStep;
 use crate::shard::catalog::links::{self, ClosedChains, LinkStep, MovingEdge};
+use crate::shard::mistake::Mistake;
 
 impl SyncService {
     /// Whether an edge comes from a linked cluster. Fails while it cannot move here yet.
     pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<bool, Problem> {
         let own = self.node.peers().founding().cluster;
         let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(false) };
+        self.check_restored()?;
         let catalog = self.node.newest_catalog().await?;
         match catalog.links.members.get(&from) {
             None => return Ok(false),
             Some(member) if !member.is_linked() => return Ok(catalog.links.check_heard_of(from).map(|()| true)?),
+            Some(_) if Mistake::MovesAtOnce.is_made() => return Ok(true),
             Some(_) if !may_leave_rows(sender) => return Err(sender.lacks(&"write")),
             Some(_) => {}
         }

@@ -36,6 +36,7 @@ use crate::node::Shard;
 use crate::shard::catalog::Catalog;
 use crate::shard::keys::edge;
 use crate::shard::keys::fold::Fold;
+use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
 /// The largest size of all changes in a push. Edges send far smaller batches.
@@ -67,17 +68,13 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
         match request {
-            // An edge that moves here may have the name of a removed edge. So `welcome_edge` admits it later.
-            message::Request::Hello(_) | message::Request::Lookup(_) => self.check_restored()?,
-            message::Request::Push(_) | message::Request::Pull(_) => self.admit(replica)?,
-        }
-        match request {
             message::Request::Lookup(lookup) => {
                 Ok((Answer::Contained(self.look_up(lookup, &sender.rights).await?), None))
             }
             message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, sender).await?, None)),
             message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
             message::Request::Pull(pull) => {
+                self.admit(&pull.replica)?;
                 if let Some(missing) = sender.rights.missing_for(&pull.subscription) {
                     return Err(sender.lacks(&missing));
                 }
@@ -119,10 +116,8 @@ impl SyncService {
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         }
         let (founding, is_move) = (self.node.peers().founding(), self.await_move(hello, sender).await?);
-        let is_name_removed = is_move && self.is_removed(&hello.replica)?;
-        if !is_name_removed {
-            self.admit(&hello.replica)?;
-        }
+        let is_name_removed =
+            if is_move { self.admit_moving(&hello.replica)? } else { self.admit(&hello.replica).map(|()| false)? };
         let name_taken = self.belongs_to_another(&hello.replica, hello.secret.as_ref())?;
         // An edge that moves needs its name until it has found out which of its changes are here.
         if let Some(detail) = name_taken.clone().filter(|_| !is_move) {
@@ -134,7 +129,9 @@ impl SyncService {
                 // This node may only now have applied the steps of the restore.
                 self.check_restored()?;
                 let (links, replay) = (&self.node.catalog_shard().state.catalog().links, founding.replay_edges);
-                let linked = links.own.map(|_| LinkedRestore { replay: replay || is_move, is_move, is_name_removed });
+                let needs_lookup = links.own.is_some() && (is_move || !Mistake::WatermarksAlone.is_made());
+                let linked =
+                    needs_lookup.then_some(LinkedRestore { replay: replay || is_move, is_move, is_name_removed });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }
             Some(_) | None => None,
@@ -168,6 +165,7 @@ impl SyncService {
     }
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
+        self.admit(&push.replica)?;
         let count = push.changes.len();
         if count == 0 || count > PUSH_CHANGES_MAX {
             let detail = format!("the push has {count} changes, but must have from 1 to {PUSH_CHANGES_MAX}");

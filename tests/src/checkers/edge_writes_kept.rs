@@ -1,10 +1,13 @@
 //! An edge keeps showing every write that it has stored, through crashes and syncs (read your writes: Terry et al.
 //! 1994). At the end of a world every stored or acknowledged write is shown by all replicas, or listed by its edge as
-//! stranded.
+//! stranded. No increment counts twice, and no letter is inserted twice.
+
+use std::collections::BTreeSet;
+use std::iter::successors;
 
 use memchr::memmem;
 
-use super::{Added, Checker, Shown, StoredWrite, View, excerpt};
+use super::{Added, COUNTER_BASE, Checker, Shown, StoredWrite, View, excerpt};
 
 pub(super) struct EdgeWritesKept;
 
@@ -27,9 +30,8 @@ impl Checker for EdgeWritesKept {
                 let shown = excerpt(shown, &lost.document);
                 return Err(format!("{lost:?} is neither stranded nor shown by {replica}: {shown}"));
             }
-            if let Some((counter, most)) = rest.asked.iter().find(|(counter, most)| counted(shown, counter) > **most) {
-                let shown = excerpt(shown, counter);
-                return Err(format!("{replica} shows more than {most} in {counter}: {shown}"));
+            if let Some((document, added)) = shown.keys().find_map(|at| Some((at, doubled(shown, at)?))) {
+                return Err(format!("{replica} shows {added:?} twice in {document}: {}", excerpt(shown, document)));
             }
         }
         Ok(())
@@ -38,36 +40,39 @@ impl Checker for EdgeWritesKept {
 
 /// The first write that is neither shown nor stranded.
 fn missing<'a>(stored: &'a [StoredWrite], stranded: &[(String, Added)], shown: &Shown) -> Option<&'a StoredWrite> {
-    let is_there = |write: &StoredWrite| match &write.added {
-        Added::Part(_) | Added::Letter(_) => {
-            shows(shown, write) || stranded.iter().any(|(_, added)| *added == write.added)
-        }
-        Added::One => {
-            let refused =
-                stranded.iter().filter(|(document, added)| *document == write.document && *added == Added::One);
-            let alike = stored.iter().filter(|other| other.added == Added::One && other.document == write.document);
-            alike.count() <= counted(shown, &write.document) + refused.count()
-        }
-    };
-    stored.iter().find(|write| !is_there(write))
+    let is_stranded =
+        |write: &StoredWrite| stranded.iter().any(|(at, added)| (at, added) == (&write.document, &write.added));
+    stored.iter().find(|write| !shows(shown, write) && !is_stranded(write))
 }
 
-/// Whether the document contains the field, item or letter that the write added.
+/// Whether the document contains what the write added.
 pub(crate) fn shows(shown: &Shown, write: &StoredWrite) -> bool {
-    let view = shown.get(&write.document).and_then(Option::as_ref);
-    view.is_some_and(|(view, _)| match &write.added {
+    let view = view_of(shown, &write.document);
+    match &write.added {
         Added::Part(part) => memmem::find(view, format!("\"{part}\"").as_bytes()).is_some(),
         Added::Letter(letter) => memmem::find(view, letter.to_string().as_bytes()).is_some(),
-        Added::One => false,
-    })
+        Added::Increment(by) => times_counted(view, *by) > 0,
+    }
 }
 
-/// The value of a counter; 0 if it does not exist.
-fn counted(shown: &Shown, counter: &str) -> usize {
-    let view = shown.get(counter).and_then(Option::as_ref);
-    let text = view.and_then(|(view, _)| str::from_utf8(view).ok());
-    let number = text.and_then(|text| text.strip_prefix("{\"value\":")?.strip_suffix('}')?.parse().ok());
-    number.unwrap_or(0)
+/// An increment or a letter that a document has more than once. Only the inserted letters are not ASCII.
+fn doubled(shown: &Shown, document: &str) -> Option<Added> {
+    let (view, mut seen) = (view_of(shown, document), BTreeSet::new());
+    let increment = successors(Some(1u64), |by| by.checked_mul(COUNTER_BASE)).find(|by| times_counted(view, *by) > 1);
+    let letter = str::from_utf8(view).ok()?.chars().find(|letter| !letter.is_ascii() && !seen.insert(*letter));
+    increment.map(Added::Increment).or(letter.map(Added::Letter))
+}
+
+/// Empty if the document does not exist.
+fn view_of<'a>(shown: &'a Shown, document: &str) -> &'a [u8] {
+    shown.get(document).and_then(Option::as_ref).map_or(&[], |(view, _)| view)
+}
+
+/// How often a counter contains an increment. 0 if the view is not that of a counter.
+fn times_counted(view: &[u8], by: u64) -> u64 {
+    let number = view.strip_prefix(b"{\"value\":").and_then(|rest| rest.strip_suffix(b"}"));
+    let value = number.and_then(|number| str::from_utf8(number).ok()?.parse::<u64>().ok());
+    value.map_or(0, |value| value / by % COUNTER_BASE)
 }
 
 #[cfg(test)]
@@ -99,8 +104,7 @@ mod tests {
     fn at_rest(view: &str, stored: Vec<StoredWrite>, stranded: &[Added]) -> View {
         let stranded = stranded.iter().map(|added| ("d".to_owned(), added.clone())).collect();
         let replicas = vec![("node 1".to_owned(), shown(view))];
-        let asked = [("d".to_owned(), 3)].into();
-        View { rest: Some(RestView { replicas, stored, stranded, asked }), ..View::default() }
+        View { rest: Some(RestView { replicas, stored, stranded }), ..View::default() }
     }
 
     #[test]
@@ -117,14 +121,22 @@ mod tests {
 
     #[test]
     fn an_increment_that_never_counts_is_found() {
-        let stored = || vec![write(Added::One), write(Added::One)];
-        let counted = at_rest(r#"{"value":2}"#, stored(), &[]);
-        let refused = at_rest(r#"{"value":1}"#, stored(), &[Added::One]);
-        refuses(EdgeWritesKept, vec![counted, refused, at_rest(r#"{"value":1}"#, stored(), &[])]);
+        let stored = || vec![write(Added::Increment(1)), write(Added::Increment(9))];
+        let counted = at_rest(r#"{"value":10}"#, stored(), &[]);
+        let refused = at_rest(r#"{"value":9}"#, stored(), &[Added::Increment(1)]);
+        refuses(EdgeWritesKept, vec![counted, refused, at_rest(r#"{"value":12}"#, stored(), &[])]);
     }
 
     #[test]
     fn an_increment_that_counts_twice_is_found() {
-        refuses(EdgeWritesKept, vec![at_rest(r#"{"value":3}"#, vec![], &[]), at_rest(r#"{"value":4}"#, vec![], &[])]);
+        refuses(EdgeWritesKept, vec![at_rest(r#"{"value":4}"#, vec![], &[]), at_rest(r#"{"value":7}"#, vec![], &[])]);
+    }
+
+    #[test]
+    fn a_letter_that_is_inserted_twice_is_found() {
+        refuses(
+            EdgeWritesKept,
+            vec![at_rest(r#"{"log":"äö"}"#, vec![], &[]), at_rest(r#"{"log":"äöä"}"#, vec![], &[])],
+        );
     }
 }

@@ -144,9 +144,12 @@ pub enum Added {
     Part(String),
     /// A letter that no other write inserts.
     Letter(char),
-    /// An increment of a counter.
-    One,
+    /// An increment of a counter by a power of [`COUNTER_BASE`] that no other write adds to it. So each digit of the counter
+    /// shows how often one increment has counted.
+    Increment(u64),
 }
+
+pub const COUNTER_BASE: u64 = 3;
 
 /// A write that was answered and that no later write undoes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -176,8 +179,6 @@ pub struct RestView {
     pub stored: Vec<StoredWrite>,
     /// The changes that the core refused and edges keep: the document, and what the change would have added.
     pub stranded: Vec<(String, Added)>,
-    /// How often each counter was to be incremented, whether that was answered or not.
-    pub asked: BTreeMap<String, usize>,
 }
 
 impl View {

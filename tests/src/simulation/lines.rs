@@ -37,6 +37,8 @@ struct State {
     next_us: Option<u64>,
     /// The fault of the line between two clusters, the lower number first, and when it ends.
     faults: BTreeMap<(usize, usize), (FaultKind, u64)>,
+    /// Lines that are cut whatever the weather is, and until when.
+    cuts: BTreeMap<(usize, usize), u64>,
     /// The requests that have arrived at each cluster.
     arrived: BTreeMap<usize, Vec<Letter>>,
     counts: Counts,
@@ -65,7 +67,15 @@ impl Letter {
 impl Lines {
     pub(super) fn new(seed: u64, cities: usize) -> Self {
         let (random, counts) = (StdRng::seed_from_u64(seed), Counts::default());
-        let state = State { random, cities, next_us: None, faults: BTreeMap::new(), arrived: BTreeMap::new(), counts };
+        let state = State {
+            random,
+            cities,
+            next_us: None,
+            faults: BTreeMap::new(),
+            cuts: BTreeMap::new(),
+            arrived: BTreeMap::new(),
+            counts,
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -81,9 +91,26 @@ impl Lines {
         state.faults.clear();
     }
 
+    /// Cuts the line between two clusters until a moment.
+    pub(super) fn cut(&self, one: usize, other: usize, until_us: u64) {
+        self.0.lock().cuts.insert((one.min(other), one.max(other)), until_us);
+    }
+
+    /// Cuts all lines of a cluster until a moment.
+    pub(super) fn cut_off(&self, city: usize, until_us: u64) {
+        let cities = self.0.lock().cities;
+        (0..cities).for_each(|other| self.cut(city, other, until_us));
+    }
+
+    /// Ends all cuts.
+    pub(super) fn mend(&self) {
+        self.0.lock().cuts.clear();
+    }
+
     /// Ends the faults whose time is over, and perhaps begins a new one.
     pub(super) fn blow(&self, now_us: u64) {
-        let State { random, cities, next_us, faults, counts, .. } = &mut *self.0.lock();
+        let State { random, cities, next_us, faults, cuts, counts, .. } = &mut *self.0.lock();
+        cuts.retain(|_, until_us| *until_us > now_us);
         faults.retain(|_, (_, until_us)| *until_us > now_us);
         let Some(next_us) = next_us.as_mut().filter(|next_us| **next_us <= now_us) else { return };
         *next_us = now_us + random.random_range(0..2 * EVERY_US);
@@ -103,8 +130,10 @@ impl Lines {
 
     /// How long a frame between two clusters takes, and whether it arrives then.
     fn fate(&self, one: usize, other: usize, is_reply: bool) -> (Duration, bool) {
-        let State { random, faults, .. } = &mut *self.0.lock();
-        let (delay_ms_max, arrives) = match faults.get(&(one.min(other), one.max(other))) {
+        let State { random, faults, cuts, .. } = &mut *self.0.lock();
+        let line = (one.min(other), one.max(other));
+        let (delay_ms_max, arrives) = match faults.get(&line) {
+            _ if cuts.contains_key(&line) => (40, false),
             Some((FaultKind::LinkLossy, _)) => (500, random.random_bool(0.7)),
             Some((FaultKind::LinkOneWay, _)) => (40, !is_reply),
             Some(_) => (40, false),

@@ -80,7 +80,7 @@ use skerry_store::{Direction, KeyRange, Limit};
 
 use self::cities::City;
 use self::clients::Clients;
-use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, TEXT, shown_by_node};
+use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, STRICT, TEXT, shown_by_node};
 use self::faults::{Counts, FaultKind};
 use self::machine::{Machine, Plan};
 use self::network::{Weather, Wires};
@@ -344,17 +344,20 @@ impl World {
         let mut collections: Vec<_> = REGISTERS.into_iter().chain(SHARED).collect();
         // So each linked cluster gives them other ids.
         collections.rotate_left(self.city.as_ref().map_or(0, |city| city.number));
+        // Of two clusters that are being linked, only one may have written to a strict collection.
+        collections.extend(self.city.as_ref().filter(|city| city.number == 0).map(|_| (STRICT, Policy::Strict)));
         let is_linked = self.city.is_some();
         let steps = collections.into_iter().map(|(name, policy)| {
             // Reads are linearizable only within one cluster.
             let local = is_linked && REGISTERS.iter().any(|(register, _)| *register == name);
+            let settle = is_linked && name == CHANGING;
             let name = CollectionName::new(name).expect("it is a valid name");
             // The text field comes from the template, so all replicas edit the same text object from the start.
             let has_text = name.as_str() == GROWING;
             let template = serde_json::Map::from_iter([(TEXT.to_owned(), "".into())]);
             let template = has_text.then(|| document::View::of(&template).expect("it is a small document"));
             let text = if has_text { vec![format!("/{TEXT}")] } else { Vec::new() };
-            CatalogStep::CreateCollection { name, policy, template, text, settle: false, inbox: None, local }
+            CatalogStep::CreateCollection { name, policy, template, text, settle, inbox: None, local }
         });
         for step in steps {
             self.ask_until_done("creating the collections", move |services| {
@@ -738,12 +741,10 @@ impl World {
         }
         self.cities().for_each(|city| city.edges.ask_for_stranded());
         self.pass(COMPARE_EVERY)?;
-        let mut rest =
-            RestView { replicas: self.shown(), stored: Vec::new(), stranded: Vec::new(), asked: BTreeMap::new() };
+        let mut rest = RestView { replicas: self.shown(), stored: Vec::new(), stranded: Vec::new() };
         for Self { edges, .. } in self.cities() {
             rest.stranded.extend(edges.stranded().ok_or("an edge does not say what is stranded")?);
             rest.stored.extend(edges.stored());
-            edges.asked().into_iter().for_each(|(counter, asked)| *rest.asked.entry(counter).or_default() += asked);
         }
         let view = View { rest: Some(rest), ..self.view(true)? };
         self.look(&view)?;

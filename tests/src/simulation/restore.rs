@@ -81,11 +81,7 @@ impl World {
         self.list_clients.leave();
         self.versions = None;
         let named = if restored.at_rest && self.is_archived { Some(self.name_moment()?) } else { None };
-        (0..self.machines.len()).for_each(|at| self.power_off(at));
-        self.faults.add(FaultKind::Restore);
-        self.edges.lose_core();
-        // The lost nodes never answer these requests.
-        self.changing.clear();
+        self.lose_core();
         let end = self.now_us + restored.without_core_us;
         while self.now_us < end {
             self.edges.live(self.now_us, &self.machines, &mut self.faults);
@@ -95,15 +91,11 @@ impl World {
         let is_one_cut = from_archive.is_some();
         let (at, copy) = match from_archive {
             Some(restored) => restored,
-            None => self.recover_one(copies, restored.replay, &SimulatedRandom::new(random))?,
+            None => self.recover_one(copies, restored.replay, &SimulatedRandom::new(random.fork()))?,
         };
-        // Spare machines that never ran can still join the restored cluster.
-        self.retired.extend((0..self.machines.len()).filter(|other| *other != at && self.runs[*other] > 0));
-        self.machines[at].disk = copy;
-        self.checkers_of_core = crate::checkers::of_core();
         storm.begin_again(self.machines[at].id);
-        self.start(at);
-        self.serve()?;
+        self.perhaps_cut_off(&mut random);
+        self.start_restored(at, copy)?;
         if is_one_cut {
             self.check_restored_lists(at)?;
         }
@@ -115,6 +107,33 @@ impl World {
         self.forget_lost_writes(Some(shown));
         self.edges.find_core();
         Ok(())
+    }
+
+    /// Loses the core, and recovers it from an older copy of the first machine's disk. Edges send their lost changes again.
+    pub(super) fn recover_from(&mut self, copy: Disk, random: StdRng) -> Result<(), String> {
+        self.lose_core();
+        let (at, copy) = self.recover_one(vec![(0, copy)], true, &SimulatedRandom::new(random))?;
+        self.start_restored(at, copy)?;
+        self.edges.find_core();
+        Ok(())
+    }
+
+    fn lose_core(&mut self) {
+        (0..self.machines.len()).for_each(|at| self.power_off(at));
+        self.faults.add(FaultKind::Restore);
+        self.edges.lose_core();
+        // The lost nodes never answer these requests.
+        self.changing.clear();
+    }
+
+    /// Starts one machine on a restored disk, and waits until it serves.
+    fn start_restored(&mut self, at: usize, disk: Disk) -> Result<(), String> {
+        // Spare machines that never ran can still join the restored cluster.
+        self.retired.extend((0..self.machines.len()).filter(|other| *other != at && self.runs[*other] > 0));
+        self.machines[at].disk = disk;
+        self.checkers_of_core = crate::checkers::of_core();
+        self.start(at);
+        self.serve()
     }
 
     /// Creates a restore point. Returns its name, and the documents at that moment.

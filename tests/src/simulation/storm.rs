@@ -31,6 +31,8 @@ const DISK_US: u64 = 200;
 pub(super) struct Storm {
     random: StdRng,
     next_us: u64,
+    /// The average time between two faults, in microseconds.
+    every_us: u64,
     /// When each present fault ends, and how to undo it.
     until: Vec<(u64, Undo)>,
     /// How many spare machines have been started.
@@ -76,7 +78,8 @@ impl Storm {
             world.faults.add(FaultKind::Skew);
         }
         let members = world.plan.founders.iter().map(|(id, _)| *id).collect();
-        Self { random, next_us: 0, until: Vec::new(), came: 0, members, older: Older::None }
+        let every_us = EVERY_US * world.city.as_ref().map_or(1, |city| city.rarity);
+        Self { random, next_us: 0, every_us, until: Vec::new(), came: 0, members, older: Older::None }
     }
 
     /// Undoes the faults whose time is over, and perhaps begins a new one.
@@ -87,7 +90,7 @@ impl Storm {
         over.into_iter().for_each(|(_, undo)| undo_one(world, undo));
         self.bury(world);
         if now >= self.next_us {
-            self.next_us = now + self.random.random_range(0..2 * EVERY_US);
+            self.next_us = now + self.random.random_range(0..2 * self.every_us);
             self.strike(world);
         }
     }

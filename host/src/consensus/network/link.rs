@@ -15,6 +15,7 @@ use skerry_model::{
 
 use crate::shard::catalog::shared::Birth;
 use crate::shard::keys::link::PullEffect;
+use crate::shard::mistake::Mistake;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum LinkRequest {
@@ -193,6 +194,6 @@ impl ShardReport {
             HeldPart::Collection | HeldPart::Many => true,
             HeldPart::Documents(hashes) => hashes.contains(&document_hash(&at.collection, &at.key)),
         });
-        self.read.is_some_and(|read| read >= version) && !is_held
+        self.read.is_some_and(|read| read >= version) && (!is_held || Mistake::HeldCounted.is_made())
     }
 }

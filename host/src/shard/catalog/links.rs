@@ -16,6 +16,7 @@ use crate::limits::{
     ARRIVING_EDGES_MAX, AUTHORITY_BYTES_MAX, ENDED_COLLECTIONS_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX,
     LINKED_CLUSTERS_MAX, LISTED_CLUSTERS_MAX, VERSION_CHARS_MAX,
 };
+use crate::shard::mistake::Mistake;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Links {
@@ -307,9 +308,8 @@ impl Links {
     /// # Errors
     /// [`Error::MoveWaits`].
     pub fn check_heard_of(&self, removed: ClusterId) -> Result<(), Error> {
-        let may_have_more = |link: &Link| link.catch_up.as_ref().is_some_and(|it| it.removed.contains(&removed));
-        let awaited = self.others().find(|(.., link)| may_have_more(link));
-        awaited.map_or(Ok(()), |(id, ..)| Err(Error::MoveWaits(self.name_of(id))))
+        let awaited = self.awaited(|_, catch_up| catch_up.removed.contains(&removed));
+        awaited.map(Error::MoveWaits).map_or(Ok(()), Err)
     }
 
     fn check_arrival(&self, cluster: ClusterId, edge: &MovingEdge) -> Result<bool, Error> {
@@ -323,9 +323,14 @@ impl Links {
     }
 
     fn check_caught_up(&self, matters: impl Fn(&CatchUp) -> bool) -> Result<(), Error> {
-        let mut awaited =
-            self.others().filter(|(.., link)| !link.is_paused && link.catch_up.as_ref().is_some_and(&matters));
-        awaited.next().map_or(Ok(()), |(id, ..)| Err(Error::CatchingUp(self.name_of(id))))
+        let awaited = self.awaited(|link, catch_up| !link.is_paused && matters(catch_up));
+        awaited.map(Error::CatchingUp).map_or(Ok(()), Err)
+    }
+
+    /// The name of the first cluster with which this one must still catch up, for a reason that `matters`.
+    fn awaited(&self, matters: impl Fn(&Link, &CatchUp) -> bool) -> Option<Origin> {
+        let is_awaited = |link: &Link| link.catch_up.as_ref().is_some_and(|catch_up| matters(link, catch_up));
+        self.others().find(|(.., link)| is_awaited(link)).map(|(id, ..)| self.name_of(id))
     }
 
     /// Checks that this cluster may decide about a collection now.
@@ -344,6 +349,9 @@ impl Links {
     /// [`Error`], only for a shared strict collection.
     pub fn check_write(&self, name: &CollectionName, collection: &Collection, timeline: Timeline) -> Result<(), Error> {
         if collection.policy.merges() || collection.shared().is_none() {
+            return Ok(());
+        }
+        if Mistake::StrictFirst.is_made() && self.own.is_some_and(|own| collection.is_home(own.cluster)) {
             return Ok(());
         }
         self.check_home(name, collection)?;

@@ -17,6 +17,7 @@ use skerry_model::{ClusterId, CollectionId, CollectionName, Nonce, Origin, Plugi
 use super::links::{Error, LinkStep};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin, PluginVersion};
 use crate::limits::LINKED_CLUSTERS_MAX;
+use crate::shard::mistake::Mistake;
 
 /// Identifies a shared collection among all clusters, by the cluster that created it and its id there. A collection that is
 /// deleted and created again has another birth.
@@ -166,7 +167,7 @@ impl Collection {
     /// Whether this cluster writes decided conflicts back. If all clusters did, they would answer each other for ever.
     #[must_use]
     pub fn settles_at(&self, own: ClusterId) -> bool {
-        self.settle && self.is_home(own)
+        self.settle && (self.is_home(own) || Mistake::AllSettle.is_made())
     }
 }
 

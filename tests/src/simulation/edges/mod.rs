@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use skerry_api::access::Principal;
+use skerry_api::documents::Documents as _;
 use skerry_channel::frame;
 use skerry_channel::message::Push;
 use skerry_channel::push::receiver::Watermark;
@@ -21,13 +22,14 @@ use skerry_edge::replica::StrandedChange;
 use skerry_host::node::Node;
 use skerry_host::shard::read;
 use skerry_host::sync::SyncService;
+use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Address;
+use skerry_model::request::{Address, WriteRequest};
 use skerry_model::{Origin, ShardId};
 
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
-pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOADING, TEXT};
+pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOAD_BYTES, LOADING, STRICT, TEXT, address};
 use self::writers::{Writers, added, added_letters, documents};
 use super::Setup;
 use super::faults::Counts;
@@ -54,8 +56,8 @@ impl Edges {
         let machine = |at: usize| EdgeMachine::new(first + at, seed ^ ((at as u64 + 1) << 32), cores.clone());
         Self {
             machines: (0..setup.edges).map(machine).collect(),
-            writers: Writers::new(seed ^ 0x3217, may_be_restored, city),
-            storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored),
+            writers: Writers::new(seed ^ 0x3217, city.map(|city| u32::try_from(city).expect("there are few clusters"))),
+            storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
             runs: vec![0; cores.len()],
             cores,
             stranded: Arc::default(),
@@ -93,6 +95,17 @@ impl Edges {
     /// Writes of the core's clients that none of these nodes shows are no longer expected.
     pub(super) fn forget_at_core(&self, left: &[Shown]) {
         self.writers.forget_at_core(left);
+    }
+
+    /// Confirmed writes need not survive the loss of another cluster.
+    pub(super) fn forget_confirmations(&self) {
+        self.writers.forget_confirmations();
+    }
+
+    /// Begins a write at the first edge.
+    pub(super) fn write(&self, at: Address, write: Write) {
+        let Some(edge) = self.machines[0].edge().cloned() else { return };
+        self.machines[0].spawn(async move { drop(edge.write(at, WriteRequest::new(write)).await) });
     }
 
     /// Restarts the last edge with the URLs of another cluster. Returns `false` if there is none.
@@ -181,11 +194,6 @@ impl Edges {
         self.writers.stored()
     }
 
-    /// How often each counter was to be incremented, whether that was answered or not.
-    pub(super) fn asked(&self) -> BTreeMap<String, usize> {
-        self.writers.asked()
-    }
-
     /// Whether edges and core have exchanged all changes and no write is under way.
     pub(super) fn are_in_step(&self) -> bool {
         !self.writers.are_busy()
@@ -267,8 +275,11 @@ pub(super) fn shown_by_node(node: &Node) -> Option<Shown> {
             &at.key,
             u16::try_from(node.shards().len()).expect("a node has few shards"),
         ))?;
-        let collection = shard.state.catalog().collection(&at.collection)?.id;
-        let newest = read::newest(&shard.state.store(), collection, &at.key).ok()?;
+        let catalog = shard.state.catalog();
+        let Some(collection) = catalog.collection(&at.collection) else {
+            return (at.collection.as_str() == STRICT).then(|| (name(&at), None));
+        };
+        let newest = read::newest(&shard.state.store(), collection.id, &at.key).ok()?;
         let view = newest.and_then(|(head, seen)| seen.view.map(|view| (view.bytes().clone(), head.conflicts)));
         Some((name(&at), view))
     };

@@ -22,6 +22,8 @@ const SKEW_MS_MAX: i64 = 40 * 365 * 24 * 3_600 * 1_000;
 pub(crate) struct EdgeStorm {
     random: StdRng,
     next_us: u64,
+    /// The average time between two faults of one edge, in microseconds.
+    every_us: u64,
     /// When each present fault ends, the edge that has it, and how to undo it.
     until: Vec<(u64, usize, Undo)>,
     /// Whether the core may lose writes that it acknowledged. Then nothing happens to edges' folders.
@@ -37,8 +39,16 @@ enum Undo {
 }
 
 impl EdgeStorm {
-    pub(crate) fn new(seed: u64, may_be_restored: bool) -> Self {
-        Self { random: StdRng::seed_from_u64(seed), next_us: 0, until: Vec::new(), may_be_restored, older: None }
+    /// Faults are `rarity` times as rare as usual.
+    pub(crate) fn new(seed: u64, may_be_restored: bool, rarity: u64) -> Self {
+        Self {
+            random: StdRng::seed_from_u64(seed),
+            next_us: 0,
+            every_us: EVERY_US * rarity,
+            until: Vec::new(),
+            may_be_restored,
+            older: None,
+        }
     }
 
     /// Undoes the faults whose time is over, and perhaps begins a new one. Returns the edge that was restarted on
@@ -58,7 +68,7 @@ impl EdgeStorm {
             }
         }
         if now_us >= self.next_us {
-            self.next_us = now_us + self.random.random_range(0..2 * EVERY_US) / edges.len() as u64;
+            self.next_us = now_us + self.random.random_range(0..2 * self.every_us) / edges.len() as u64;
             let at = self.random.random_range(0..edges.len());
             if !self.may_be_restored && self.random.random_bool(FOLDERS) {
                 return self.change_folder(at, edges, counts);

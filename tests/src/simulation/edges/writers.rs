@@ -2,8 +2,12 @@
 //! can be found again, because no other write undoes them: growing documents get fields and letters that nobody else
 //! writes, sets get items that nobody else adds, and counters only rise. In the changing collection, writes overwrite
 //! and delete each other.
+//!
+//! The clients of linked clusters also write to a shared strict collection, and some of them wait for a majority of the
+//! clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +16,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use skerry_api::documents::Documents;
+use skerry_api::wait::LinkedClusters;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::request::{Address, Consistency, WriteRequest};
@@ -20,7 +25,7 @@ use skerry_model::{DocumentKey, Origin};
 use super::super::machine::Machine;
 use super::machine::EdgeMachine;
 use crate::checkers::edge_writes_kept::shows;
-use crate::checkers::{Added, Shown, StoredWrite};
+use crate::checkers::{Added, COUNTER_BASE, Shown, StoredWrite};
 
 /// Json documents that only grow: nobody removes a field or a letter.
 pub(crate) const GROWING: &str = "tides";
@@ -30,15 +35,22 @@ pub(crate) const COUNTING: &str = "sums";
 pub(crate) const COLLECTING: &str = "nets";
 /// Json documents that are too small for everything that is written to them.
 pub(crate) const LOADING: &str = "holds";
+/// Strict documents that only grow. Only linked clusters have them.
+pub(crate) const STRICT: &str = "berths";
 /// The text field of the documents in [`GROWING`].
 pub(crate) const TEXT: &str = "log";
 const KEYS: usize = 3;
+const COUNTERS: usize = 6;
+/// How many increments a counter takes from each linked cluster. Three times as many digits fit into a JSON number.
+const DIGITS_OF_A_CITY: u32 = 11;
 /// The size of one write to [`LOADING`], in bytes. Two of them exceed the limit of a document.
-const LOAD_BYTES: usize = 600_000;
+pub(crate) const LOAD_BYTES: usize = 600_000;
 /// The share of writes that are based on an older version of the document.
 const BASED: f64 = 0.4;
 /// The chance that a write which may be a heavy one is one.
 const LOADED: f64 = 0.3;
+/// The share of the writes at a linked cluster that wait for a majority.
+const WAITING: f64 = 0.3;
 /// The chance that a writer begins a write in a tick.
 const CHANCE: f64 = 0.006;
 /// Each linked cluster has this many numbers for its writes.
@@ -46,11 +58,12 @@ const WRITES_OF_A_CITY_MAX: u64 = 5_000;
 
 /// All documents that edges write to.
 pub(crate) fn documents() -> impl Iterator<Item = Address> {
-    let collections = [GROWING, LOADING, CHANGING, COUNTING, COLLECTING];
-    collections.into_iter().flat_map(|collection| (0..KEYS).map(move |key| address(collection, key)))
+    let keys = |collection| if collection == COUNTING { COUNTERS } else { KEYS };
+    let collections = [GROWING, LOADING, CHANGING, COUNTING, COLLECTING, STRICT];
+    collections.into_iter().flat_map(move |collection| (0..keys(collection)).map(move |key| address(collection, key)))
 }
 
-fn address(collection: &str, key: usize) -> Address {
+pub(crate) fn address(collection: &str, key: usize) -> Address {
     Address {
         collection: collection.parse().expect("it is a valid name"),
         key: format!("key-{key}").parse().expect("it is a valid key"),
@@ -62,11 +75,11 @@ pub(crate) struct Writers {
     /// The number of the last write. It makes each written field unique.
     number: u64,
     stored: Arc<Mutex<Vec<StoredWrite>>>,
-    /// How often each counter was to be incremented.
-    asked: BTreeMap<String, usize>,
-    may_be_restored: bool,
-    /// Whether two writes can be too long together. Linked clusters would hold such a document back for good.
-    loads: bool,
+    /// The writes that a majority of the linked clusters has confirmed since the last loss of a cluster.
+    confirmed: Arc<Mutex<BTreeSet<StoredWrite>>>,
+    /// The digits of each counter that no increment has used yet.
+    digits: [Range<u32>; COUNTERS],
+    is_linked: bool,
     /// Edges that were restarted on another folder. They may hide a write until the core has told apart what each
     /// folder wrote, so their writes are checked only at the end of the world.
     anew: BTreeSet<Origin>,
@@ -76,15 +89,15 @@ pub(crate) struct Writers {
 
 impl Writers {
     /// `city` is the number of the cluster among linked ones.
-    pub(crate) fn new(seed: u64, may_be_restored: bool, city: Option<usize>) -> Self {
-        let random = StdRng::seed_from_u64(seed);
+    pub(crate) fn new(seed: u64, city: Option<u32>) -> Self {
+        let (first, end) = city.map_or((0, 3), |city| (city, city + 1));
         Self {
-            random,
-            number: city.unwrap_or(0) as u64 * WRITES_OF_A_CITY_MAX,
-            loads: city.is_none(),
+            random: StdRng::seed_from_u64(seed),
+            number: u64::from(first) * WRITES_OF_A_CITY_MAX,
             stored: Arc::default(),
-            asked: BTreeMap::new(),
-            may_be_restored,
+            confirmed: Arc::default(),
+            digits: std::array::from_fn(|_| first * DIGITS_OF_A_CITY..end * DIGITS_OF_A_CITY),
+            is_linked: city.is_some(),
             anew: BTreeSet::new(),
             busy: Arc::default(),
         }
@@ -96,14 +109,17 @@ impl Writers {
         self.stored.lock().clone()
     }
 
-    /// How often each counter was to be incremented, whether that was answered or not.
-    pub(crate) fn asked(&self) -> BTreeMap<String, usize> {
-        self.asked.clone()
+    /// Forgets the writes of the core's clients that none of the nodes shows which are left after a loss. Those that a majority
+    /// has confirmed must survive it.
+    pub(crate) fn forget_at_core(&self, left: &[Shown]) {
+        let confirmed = self.confirmed.lock();
+        let must_survive = |write: &StoredWrite| write.by.is_some() || confirmed.contains(write);
+        self.stored.lock().retain(|write| must_survive(write) || left.iter().any(|shown| shows(shown, write)));
     }
 
-    /// Forgets the writes of the core's clients that none of the nodes shows which are left after a loss.
-    pub(crate) fn forget_at_core(&self, left: &[Shown]) {
-        self.stored.lock().retain(|write| write.by.is_some() || left.iter().any(|shown| shows(shown, write)));
+    /// A cluster was lost. With the next one, a majority of three would be gone.
+    pub(crate) fn forget_confirmations(&self) {
+        self.confirmed.lock().clear();
     }
 
     /// Notes that an edge was restarted on another folder. Its earlier writes come back from the core, so only the end
@@ -118,7 +134,7 @@ impl Writers {
     pub(crate) fn ask(&mut self, edges: &[EdgeMachine], nodes: &[Machine]) {
         for machine in edges {
             let Some(edge) = machine.edge().filter(|_| self.random.random_bool(CHANCE)) else { continue };
-            let planned = self.draw(machine.replica.as_str(), true);
+            let planned = self.draw(machine.replica.as_str(), false);
             let (edge, all) = (edge.clone(), Arc::clone(&self.stored));
             let by = Some(machine.replica.clone()).filter(|edge| !machine.has_twin && !self.anew.contains(edge));
             let busy = Arc::clone(&self.busy);
@@ -132,11 +148,15 @@ impl Writers {
         }
         let machine = &nodes[self.random.random_range(0..nodes.len())];
         let Some(services) = machine.services().filter(|_| !machine.is_paused()) else { return };
-        let planned = self.draw("core", !self.may_be_restored);
-        let all = Arc::clone(&self.stored);
-        let busy = Arc::clone(&self.busy);
+        let (planned, waits) = (self.draw("core", self.is_linked), self.is_linked && self.random.random_bool(WAITING));
+        let (all, confirmed, busy) = (Arc::clone(&self.stored), Arc::clone(&self.confirmed), Arc::clone(&self.busy));
         machine.spawn(async move {
-            carry_out(&services.documents, planned, None, &all).await;
+            let documents = [planned.at.clone()];
+            let waits = waits && services.links.check_majority(&documents).await.is_ok();
+            let stored = carry_out(&services.documents, planned, None, &all).await;
+            if waits && services.links.await_majority(&documents).await.is_ok() {
+                confirmed.lock().extend(stored);
+            }
             drop(busy);
         });
     }
@@ -161,44 +181,48 @@ impl Writers {
         }
     }
 
-    /// Draws a random write, and notes what it adds if no later write undoes that. `counts` allows increments. Where a
-    /// restore may lose some of them they are not allowed, since nothing tells whose increment was lost.
-    fn draw(&mut self, who: &str, counts: bool) -> Planned {
+    /// Draws a random write, and notes what it adds if no later write undoes that.
+    fn draw(&mut self, who: &str, may_be_strict: bool) -> Planned {
         self.number += 1;
         let (number, key) = (self.number, self.random.random_range(0..KEYS));
         let part = format!("{who}-{number}");
         let based = self.random.random_bool(BASED).then(|| Duration::from_millis(self.random.random_range(0..3_000)));
         let (at, write, added) = match self.random.random_range(0..12) {
+            0 | 1 if may_be_strict => {
+                let patch = Write::Patch(json!({ &part: number }));
+                return Planned::new(address(STRICT, key), Want::Write(patch), Some(Added::Part(part)), None);
+            }
             0..4 => (address(GROWING, key), Want::Write(Write::Patch(json!({ &part: number }))), Added::Part(part)),
             4 | 5 => {
                 let letter = letter(number);
                 (address(GROWING, key), Want::Letter(letter, self.random.random()), Added::Letter(letter))
             }
-            6 if counts => (address(COUNTING, key), Want::Write(Write::Operation(json!({ "inc": 1 }))), Added::One),
+            6 | 9 if let Some((at, by)) = self.increment() => {
+                let increment = Write::Operation(json!({ "inc": by }));
+                return Planned::new(at, Want::Write(increment), Some(Added::Increment(by)), None);
+            }
             7 => {
                 let add = Write::Operation(json!({ "add": part }));
-                return self.planned(address(COLLECTING, key), Want::Write(add), Some(Added::Part(part)), None);
+                return Planned::new(address(COLLECTING, key), Want::Write(add), Some(Added::Part(part)), None);
             }
-            8 if self.loads && self.random.random_bool(LOADED) => {
+            // Linked clusters would hold a document with two loads back for good.
+            8 if !self.is_linked && self.random.random_bool(LOADED) => {
                 let load = Write::Patch(json!({ &part: "x".repeat(LOAD_BYTES) }));
                 (address(LOADING, key), Want::Write(load), Added::Part(part))
             }
             _ => {
                 let (at, write) = self.change(key, number);
                 let based = based.filter(|_| at.collection.as_str() == CHANGING);
-                return self.planned(at, Want::Write(write), None, based);
+                return Planned::new(at, Want::Write(write), None, based);
             }
         };
-        let based = based.filter(|_| added != Added::One);
-        self.planned(at, write, Some(added), based)
+        Planned::new(at, write, Some(added), based)
     }
 
-    fn planned(&mut self, at: Address, want: Want, added: Option<Added>, based: Option<Duration>) -> Planned {
-        let document = format!("{}/{}", at.collection, at.key);
-        if added == Some(Added::One) {
-            *self.asked.entry(document.clone()).or_default() += 1;
-        }
-        Planned { at, want, based, added: added.map(|added| (document, added)) }
+    /// A random counter, and an amount that nobody else adds to it. `None` if none is left.
+    fn increment(&mut self) -> Option<(Address, u64)> {
+        let key = self.random.random_range(0..COUNTERS);
+        Some((address(COUNTING, key), COUNTER_BASE.pow(self.digits[key].next()?)))
     }
 
     /// A random write that later writes may undo.
@@ -223,7 +247,14 @@ struct Planned {
     want: Want,
     /// How long before the write the writer has read the document. The write is based on the version of that time.
     based: Option<Duration>,
-    added: Option<(String, Added)>,
+    /// What the write adds, if no later write undoes that.
+    added: Option<Added>,
+}
+
+impl Planned {
+    const fn new(at: Address, want: Want, added: Option<Added>, based: Option<Duration>) -> Self {
+        Self { at, want, based, added }
+    }
 }
 
 enum Want {
@@ -233,7 +264,12 @@ enum Want {
 }
 
 /// Makes a write and records it once it is answered. A write that was refused or not answered may have happened or not.
-async fn carry_out(replica: &impl Documents, planned: Planned, by: Option<Origin>, all: &Mutex<Vec<StoredWrite>>) {
+async fn carry_out(
+    replica: &impl Documents,
+    planned: Planned,
+    by: Option<Origin>,
+    all: &Mutex<Vec<StoredWrite>>,
+) -> Option<StoredWrite> {
     let Planned { at, want, based, added } = planned;
     let read = match (&want, based) {
         (Want::Write(_), None) => None,
@@ -252,11 +288,10 @@ async fn carry_out(replica: &impl Documents, planned: Planned, by: Option<Origin
         tokio::time::sleep(pause).await;
     }
     let base = based.and(read).map(|read| read.stamp.etag);
-    if let (Ok(_), Some((document, added))) =
-        (replica.write(at, WriteRequest { base, ..WriteRequest::new(write) }).await, added)
-    {
-        all.lock().push(StoredWrite { by, document, added });
-    }
+    replica.write(at.clone(), WriteRequest { base, ..WriteRequest::new(write) }).await.ok()?;
+    let stored = StoredWrite { by, document: super::name(&at), added: added? };
+    all.lock().push(stored.clone());
+    Some(stored)
 }
 
 /// A letter that no other write inserts and that occurs in no name.
@@ -281,11 +316,11 @@ pub(crate) fn added_letters(key: &DocumentKey, document: &View, seen: Option<&Vi
     new.map(|letter| (format!("{GROWING}/{key}"), Added::Letter(letter))).collect()
 }
 
-/// What a stranded change would have added: the document, and the field, item or letter.
+/// What a stranded change would have added: the document, and the field, item, letter or increment.
 pub(crate) fn added(key: &DocumentKey, fields: &[u8]) -> Vec<(String, Added)> {
     let fields = serde_json::from_slice::<BTreeMap<String, Value>>(fields).unwrap_or_default();
     let added = fields.into_iter().map(|(name, value)| match (&*name, value) {
-        ("inc", _) => (format!("{COUNTING}/{key}"), Added::One),
+        ("inc", by) => (format!("{COUNTING}/{key}"), Added::Increment(by.as_u64().unwrap_or_default())),
         ("add", Value::String(item)) => (format!("{COLLECTING}/{key}"), Added::Part(item)),
         ("splice", splices) => {
             let letter = splices.pointer("/0/insert").and_then(Value::as_str).and_then(|text| text.chars().next());

@@ -1,13 +1,20 @@
 //! A world with two or three linked clusters of one or three nodes. Each cluster has edges, and all faults of a cluster that is
 //! alone. The lines between them are cut, lossy or one-sided. In half of the worlds, the clusters have documents before they
-//! are linked.
+//! are linked. In one of three, the change feeds are so short that a cut line ends in a comparison.
 //!
 //! In two worlds of three, there are also losses, in any order: edges move to other clusters, one cluster is recovered from an
-//! older copy of a folder, and one is lost and removed.
+//! older copy of a folder, and one is lost and removed. The cluster is often cut off from the others at that time. In some worlds
+//! without losses, two clusters never reach each other.
 //!
-//! At the end, all nodes and edges of all clusters must show the same documents. Each stored write must be in them once, or
-//! be stranded, unless only the clients of a lost cluster had seen it. Then no cluster may make a new version.
+//! At the end, all nodes and edges of all clusters must show the same documents, and all clusters must have the same version
+//! vectors. Each stored write must be in them once, or be stranded. A write may be gone only if a lost cluster had taken it from
+//! a client, no other cluster had it, and no majority had confirmed it. Then no cluster may make a new version.
+//!
+//! [`scenarios`] has the sequences of events that random faults rarely produce.
 
+pub mod scenarios;
+
+use std::collections::BTreeMap;
 use std::iter::once;
 use std::time::Duration;
 
@@ -19,11 +26,14 @@ use skerry_api::bodies::NewLink;
 use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
 use skerry_host::links::LinkOptions;
+use skerry_host::node::Node;
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::catalog::links::LinkStep;
 use skerry_host::shard::keys::head;
 use skerry_host::shard::read;
+use skerry_model::engine::{Version, state};
 use skerry_model::env::Clock as _;
+use skerry_model::request::Address;
 use skerry_model::{ClusterId, VersionId};
 
 use super::faults::FaultKind;
@@ -37,8 +47,12 @@ use crate::cities::CITIES;
 
 /// The longest time between two losses, in microseconds.
 const BETWEEN_US_MAX: u64 = 4_000_000;
+/// How long a cluster is cut off at a loss at most, in microseconds.
+const CUT_OFF_US_MAX: u64 = 10_000_000;
 /// How long the clusters must make no new version at the end. In this time, each one pulls each shard at least twice.
 const STILL_FOR: Duration = Duration::from_secs(5);
+/// The same in one world of ten. It includes the work that nodes do only once a minute.
+const LONG_STILL_FOR: Duration = Duration::from_secs(61);
 
 /// The place of a cluster among linked ones.
 #[derive(Debug, Clone)]
@@ -46,6 +60,9 @@ pub struct City {
     pub(super) number: usize,
     /// Whether any cluster of the world may lose writes.
     pub(super) has_losses: bool,
+    /// How many times rarer than usual the faults of nodes and edges are. With the usual ones, few writes cross a link between
+    /// two losses.
+    pub(super) rarity: u64,
     lines: Lines,
 }
 
@@ -73,26 +90,21 @@ enum Loss {
 pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
     let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
-    let lines = Lines::new(random.random(), count);
-    let mut city = |number| {
+    let has_short_feeds = random.random_ratio(1, 3);
+    let mut draw = |_| {
         let (nodes, edges) = ([1, 3][random.random_range(0..2)], random.random_range(1..=2));
-        let city = Some(City { number, has_losses, lines: lines.clone() });
         let mut alone = Setup { archived: None, restored: None, transactions: false, ..Setup::of(random.random()) };
         if has_past {
             // Two documents that have begun different epochs before the link cannot be merged.
             alone.retention.renewal = Retention::default().renewal;
         }
-        World::new(&Setup { nodes, spares: 0, edges, city, ..alone })
+        if has_short_feeds {
+            alone.retention.rejoin_window = Duration::from_millis(random.random_range(1_000..5_000));
+        }
+        Setup { nodes, spares: 0, edges, ..alone }
     };
-    let mut world = city(0);
-    world.linked = (1..count).map(|number| (city(number), None)).collect();
-    let mut cities = Cities { world, storm: None, ids: Vec::new(), lines, random };
-    let result = cities.live(has_past, has_losses).map_err(|what| {
-        once(what).chain(cities.world.cities().map(World::describe_links)).collect::<Vec<_>>().join("\n")
-    });
-    result
-        .map(|()| cities.report())
-        .map_err(|what| Box::new(Failure { seed, at_ms: cities.world.now_us / 1_000, what }))
+    let setups = (0..count).map(&mut draw).collect();
+    Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses))
 }
 
 /// All clusters of a world. One of them is in front: only its methods can let time pass.
@@ -106,16 +118,31 @@ struct Cities {
 }
 
 impl Cities {
-    fn live(&mut self, has_past: bool, has_losses: bool) -> Result<(), String> {
-        self.with_each(|cities| {
+    fn new(setups: Vec<Setup>, has_losses: bool, mut random: StdRng) -> Self {
+        let lines = Lines::new(random.random(), setups.len());
+        let rarity = [1, 10][random.random_range(0..2)];
+        let mut worlds = setups.into_iter().enumerate().map(|(number, setup)| {
+            World::new(&Setup { city: Some(City { number, has_losses, rarity, lines: lines.clone() }), ..setup })
+        });
+        let mut world = worlds.next().expect("a world has a cluster");
+        world.linked = worlds.map(|other| (other, None)).collect();
+        Self { world, storm: None, ids: Vec::new(), lines, random }
+    }
+
+    /// Founds the clusters, and lets them live.
+    fn run(mut self, seed: u64, live: impl FnOnce(&mut Self) -> Result<(), String>) -> Result<Report, Box<Failure>> {
+        let founded = self.with_each(|cities| {
             cities.world.start_all();
             cities.world.found()
-        })?;
-        if has_past {
-            self.begin_storms()?;
-            self.endure(BETWEEN_US_MAX)?;
-            self.heal()?;
-        }
+        });
+        founded.and_then(|()| live(&mut self)).map(|()| self.report()).map_err(|what| {
+            let what = once(what).chain(self.world.cities().map(World::describe_links)).collect::<Vec<_>>().join("\n");
+            Box::new(Failure { seed, at_ms: self.world.now_us / 1_000, what })
+        })
+    }
+
+    /// Links all other clusters with the one in front.
+    fn link(&mut self) -> Result<(), String> {
         let urls: Vec<_> = self.world.plan.founders.iter().map(|(_, address)| address.http.clone()).collect();
         for _ in 0..self.world.linked.len() {
             self.turn();
@@ -126,6 +153,19 @@ impl Cities {
         let id =
             |city: &World| city.machines.iter().find_map(|machine| Some(machine.node()?.peers().founding().cluster));
         self.ids = self.world.cities().map(id).collect::<Option<_>>().ok_or("a cluster has no node")?;
+        Ok(())
+    }
+
+    fn live(&mut self, has_past: bool, has_losses: bool) -> Result<(), String> {
+        if !has_losses && self.random.random_bool(0.5) {
+            self.lines.cut(1, 2, u64::MAX);
+        }
+        if has_past {
+            self.begin_storms()?;
+            self.endure(BETWEEN_US_MAX)?;
+            self.heal()?;
+        }
+        self.link()?;
         self.begin_storms()?;
         let mut losses =
             if has_losses { vec![Loss::Move, Loss::Move, Loss::Restore, Loss::Removal] } else { Vec::new() };
@@ -139,7 +179,8 @@ impl Cities {
         self.world.rest()?;
         // The histories of a restored cluster were checked before the loss.
         self.world.cities().filter(|city| !city.was_restored()).try_for_each(World::check_histories)?;
-        self.world.check_still()
+        self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;
+        self.world.check_version_vectors()
     }
 
     /// Brings the next cluster that is not lost to the front.
@@ -192,6 +233,11 @@ impl Cities {
 
     fn suffer(&mut self, loss: Loss) -> Result<(), String> {
         (0..self.random.random_range(0..3)).for_each(|_| self.turn());
+        if !matches!(loss, Loss::Restore) {
+            let mut others = self.world.linked.iter().map(|(city, _)| city);
+            others.find(|city| !city.is_lost()).into_iter().for_each(|next| next.perhaps_cut_off(&mut self.random));
+            self.endure(BETWEEN_US_MAX / 2)?;
+        }
         let Self { world, storm, random, .. } = self;
         match loss {
             Loss::Move => {
@@ -202,7 +248,8 @@ impl Cities {
                 Ok(())
             }
             Loss::Restore => {
-                let restored = Restored { at_rest: false, ..Restored::draw(random, BETWEEN_US_MAX) };
+                let restored =
+                    Restored { at_rest: false, until_copied_us: 0, ..Restored::draw(random, 2 * BETWEEN_US_MAX) };
                 world.lose_and_restore(storm.as_mut().expect("the faults have begun"), &restored)
             }
             Loss::Removal if world.linked.len() > 1 => self.remove_one(),
@@ -267,6 +314,13 @@ impl World {
         Ok(())
     }
 
+    /// In one case of two, cuts a linked cluster off from the others for a while.
+    pub(super) fn perhaps_cut_off(&self, random: &mut StdRng) {
+        if let Some(City { lines, number, .. }) = self.city.as_ref().filter(|_| random.random_bool(0.5)) {
+            lines.cut_off(*number, self.now_us + random.random_range(0..CUT_OFF_US_MAX));
+        }
+    }
+
     fn was_restored(&self) -> bool {
         self.faults.of(FaultKind::Restore) > 0
     }
@@ -305,6 +359,7 @@ impl World {
         let left: Vec<_> = others.flat_map(Self::shown_by_voters).map(|(_, shown)| shown).chain(restored).collect();
         let has_lost = |city: &&Self| city.is_lost() || city.was_restored();
         self.cities().filter(has_lost).for_each(|city| city.edges.forget_at_core(&left));
+        self.cities().for_each(|city| city.edges.forget_confirmations());
     }
 
     fn link(&mut self, urls: &[String]) -> Result<(), String> {
@@ -326,17 +381,32 @@ impl World {
     }
 
     /// Checks that the clusters have come to rest.
-    fn check_still(&mut self) -> Result<(), String> {
+    fn check_still(&mut self, time: Duration) -> Result<(), String> {
         // Equal views can still lack a change that has no effect.
         self.pass(STILL_FOR / 2)?;
         let before = self.newest_versions();
-        self.pass(STILL_FOR)?;
+        self.pass(time)?;
         let after = self.newest_versions();
         if before == after {
             Ok(())
         } else {
             Err(format!("the clusters still make versions: {before:?}, then {after:?}"))
         }
+    }
+
+    fn check_version_vectors(&self) -> Result<(), String> {
+        let leaders = self.cities().filter_map(|city| city.machines[city.leader()?].node());
+        let all: Vec<_> =
+            leaders.map(|node| version_vectors(&node)).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+        let differing = all.windows(2).find_map(|pair| {
+            let at = pair[0].keys().chain(pair[1].keys()).find(|at| pair[0].get(at) != pair[1].get(at))?;
+            Some(format!(
+                "the clusters have different versions of {at}: {:?} and {:?}",
+                pair[0].get(at),
+                pair[1].get(at)
+            ))
+        });
+        differing.map_or(Ok(()), Err)
     }
 
     /// The newest version in each shard of each cluster, except in the collections of its own clients.
@@ -351,4 +421,23 @@ impl World {
         });
         newest.collect()
     }
+}
+
+/// What each shared document of a node has seen, also each deleted one.
+fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, read::Error> {
+    let mut vectors = BTreeMap::new();
+    for shard in node.shards() {
+        let (catalog, rows) = (shard.state.catalog(), shard.state.store());
+        for (id, key, head) in read::heads(&rows, &head::all(), usize::MAX)? {
+            let Some((name, _)) = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some()) else {
+                continue;
+            };
+            let vector = match read::newest_state(&rows, id, &key, &head)? {
+                Some(newest) => state::version_in(&newest.state).ok(),
+                None => read::version(&rows, id, &key, head.version)?.version.seen,
+            };
+            vectors.insert(Address { collection: name.clone(), key }, vector);
+        }
+    }
+    Ok(vectors)
 }

@@ -1,0 +1,243 @@
+//! Sequences of events among linked clusters that random faults rarely produce. Each cluster has one node and one edge, and
+//! only the scenario writes. The seed decides the numbers of shards and the delays.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+use skerry_api::documents::Documents as _;
+use skerry_api::wait::LinkedClusters as _;
+use skerry_host::documents::sweep::Retention;
+use skerry_host::limits::{LINK_CONTACT, MAJORITY_TIMEOUT};
+use skerry_model::engine::Write;
+use skerry_model::problem::Problem;
+use skerry_model::request::{Address, WriteRequest};
+
+use super::super::edges::{CHANGING, COUNTING, GROWING, LOAD_BYTES, STRICT, TEXT, address};
+use super::super::faults::Flaw;
+use super::super::{COMPARE_EVERY, Failure, Report, Setup, TICK};
+use super::Cities;
+
+const BERLIN: usize = 0;
+const MUNICH: usize = 1;
+/// The checkers notice if a document has it twice.
+const LETTER: char = 'ß';
+/// How long old versions and entries of the change feed are kept.
+const KEPT_FOR: Duration = Duration::from_secs(3);
+/// Long enough for a mended line to be used again, and for old entries to leave the change feed.
+const A_WHILE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy)]
+pub enum Scenario {
+    /// A cluster that is cut off from the two others confirms no write. These two do.
+    Minority,
+    /// A restored cluster is cut off at first. The writes of its clients and its edge all count once.
+    Restore,
+    /// An edge moves while its old cluster is cut off. Its increment counts once.
+    Move,
+    /// A write to a held document is not confirmed.
+    HeldWrite,
+    /// The change of an edge comes back to a restored cluster in a document that is held at first. It counts once.
+    HeldAfterRestore,
+    /// A restored home loses none of the strict writes that another cluster has.
+    StrictAfterRestore,
+    /// A document stays deleted, although the other cluster was away for longer than the change feed reaches back.
+    DeletedLongAgo,
+    /// A conflict between two clusters is settled once.
+    Conflict,
+}
+
+impl Scenario {
+    /// # Errors
+    /// The first check that failed.
+    pub fn run(self, seed: u64) -> Result<Report, Box<Failure>> {
+        let mut random = StdRng::seed_from_u64(seed);
+        let retention =
+            Retention { history: KEPT_FOR, read: KEPT_FOR, rejoin_window: KEPT_FOR, ..Retention::default() };
+        let setup = |_| {
+            let small = Setup::small(random.random(), 1, Flaw::None);
+            Setup { shards: random.random_range(1..=3), edges: 1, retention, ..small }
+        };
+        let setups = (0..if matches!(self, Self::Minority) { 3 } else { 2 }).map(setup).collect();
+        Cities::new(setups, true, random).run(seed, |cities| {
+            cities.link()?;
+            match self {
+                Self::Minority => cities.minority(),
+                Self::Restore => cities.restore(),
+                Self::Move => cities.move_edge(),
+                Self::HeldWrite => cities.held_write(),
+                Self::HeldAfterRestore => cities.held_after_restore(),
+                Self::StrictAfterRestore => cities.strict_after_restore(),
+                Self::DeletedLongAgo => cities.deleted_long_ago(),
+                Self::Conflict => cities.conflict(),
+            }?;
+            cities.world.rest()?;
+            cities.world.check_version_vectors()
+        })
+    }
+}
+
+impl Cities {
+    fn minority(&mut self) -> Result<(), String> {
+        let at = address(GROWING, 0);
+        self.world.pass(A_WHILE)?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.pass(LINK_CONTACT + COMPARE_EVERY)?;
+        check(!self.is_confirmed(BERLIN, &at, json!({ "berlin": 1 }))?, "one of three clusters has confirmed a write")?;
+        check(self.is_confirmed(MUNICH, &at, json!({ "munich": 1 }))?, "two of three clusters confirm no write")?;
+        self.lines.mend();
+        Ok(())
+    }
+
+    fn restore(&mut self) -> Result<(), String> {
+        let (at, copy) = (address(COUNTING, 0), self.world.machines[0].disk.copy());
+        self.world.edges.write(at.clone(), increment(1));
+        self.world.edges.write(address(GROWING, 0), insert_letter());
+        // The lost log is longer than the restored one will become.
+        (0..27).try_for_each(|_| self.must_write(BERLIN, &at, increment(3)))?;
+        self.world.rest()?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.recover_from(copy, self.random.fork())?;
+        self.must_write(BERLIN, &at, increment(9))?;
+        self.world.pass(2 * A_WHILE)?;
+        self.lines.mend();
+        self.check_count(&at, 1 + 27 * 3 + 9)
+    }
+
+    fn move_edge(&mut self) -> Result<(), String> {
+        let at = address(COUNTING, 0);
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.edges.write(at.clone(), increment(1));
+        self.world.pass(A_WHILE)?;
+        self.world.edges.move_one(&mut self.world.linked[0].0.edges);
+        self.world.pass(A_WHILE)?;
+        self.lines.mend();
+        self.check_count(&at, 1)
+    }
+
+    fn held_write(&mut self) -> Result<(), String> {
+        let at = address(GROWING, 0);
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.patch(BERLIN, &at, json!({ "berlin": load() }))?;
+        self.patch(MUNICH, &at, json!({ "munich": load() }))?;
+        self.lines.mend();
+        self.world.pass(A_WHILE)?;
+        check(!self.is_confirmed(BERLIN, &at, json!({ "held": 1 }))?, "a write to a held document was confirmed")?;
+        check(self.is_confirmed(BERLIN, &at, json!({ "berlin": null }))?, "the shortened document is still held")
+    }
+
+    fn held_after_restore(&mut self) -> Result<(), String> {
+        let (at, copy) = (address(GROWING, 0), self.world.machines[0].disk.copy());
+        self.patch(BERLIN, &at, json!({ "lost": load() }))?;
+        self.world.rest()?;
+        self.world.edges.write(at.clone(), insert_letter());
+        self.world.pass(A_WHILE)?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.recover_from(copy, self.random.fork())?;
+        self.patch(BERLIN, &at, json!({ "new": load() }))?;
+        self.lines.mend();
+        self.world.pass(2 * A_WHILE)?;
+        self.patch(BERLIN, &at, json!({ "new": null }))?;
+        check(self.at_rest(&at)?.contains(LETTER), "the edge's letter is gone")
+    }
+
+    fn strict_after_restore(&mut self) -> Result<(), String> {
+        let (at, copy) = (address(STRICT, 0), self.world.machines[0].disk.copy());
+        check(self.is_confirmed(BERLIN, &at, json!({ "before": 1 }))?, "a strict write is not confirmed")?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.recover_from(copy, self.random.fork())?;
+        let is_written = self.write(BERLIN, &at, Write::Patch(json!({ "after": 1 })), false)?.is_ok();
+        self.lines.mend();
+        let view = self.at_rest(&at)?;
+        check(view.contains("before") && view.contains("after") == is_written, "a strict write is gone")
+    }
+
+    fn deleted_long_ago(&mut self) -> Result<(), String> {
+        let at = address(CHANGING, 0);
+        self.patch(BERLIN, &at, json!({ "old": 1 }))?;
+        self.world.rest()?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.must_write(BERLIN, &at, Write::Delete)?;
+        self.world.pass(A_WHILE)?;
+        self.lines.mend();
+        check(self.at_rest(&at)?.is_empty(), "a deleted document is back")
+    }
+
+    fn conflict(&mut self) -> Result<(), String> {
+        let at = address(CHANGING, 0);
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.patch(MUNICH, &at, json!({ "left": "munich" }))?;
+        self.patch(BERLIN, &at, json!({ "left": "berlin" }))?;
+        self.lines.mend();
+        let (end, mut versions) = (self.world.now() + A_WHILE, BTreeSet::new());
+        while self.world.now() < end {
+            versions.insert(self.world.newest_versions().into_iter().take(self.world.plan.shards.into()).max());
+            self.world.pass(TICK)?;
+        }
+        // One version is Berlin's write. The other one has Munich's write and the settlement.
+        check(versions.len() == 2, &format!("Berlin has made {} versions", versions.len()))
+    }
+
+    /// Waits until all replicas show the same, and returns a document. It is empty if it does not exist.
+    fn at_rest(&mut self, at: &Address) -> Result<String, String> {
+        // Clusters can show the same by chance, before they have exchanged their changes.
+        self.world.pass(A_WHILE)?;
+        self.world.rest()?;
+        let view = self.world.shown().pop().and_then(|(_, mut shown)| shown.remove(&at.to_string())?);
+        Ok(view.map(|(view, _)| String::from_utf8_lossy(&view).into_owned()).unwrap_or_default())
+    }
+
+    fn check_count(&mut self, at: &Address, value: u64) -> Result<(), String> {
+        let view = self.at_rest(at)?;
+        let expected = json!({ "value": value }).to_string();
+        check(view == expected, &format!("the counter shows {view}, not {value}"))
+    }
+
+    fn patch(&mut self, city: usize, at: &Address, patch: Value) -> Result<(), String> {
+        self.must_write(city, at, Write::Patch(patch))
+    }
+
+    fn must_write(&mut self, city: usize, at: &Address, write: Write) -> Result<(), String> {
+        self.write(city, at, write, false)?.map_err(|problem| problem.to_string())
+    }
+
+    /// Patches a document with `wait=clusters`.
+    fn is_confirmed(&mut self, city: usize, at: &Address, patch: Value) -> Result<bool, String> {
+        Ok(self.write(city, at, Write::Patch(patch), true)?.is_ok())
+    }
+
+    /// Brings a cluster to the front, and returns its answer to a write.
+    fn write(&mut self, city: usize, at: &Address, write: Write, waits: bool) -> Result<Result<(), Problem>, String> {
+        while self.world.city.as_ref().is_some_and(|front| front.number != city) {
+            self.turn();
+        }
+        let documents = [at.clone()];
+        let answer = self.world.call(0, 2 * MAJORITY_TIMEOUT, |services| async move {
+            if waits {
+                services.links.check_majority(&documents).await?;
+            }
+            services.documents.write(documents[0].clone(), WriteRequest::new(write)).await?;
+            if waits { services.links.await_majority(&documents).await } else { Ok(()) }
+        });
+        answer?.ok_or_else(|| format!("a write to {at} got no answer"))
+    }
+}
+
+fn increment(by: u64) -> Write {
+    Write::Operation(json!({ "inc": by }))
+}
+
+fn insert_letter() -> Write {
+    Write::Operation(json!({ "splice": [{ "path": format!("/{TEXT}"), "at": 0, "insert": LETTER }] }))
+}
+
+/// Two of these are too long for one document.
+fn load() -> String {
+    "x".repeat(LOAD_BYTES)
+}
+
+fn check(is_right: bool, wrong: &str) -> Result<(), String> {
+    is_right.then_some(()).ok_or_else(|| wrong.to_owned())
+}

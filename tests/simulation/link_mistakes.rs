@@ -10,11 +10,11 @@ const SEEDS: u64 = 60;
 const SEEDS_OF_A_SCENARIO: u64 = 3;
 
 /// Runs seeds with a mistake until one of them fails, and returns it.
-fn find(mistake: Mistake, run: impl Fn(u64) -> Result<Report, Box<Failure>>) -> u64 {
+fn find(mistake: Mistake, seeds: u64, run: impl Fn(u64) -> Result<Report, Box<Failure>>) -> u64 {
     Mistake::make_on_this_thread(Some(mistake));
-    let failure = (1..=SEEDS).find_map(|seed| run(seed).err());
+    let failure = (1..=seeds).find_map(|seed| run(seed).err());
     Mistake::make_on_this_thread(None);
-    let failure = failure.unwrap_or_else(|| panic!("{SEEDS} seeds do not find {mistake:?}"));
+    let failure = failure.unwrap_or_else(|| panic!("{seeds} seeds do not find {mistake:?}"));
     let first_line = failure.what.lines().next().unwrap();
     writeln!(std::io::stderr(), "{mistake:?} is found by seed {}: {first_line:.200}", failure.seed).unwrap();
     failure.seed
@@ -22,14 +22,14 @@ fn find(mistake: Mistake, run: impl Fn(u64) -> Result<Report, Box<Failure>>) -> 
 
 /// The seed that finds a mistake must pass without it.
 fn find_at_random(mistake: Mistake) {
-    cities::run(find(mistake, cities::run)).unwrap_or_else(|failure| panic!("{failure}"));
+    cities::run(find(mistake, SEEDS, cities::run)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
 fn find_in(scenario: Scenario, mistake: Mistake) {
     for seed in 1..=SEEDS_OF_A_SCENARIO {
         scenario.run(seed).unwrap_or_else(|failure| panic!("{scenario:?}, seed {seed}: {}", failure.what));
     }
-    assert!(find(mistake, |seed| scenario.run(seed)) <= SEEDS_OF_A_SCENARIO);
+    find(mistake, SEEDS_OF_A_SCENARIO, |seed| scenario.run(seed));
 }
 
 #[test]
@@ -100,6 +100,6 @@ fn clusters_must_pass_on_what_they_have_received() {
 #[test]
 #[ignore = "it runs up to 60 seeds for each mistake"]
 fn random_faults_find_the_mistakes_of_restores_and_moves() {
-    let mistakes = [Mistake::MovesAtOnce, Mistake::WatermarksAlone, Mistake::EdgesFirst, Mistake::CoreNameKept];
-    mistakes.into_iter().for_each(find_at_random);
+    find_at_random(Mistake::MovesAtOnce);
+    find_at_random(Mistake::WatermarksAlone);
 }

@@ -41,7 +41,7 @@ use super::lines::Lines;
 use super::machine::Machine;
 use super::restore::Restored;
 use super::storm::Storm;
-use super::{Failure, Report, Setup, World};
+use super::{Failure, HEAL_US_MAX, Report, Setup, TICK_US, World};
 use crate::checkers::Shown;
 use crate::cities::CITIES;
 
@@ -172,6 +172,7 @@ impl Cities {
         losses.shuffle(&mut self.random);
         self.endure(if has_losses { BETWEEN_US_MAX } else { 4 * BETWEEN_US_MAX })?;
         for loss in losses {
+            self.await_members()?;
             self.suffer(loss)?;
             self.endure(BETWEEN_US_MAX)?;
         }
@@ -218,6 +219,18 @@ impl Cities {
     fn endure(&mut self, most_us: u64) -> Result<(), String> {
         let storm = self.storm.as_mut().expect("the faults have begun");
         self.world.endure(storm, self.random.random_range(0..most_us))
+    }
+
+    /// Lets faults happen until all clusters have heard of each other. If the cluster that has introduced two others is lost
+    /// before that, an operator must link them.
+    fn await_members(&mut self) -> Result<(), String> {
+        let (end, count) = (self.world.now_us + HEAL_US_MAX, self.ids.len());
+        let knows_all = |node: Node| node.shards()[0].state.catalog().links.members.len() == count;
+        let lacks_some = |city: &World| !city.machines.iter().filter_map(Machine::node).any(knows_all);
+        while self.world.now_us < end && self.world.cities().filter(|city| !city.is_lost()).any(lacks_some) {
+            self.world.endure(self.storm.as_mut().expect("the faults have begun"), TICK_US)?;
+        }
+        Ok(())
     }
 
     fn heal(&mut self) -> Result<(), String> {

@@ -92,9 +92,14 @@ impl Cities {
     }
 
     fn restore(&mut self) -> Result<(), String> {
-        let (at, copy) = (address(COUNTING, 0), self.world.machines[0].disk.copy());
+        let (at, text) = (address(COUNTING, 0), address(GROWING, 0));
+        self.patch(BERLIN, &text, json!({ "kept": 1 }))?;
+        let copy = self.world.machines[0].disk.copy();
         self.world.edges.write(at.clone(), increment(1));
-        self.world.edges.write(address(GROWING, 0), insert_letter());
+        // The edge builds on a change that the restore loses, so it cannot send the same bytes again.
+        self.patch(BERLIN, &text, json!({ "lost": 1 }))?;
+        self.world.rest()?;
+        self.world.edges.write(text, insert_letter());
         // The lost log is longer than the restored one will become.
         (0..27).try_for_each(|_| self.must_write(BERLIN, &at, increment(3)))?;
         self.world.rest()?;

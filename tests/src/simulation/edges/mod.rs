@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use skerry_api::access::Principal;
-use skerry_api::documents::Documents as _;
 use skerry_channel::frame;
 use skerry_channel::message::Push;
 use skerry_channel::push::receiver::Watermark;

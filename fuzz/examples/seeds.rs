@@ -1,5 +1,6 @@
 //! Writes the seeds in corpus/: `cargo run --example seeds`. Files with other names are kept.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;
 
@@ -15,16 +16,18 @@ use skerry_channel::change::{Chain, ChainMark, Change};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
 use skerry_channel::frame;
 use skerry_channel::message::{
-    Answer, Batch, Catalog, Collection, Document, Hello, MergeState, OLDEST_PROTOCOL, Pull, Pulled, Push, Pushed, Refusal,
-    Request, SequenceRuns, Verdict, Welcome,
+    Answer, Batch, Catalog, Collection, Document, Hello, MergeState, OLDEST_PROTOCOL, Pull, Pulled, Push, Pushed,
+    Refusal, Request, SequenceRuns, Verdict, Welcome,
 };
 use skerry_channel::pull::{Cursor, Position};
-use skerry_channel::subscription::{Entry, Subscription};
 use skerry_channel::rights::Rights;
+use skerry_channel::subscription::{Entry, Subscription};
 use skerry_channel::token::Token;
 use skerry_fuzz::answers::{self, Choice};
 use skerry_fuzz::credentials;
 use skerry_fuzz::ingress::{Kind, LINK, Subject, author, write};
+use skerry_host::links::message as link;
+use skerry_host::shard::catalog::CatalogStep;
 use skerry_model::document::View;
 use skerry_model::engine::{Delta, Version, Write};
 use skerry_model::policy::{Policy, World};
@@ -45,6 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("frames", frames()?),
         ("clients", clients()?),
         ("credentials", credentials()),
+        ("links", links()?),
     ];
     for (target, seeds) in targets {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
@@ -54,6 +58,26 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(())
+}
+
+fn links() -> Result<Seeds, Box<dyn Error>> {
+    let (name, policy, text) = ("items".parse()?, Policy::Json, vec!["/notes".to_owned()]);
+    let step =
+        CatalogStep::CreateCollection { name, policy, template: None, text, settle: false, inbox: None, local: false };
+    let catalog = skerry_fuzz::links::begun(2).after(&step).for_clusters();
+    let (mut reply, mut alone) = (vec![0], vec![1]);
+    ciborium::into_writer(&catalog, &mut alone)?;
+    let answer = link::Answer {
+        version: CatalogVersion::new(2),
+        catalog: Some(catalog),
+        births: BTreeMap::new(),
+        documents: Vec::new(),
+        reach: link::Reach::Documents(0),
+    };
+    let body = link::ReplyBody::Answer(Box::new(answer));
+    ciborium::into_writer(&link::Reply { received_ms: 1, sent_ms: 2, body }, &mut reply)?;
+    let deltas = deltas()?.into_iter().map(|(name, delta)| (name, [vec![2], delta].concat()));
+    Ok([("reply", reply), ("catalog", alone)].into_iter().chain(deltas).collect())
 }
 
 fn credentials() -> Seeds {
@@ -348,7 +372,14 @@ fn requests() -> Result<[Request; 3], Box<dyn Error>> {
         takes_patches: false,
         report: None,
     };
-    let hello = Hello { protocol: OLDEST_PROTOCOL, replica, incarnation: INCARNATION, timeline: Some(TIMELINE), secret: None, cluster: None };
+    let hello = Hello {
+        protocol: OLDEST_PROTOCOL,
+        replica,
+        incarnation: INCARNATION,
+        timeline: Some(TIMELINE),
+        secret: None,
+        cluster: None,
+    };
     Ok([Request::Push(push), Request::Hello(hello), Request::Pull(pull)])
 }
 
@@ -367,6 +398,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         settle: true,
         inbox: None,
         birth: None,
+        is_local: false,
     };
     let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
     let cursor = |position| Cursor {
@@ -384,7 +416,12 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         plugin: None,
         conflicts: 1,
         fallback: Some("it trapped".to_owned()),
-        merge: Some(MergeState { saved: None, patches: Vec::new(), deltas: vec![Delta(Bytes::from_static(b"delta"))], seen: Some(Version::default()) }),
+        merge: Some(MergeState {
+            saved: None,
+            patches: Vec::new(),
+            deltas: vec![Delta(Bytes::from_static(b"delta"))],
+            seen: Some(Version::default()),
+        }),
         withheld: None,
     };
     let batch = Batch {
@@ -409,7 +446,11 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
             may: Rights::all(),
         }),
         Answer::Pushed(Pushed::Judged { mark, verdicts, published: None }),
-        Answer::Pushed(Pushed::Elsewhere { incarnation: Some(INCARNATION), mark: Some(mark), runs: SequenceRuns::default() }),
+        Answer::Pushed(Pushed::Elsewhere {
+            incarnation: Some(INCARNATION),
+            mark: Some(mark),
+            runs: SequenceRuns::default(),
+        }),
         Answer::Pushed(Pushed::Fork { incarnation: INCARNATION, runs: SequenceRuns::default() }),
         Answer::Pulled(Pulled {
             batches: vec![batch],

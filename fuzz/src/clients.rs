@@ -6,9 +6,9 @@ use automerge::sync::{ChunkList, Message, MessageVersion};
 use ciborium::Value;
 use serde_json::json;
 use skerry_channel::automerge::FromClient;
+use skerry_model::Epoch;
 use skerry_model::engine::json::sync::{ClientMessage, Peer};
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
-use skerry_model::Epoch;
 use skerry_model::engine::{Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::Chooser;
 

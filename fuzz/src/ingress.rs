@@ -77,10 +77,19 @@ pub fn let_caught_panics_pass() {
 /// If a refused delta changes a document, if a document with a merged delta cannot be saved, loaded and sent to others,
 /// or if the panic of a library is not caught.
 pub fn check(data: &[u8]) {
+    check_with(data, Subject::offer);
+}
+
+/// Like [`check`], for a delta of a linked cluster.
+pub(crate) fn check_linked(data: &[u8]) {
+    check_with(data, Subject::offer_linked);
+}
+
+fn check_with(data: &[u8], offer: fn(&Subject, &Delta)) {
     let Some((kind, rest)) = data.split_first() else { return };
     let kind = usize::from(*kind) % KINDS.len();
     let delta = if KINDS[kind] == Kind::Parts { assembled(rest) } else { Delta(rest.to_vec().into()) };
-    let offered = catch_unwind(AssertUnwindSafe(|| SUBJECTS.with(|subjects| subjects[kind].offer(&delta))));
+    let offered = catch_unwind(AssertUnwindSafe(|| SUBJECTS.with(|subjects| offer(&subjects[kind], &delta))));
     if let Err(panic) = offered {
         eprintln!("the last panic of a library, caught or not: {}", CAUGHT.take());
         resume_unwind(panic);
@@ -112,6 +121,21 @@ impl Subject {
             match taken {
                 Err(_) => assert_eq!((document.version(), document.save()), (before.version(), before.save())),
                 Ok(given) => self.check_taken(delta, before.as_ref(), document.as_mut(), &given),
+            }
+        }
+    }
+
+    fn offer_linked(&self, delta: &Delta) {
+        let deltas = std::slice::from_ref(delta);
+        for before in &self.documents {
+            let mut document = before.scratch();
+            match within_memory(MEMORY_BYTES_MAX, || document.merge_linked(deltas)) {
+                Err(_) | Ok(None) => assert_eq!(document.version(), before.version()),
+                Ok(Some(_)) => {
+                    let loaded = within_memory(MEMORY_BYTES_MAX, || self.engine.load(&document.save()));
+                    assert_eq!(Shown::of(loaded.expect("what is stored can be read").as_ref()), Shown::of(&*document));
+                    assert!(matches!(document.merge_linked(deltas), Ok(None)), "it would circulate for ever");
+                }
             }
         }
     }

@@ -9,6 +9,7 @@ mod contract;
 pub mod credentials;
 pub mod frames;
 pub mod ingress;
+pub mod links;
 
 use std::alloc::System;
 

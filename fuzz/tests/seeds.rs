@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use skerry_fuzz::{answers, clients, component, conflicts, credentials, frames, ingress};
+use skerry_fuzz::{answers, clients, component, conflicts, credentials, frames, ingress, links};
 
 /// Memory is counted for the whole process, so only one target may run at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -56,4 +56,10 @@ fn credentials_hold() {
 fn clients_hold() {
     ingress::let_caught_panics_pass();
     check("clients", clients::check);
+}
+
+#[test]
+fn links_hold() {
+    ingress::let_caught_panics_pass();
+    check("links", links::check);
 }

@@ -51,7 +51,7 @@ const BETWEEN_US_MAX: u64 = 4_000_000;
 const CUT_OFF_US_MAX: u64 = 10_000_000;
 /// How long the clusters must make no new version at the end. In this time, each one pulls each shard at least twice.
 const STILL_FOR: Duration = Duration::from_secs(5);
-/// The same in one world of ten. It includes the work that nodes do only once a minute.
+/// Replaces [`STILL_FOR`] in one world of ten, so that nodes also do the work that is due once a minute.
 const LONG_STILL_FOR: Duration = Duration::from_secs(61);
 
 /// The place of a cluster among linked ones.

@@ -31,7 +31,7 @@ const A_WHILE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy)]
 pub enum Scenario {
-    /// A cluster that is cut off from the two others confirms no write. These two do.
+    /// A cluster that is cut off from the two others confirms no write. The two other clusters confirm writes.
     Minority,
     /// A restored cluster is cut off at first. The writes of its clients and its edge all count once.
     Restore,

@@ -109,15 +109,16 @@ impl Writers {
         self.stored.lock().clone()
     }
 
-    /// Forgets the writes of the core's clients that none of the nodes shows which are left after a loss. Those that a majority
-    /// has confirmed must survive it.
+    /// After the loss of a cluster, forgets the writes of the core's clients that no remaining node shows. A write that a
+    /// majority has confirmed must survive the loss, so it is still expected.
     pub(crate) fn forget_at_core(&self, left: &[Shown]) {
         let confirmed = self.confirmed.lock();
         let must_survive = |write: &StoredWrite| write.by.is_some() || confirmed.contains(write);
         self.stored.lock().retain(|write| must_survive(write) || left.iter().any(|shown| shows(shown, write)));
     }
 
-    /// A cluster was lost. With the next one, a majority of three would be gone.
+    /// Called after the loss of a cluster. A confirmed write need not survive a second loss, because two of three clusters are
+    /// a majority.
     pub(crate) fn forget_confirmations(&self) {
         self.confirmed.lock().clear();
     }

@@ -33,6 +33,8 @@ use skerry_guest::{Context, MergePolicy, Value, json, name_of};
 const INTEGER_MAX: u64 = (1 << 53) - 1;
 /// The largest length of a replica's name, in characters.
 const REPLICA_CHARS_MAX: usize = 64;
+/// How many hexadecimal digits of its cluster's id a replica's id contains.
+const CLUSTER_DIGITS: usize = 8;
 
 /// Divides the rights to take from the counter among the replicas.
 pub struct BoundedCounter;
@@ -117,16 +119,9 @@ impl Counter {
                 "{name} holds the rights to {own} of {total}, too few for {n}: another replica may give it some"
             )),
             Operation::Give(Give { to, .. }) if to == holder(id) => Err(format!("{name} holds its rights already")),
-            Operation::Give(Give { to, .. }) if !is_replica(to) => Err(format!("{to:?} is no replica's id")),
             _ => Ok(()),
         }
     }
-}
-
-fn is_replica(id: &str) -> bool {
-    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_' | '-');
-    let (name, cluster) = id.split_once('@').unwrap_or((id, "0"));
-    [name, cluster].iter().all(|part| (1..=REPLICA_CHARS_MAX).contains(&part.len()) && part.chars().all(plain))
 }
 
 /// The id under which a replica holds rights. After a restore the core has another id, `core@CLUSTER.TIMELINE`, but the same
@@ -137,8 +132,20 @@ fn holder(id: &str) -> &str {
 }
 
 /// The id that the replica `by` means. A name alone is that of a replica in the same cluster.
-fn meant(to: String, by: &str) -> String {
-    if to.contains('@') { to } else { to + &holder(by)[name_of(by).len()..] }
+fn meant(to: &str, by: &str) -> Result<String, String> {
+    let (name, to) = (name_of(to), holder(to));
+    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_' | '-');
+    if !(1..=REPLICA_CHARS_MAX).contains(&name.len()) || !name.chars().all(plain) {
+        return Err(format!("{to:?} is no replica's id"));
+    }
+    let is_digit = |c: char| matches!(c, '0'..='9' | 'a'..='f');
+    match to.split_once('@') {
+        None => Ok(name.to_owned() + &holder(by)[name_of(by).len()..]),
+        Some((_, cluster)) if cluster.len() == CLUSTER_DIGITS && cluster.chars().all(is_digit) => Ok(to.to_owned()),
+        Some(_) => Err(format!(
+            "{to:?} is no replica's id: after the @, write the first {CLUSTER_DIGITS} digits of the cluster's id"
+        )),
+    }
 }
 
 /// Returns the nearest integer that a document can hold.
@@ -154,7 +161,7 @@ impl MergePolicy for BoundedCounter {
     fn apply(counter: &mut Counter, operation: Operation, context: &Context) -> Result<(), String> {
         let Context { origin, incarnation, .. } = context;
         let operation = match operation {
-            Operation::Give(Give { to, n }) => Operation::Give(Give { to: meant(to, origin), n }),
+            Operation::Give(Give { to, n }) => Operation::Give(Give { to: meant(&to, origin)?, n }),
             operation => operation,
         };
         counter.check(&operation, origin)?;
@@ -266,6 +273,15 @@ mod tests {
         assert_eq!(BoundedCounter::view(&counter), json!({ "value": 10, "rights": rights }));
     }
 
+    #[test]
+    fn rights_reach_the_core_of_another_cluster_on_any_timeline() {
+        let (mut counter, till) = (Counter::default(), ("till-1@2f6bd1c0", 1));
+        operate(&mut counter, till, json!({ "add": 3 })).unwrap();
+        operate(&mut counter, till, give("core@ed1e2de1", 1)).unwrap();
+        operate(&mut counter, till, give("core@ed1e2de1.00000001", 2)).unwrap();
+        operate(&mut counter, ("core@ed1e2de1.00000002", 1), json!({ "take": 3 })).unwrap();
+    }
+
     /// Three replicas make operations and merge in a random order. The tally counts the operations of all replicas.
     #[test]
     fn no_order_of_events_brings_the_counter_below_zero() {
@@ -328,6 +344,8 @@ mod tests {
             (json!({ "add": -1 }), "-1"),
             (give("a", 1), "a holds its rights already"),
             (give("Till 2", 1), r#""Till 2" is no replica's id"#),
+            (give("core@munich", 1), "the first 8 digits of the cluster's id"),
+            (give("core@2f6bd1c0ed1e2de1", 1), "the first 8 digits of the cluster's id"),
         ];
         for (operation, expected) in cases {
             let refused = operate(&mut counter, ("a", 1), operation).unwrap_err();

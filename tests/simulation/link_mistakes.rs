@@ -25,41 +25,44 @@ fn find_at_random(mistake: Mistake) {
     cities::run(find(mistake, SEEDS, cities::run)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
-fn find_in(scenario: Scenario, mistake: Mistake) {
+/// The scenario must pass, and fail with each of the mistakes.
+fn find_in(scenario: Scenario, mistakes: &[Mistake]) {
     for seed in 1..=SEEDS_OF_A_SCENARIO {
         scenario.run(seed).unwrap_or_else(|failure| panic!("{scenario:?}, seed {seed}: {}", failure.what));
     }
-    find(mistake, SEEDS_OF_A_SCENARIO, |seed| scenario.run(seed));
+    for &mistake in mistakes {
+        find(mistake, SEEDS_OF_A_SCENARIO, |seed| scenario.run(seed));
+    }
 }
 
 #[test]
 fn clusters_that_are_away_count_in_the_total() {
-    find_in(Scenario::Minority, Mistake::MajorityOfReachable);
+    find_in(Scenario::Minority, &[Mistake::MajorityOfReachable]);
 }
 
 #[test]
 fn a_held_document_is_not_confirmed() {
-    find_in(Scenario::HeldWrite, Mistake::HeldCounted);
+    find_in(Scenario::HeldWrite, &[Mistake::HeldCounted]);
 }
 
 #[test]
 fn edges_must_wait_for_held_documents() {
-    find_in(Scenario::HeldAfterRestore, Mistake::HeldLookedUp);
+    find_in(Scenario::HeldAfterRestore, &[Mistake::HeldLookedUp]);
 }
 
 #[test]
 fn strict_writes_must_wait_for_a_restored_cluster() {
-    find_in(Scenario::StrictAfterRestore, Mistake::StrictFirst);
+    find_in(Scenario::StrictAfterRestore, &[Mistake::StrictFirst]);
 }
 
 #[test]
 fn shared_documents_must_keep_their_tombstones() {
-    find_in(Scenario::DeletedLongAgo, Mistake::DeletesForgotten);
+    find_in(Scenario::DeletedLongAgo, &[Mistake::DeletesForgotten]);
 }
 
 #[test]
 fn only_the_home_may_settle() {
-    find_in(Scenario::Conflict, Mistake::AllSettle);
+    find_in(Scenario::Conflict, &[Mistake::AllSettle]);
 }
 
 #[test]
@@ -68,28 +71,16 @@ fn each_core_needs_its_own_name() {
 }
 
 #[test]
-fn a_restored_core_needs_a_new_name() {
-    find_in(Scenario::Restore, Mistake::CoreNameKept);
-}
-
-#[test]
-fn a_restore_must_begin_a_comparison() {
-    find_in(Scenario::Restore, Mistake::CursorsKept);
-}
-
-#[test]
-fn edges_must_wait_for_a_restored_cluster() {
-    find_in(Scenario::Restore, Mistake::EdgesFirst);
-}
-
-#[test]
-fn edges_must_ask_what_the_documents_contain() {
-    find_in(Scenario::Restore, Mistake::WatermarksAlone);
+fn a_restore_needs_all_its_rules() {
+    find_in(
+        Scenario::Restore,
+        &[Mistake::CoreNameKept, Mistake::CursorsKept, Mistake::EdgesFirst, Mistake::WatermarksAlone],
+    );
 }
 
 #[test]
 fn a_move_must_wait_for_the_old_cluster() {
-    find_in(Scenario::Move, Mistake::MovesAtOnce);
+    find_in(Scenario::Move, &[Mistake::MovesAtOnce]);
 }
 
 #[test]

@@ -164,11 +164,8 @@ impl DocumentService {
 /// after a restore never means a change from before the restore.
 fn core_author(cluster: ClusterId, timeline: Timeline) -> Author {
     let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes(*timeline.as_bytes()) };
-    let (no_cluster, no_timeline) = (ClusterId::from_bytes([0; 16]), Timeline::from_bytes([0; 16]));
-    let writer = match Mistake::made() {
-        Some(Mistake::OneCoreName) => Writer::core(no_cluster, no_timeline),
-        Some(Mistake::CoreNameKept) => Writer::core(cluster, no_timeline),
-        _ => Writer::core(cluster, timeline),
-    };
-    Author::new(writer, &incarnation)
+    let (is_one_name, is_name_kept) = (Mistake::OneCoreName.is_made(), Mistake::CoreNameKept.is_made());
+    let cluster = if is_one_name { ClusterId::from_bytes([0; 16]) } else { cluster };
+    let timeline = if is_one_name || is_name_kept { Timeline::from_bytes([0; 16]) } else { timeline };
+    Author::new(Writer::core(cluster, timeline), &incarnation)
 }

@@ -51,10 +51,6 @@ impl Mistake {
         MADE.set(mistake);
     }
 
-    pub(crate) fn made() -> Option<Self> {
-        MADE.get()
-    }
-
     pub(crate) fn is_made(self) -> bool {
         MADE.get() == Some(self)
     }

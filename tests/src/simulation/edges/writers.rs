@@ -188,10 +188,10 @@ impl Writers {
         let (number, key) = (self.number, self.random.random_range(0..KEYS));
         let part = format!("{who}-{number}");
         let based = self.random.random_bool(BASED).then(|| Duration::from_millis(self.random.random_range(0..3_000)));
-        let (at, write, added) = match self.random.random_range(0..12) {
+        let (at, want, added) = match self.random.random_range(0..12) {
             0 | 1 if may_be_strict => {
-                let patch = Write::Patch(json!({ &part: number }));
-                return Planned::new(address(STRICT, key), Want::Write(patch), Some(Added::Part(part)), None);
+                let want = Want::Write(Write::Patch(json!({ &part: number })));
+                return Planned { at: address(STRICT, key), want, based: None, added: Some(Added::Part(part)) };
             }
             0..4 => (address(GROWING, key), Want::Write(Write::Patch(json!({ &part: number }))), Added::Part(part)),
             4 | 5 => {
@@ -199,12 +199,12 @@ impl Writers {
                 (address(GROWING, key), Want::Letter(letter, self.random.random()), Added::Letter(letter))
             }
             6 | 9 if let Some((at, by)) = self.increment() => {
-                let increment = Write::Operation(json!({ "inc": by }));
-                return Planned::new(at, Want::Write(increment), Some(Added::Increment(by)), None);
+                let want = Want::Write(Write::Operation(json!({ "inc": by })));
+                return Planned { at, want, based: None, added: Some(Added::Increment(by)) };
             }
             7 => {
-                let add = Write::Operation(json!({ "add": part }));
-                return Planned::new(address(COLLECTING, key), Want::Write(add), Some(Added::Part(part)), None);
+                let want = Want::Write(Write::Operation(json!({ "add": part })));
+                return Planned { at: address(COLLECTING, key), want, based: None, added: Some(Added::Part(part)) };
             }
             // Linked clusters would hold a document with two loads back for good.
             8 if !self.is_linked && self.random.random_bool(LOADED) => {
@@ -214,10 +214,10 @@ impl Writers {
             _ => {
                 let (at, write) = self.change(key, number);
                 let based = based.filter(|_| at.collection.as_str() == CHANGING);
-                return Planned::new(at, Want::Write(write), None, based);
+                return Planned { at, want: Want::Write(write), based, added: None };
             }
         };
-        Planned::new(at, write, Some(added), based)
+        Planned { at, want, based, added: Some(added) }
     }
 
     /// A random counter, and an amount that nobody else adds to it. `None` if none is left.
@@ -250,12 +250,6 @@ struct Planned {
     based: Option<Duration>,
     /// What the write adds, if no later write undoes that.
     added: Option<Added>,
-}
-
-impl Planned {
-    const fn new(at: Address, want: Want, added: Option<Added>, based: Option<Duration>) -> Self {
-        Self { at, want, based, added }
-    }
 }
 
 enum Want {

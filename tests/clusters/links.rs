@@ -1,5 +1,7 @@
 //! Linked clusters: both directions, homes, plugins, held documents, restores, removals, bad input, and the list of replicas.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use skerry_runtime::standard::{MULTI_VALUE, STOCK};
 use skerry_tests::cities::{Line, Mesh, city, replica, until_listed};
@@ -308,6 +310,33 @@ fn a_copy_from_the_archive_is_not_linked() {
 }
 
 #[test]
+fn both_sides_of_a_new_link_count_all_clusters_before_the_first_pull() {
+    let mesh = Mesh::start(BINARIES, 2, 1);
+    let [paris, lyon] = ["paris", "lyon"].map(|name| city(BINARIES, name, 1, 1));
+    link(&lyon, &paris.url(0));
+    let line = Line::delayed(&mesh.url(0), Duration::from_millis(500));
+    link(&paris, &line.url());
+    line.cut();
+    assert_eq!(replica(&paris.url(0), "munich")["kind"], "cluster");
+    assert_eq!(replica(&mesh.url(0), "lyon")["kind"], "cluster");
+}
+
+#[test]
+fn two_clusters_with_one_name_are_called_after_their_ids() {
+    let mesh = Mesh::start(BINARIES, 3, 1);
+    let (berlin, id) = (&mesh.cities[0], replica(&mesh.url(0), "munich")["link"]["id"].clone());
+    mesh.cut_off(&[1]);
+    mesh.cities[1..].iter().for_each(|city| drop(city.cli(&["cluster", "name", "bonn"]).unwrap()));
+    mesh.heal();
+    let munich = format!("cluster-{:.8}", id.as_str().unwrap());
+    let said = until("the name from the id", || berlin.cli(&["replica", "show", &munich]).ok());
+    assert!(said.contains("two clusters are called bonn"), "{said}");
+    berlin.cli(&["replica", "remove", "bonn"]).unwrap_err();
+    berlin.cli(&["replica", "remove", &munich]).unwrap();
+    assert_ne!(until_listed(&mesh.url(0), "bonn", "current")["link"]["id"], id);
+}
+
+#[test]
 fn a_lost_cluster_is_removed_and_its_collections_get_a_new_home() {
     let mesh = Mesh::start(BINARIES, 3, 1);
     let [berlin, munich, hamburg] = [0, 1, 2].map(|city| &mesh.cities[city]);
@@ -401,6 +430,8 @@ fn edges_and_clusters_are_paused_compared_and_removed() {
     until("munich to be paused", || {
         Some(replica(&mesh.url(1), "berlin")).filter(|it| it.to_string().contains("has paused"))
     });
+    let said = mesh.cities[1].cli(&["replica", "resume", "berlin"]).unwrap();
+    assert!(said.contains("had not paused"), "{said}");
     let refused = berlin.cli(&["put", "items", "safe", "{}", "--wait", "clusters"]).unwrap_err();
     assert!(refused.contains("nothing was written"), "{refused}");
     ["shop", "munich", "safe"].iter().for_each(|key| assert_eq!(read(&url, "items", key), None));

@@ -74,6 +74,11 @@ impl Pair {
         self.clusters[1].cli(&["replica", "resume", NAMES[0]]).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(meanwhile);
+            // To count the lag takes processor time, so first wait for the last document.
+            for &side in sides {
+                let last = self.at(1 - side, "load", &format!("{side}-{}", DOCUMENTS - 1));
+                until("the last document", || (http(&last, "GET", None).ok()?.0 == 200).then_some(()));
+            }
             self.until_equal();
             began.elapsed()
         })

@@ -15,7 +15,8 @@ use skerry_model::{ClusterId, PublicKey};
 use super::AccessService;
 use crate::shard::catalog::links::{Links, OwnCluster};
 
-pub(crate) const NOT_LINKED: &str = "the sender is not linked with this cluster, or was removed: run `skerry replica link`, after a removal with --again";
+pub(crate) const NOT_LINKED: &str =
+    "the two clusters are not linked, or the link was removed: run `skerry replica link`, after a removal with --again";
 const PREFIX: &str = "skerry_link_";
 const PURPOSE: &str = "skerry access, key of a linked cluster";
 

@@ -99,7 +99,9 @@ impl Replica {
             Self::Pause { name } => {
                 (name, ReplicaCommand::Pause, format!("paused {name}: `skerry replica resume {name}` ends that"))
             }
-            Self::Resume { name } => (name, ReplicaCommand::Resume, format!("resumed {name}")),
+            Self::Resume { name } => {
+                (name, ReplicaCommand::Resume, resumed(&patiently("asking", client.replica(name)).await?))
+            }
             Self::Recopy { name } => (
                 name,
                 ReplicaCommand::Recopy,
@@ -114,6 +116,15 @@ impl Replica {
         };
         patiently("changing", client.steer_replica(name, command)).await?;
         Ok(output.line(&done)?)
+    }
+}
+
+/// What `resume` says about a replica, given its state before the command.
+fn resumed(bodies::Replica { name, kind, state, .. }: &bodies::Replica) -> String {
+    if *kind == ReplicaKind::Cluster && *state != bodies::ReplicaState::Paused {
+        format!("this cluster had not paused the link: `skerry replica show {name}` says whether {name} has")
+    } else {
+        format!("resumed {name}")
     }
 }
 
@@ -175,10 +186,11 @@ fn table(replicas: &[bodies::Replica]) -> Table {
         "VERSION",
     ]);
     for replica in replicas {
+        let counted = |changes| if changes == 1 { "1 change".to_owned() } else { format!("{changes} changes") };
         let behind = match (replica.lag_ms.map(|lag| lag / 1_000), replica.lag_changes) {
-            (Some(seconds), Some(changes @ 1..)) => format!("{seconds} s, {changes} changes"),
+            (Some(seconds), Some(changes @ 1..)) => format!("{seconds} s, {}", counted(changes)),
             (Some(seconds), _) => format!("{seconds} s"),
-            (None, changes) => or_dash(changes.map(|changes| format!("{changes} changes"))),
+            (None, changes) => or_dash(changes.map(counted)),
         };
         let report = replica.report.as_ref();
         table.row([

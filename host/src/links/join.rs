@@ -1,8 +1,9 @@
 //! Links two clusters, and the commands that change a link.
 //!
 //! The cluster that gets the command first asks the other one for its [`Introduction`], and checks that the two fit together.
-//! Until then nothing has changed. Then the other cluster logs the link, and at last this one. If the command fails half-way,
-//! it can be repeated. All further clusters hear of the new member through the shared catalog.
+//! Until then nothing has changed. Then the other cluster logs the link, and at last this one. Each logs all members of the other
+//! side in one step, so that they count for a majority at once. If the command fails half-way, it can be repeated. All further
+//! clusters hear of the new members through the shared catalog.
 
 use skerry_api::bodies::NewLink;
 use skerry_api::client::base_url;
@@ -15,7 +16,7 @@ use super::wire::{Connection, Target};
 use super::{LinkService, malformed};
 use crate::limits::{AUTHORITY_BYTES_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX};
 use crate::shard::catalog::links::{self, Error, LinkStep, OwnCluster, Route};
-use crate::shard::catalog::shared::{Introduction, Member, Sharing};
+use crate::shard::catalog::shared::{Introduction, Member, Members, Sharing};
 use crate::shard::catalog::{Catalog, CatalogStep};
 use crate::shard::format::Format;
 
@@ -39,23 +40,23 @@ impl LinkService {
         let route = Route { urls, authority, given_ms: self.node.clock().now_ms() };
         check_new(&catalog, (&own, &theirs), &route, again)?;
         let replaced = catalog.check_link(&own, &theirs)?;
-        let member = Box::new(linked(self.begin().await?, theirs.catalog.members.get(&own.cluster)));
-        let theirs = self.ask_introduction(&connection, Call::Join { to: theirs.cluster, member }).await?;
-        self.step(LinkStep::Ended(replaced)).await?;
-        // This cluster may have removed the others while it was cut off. That must not reach them now.
-        for (id, member) in
-            theirs.catalog.members.into_iter().filter(|(id, member)| *id != own.cluster && member.is_linked())
-        {
-            let is_removed = catalog.links.members.get(&id).is_some_and(|known| !known.is_linked());
-            if id == theirs.cluster || (again && is_removed) {
-                let given_ms = member.description.routes.get(&own.cluster).map_or(0, |theirs| theirs.saturating_add(1));
-                self.step(LinkStep::Member(id, Box::new(linked(member, catalog.links.members.get(&id))))).await?;
-                if id == theirs.cluster {
-                    self.step(LinkStep::Route(id, Route { given_ms: given_ms.max(route.given_ms), ..route.clone() }))
-                        .await?;
-                }
+        let mut members = own.catalog.members;
+        members.retain(|_, member| member.is_linked());
+        members.insert(own.cluster, linked(self.begin().await?, theirs.catalog.members.get(&own.cluster)));
+        let joined = self.ask_introduction(&connection, Call::Join { to: theirs.cluster, members }).await;
+        let theirs = joined.map_err(|problem| match problem.kind {
+            ProblemKind::Unavailable => {
+                let detail =
+                    format!("{} may have stored the link, but has not answered: repeat the command", route.urls[0]);
+                Problem::unavailable(Outcome::Unknown, detail)
             }
-        }
+            _ => problem,
+        })?;
+        self.step(LinkStep::Ended(replaced)).await?;
+        let routes = &theirs.catalog.members[&theirs.cluster].description.routes;
+        let given_ms = routes.get(&own.cluster).map_or(0, |theirs| theirs.saturating_add(1)).max(route.given_ms);
+        let members = self.joining(&catalog, theirs.cluster, theirs.catalog.members, again);
+        self.step(LinkStep::Join { members, route: Some((theirs.cluster, Route { given_ms, ..route })) }).await?;
         self.describe().await?;
         Ok(theirs.cluster)
     }
@@ -116,13 +117,25 @@ impl LinkService {
         self.describe().await
     }
 
-    /// Links a cluster that has asked for it.
-    pub(super) async fn admit(&self, cluster: ClusterId, member: Member) -> Result<Introduction, Problem> {
+    /// The members that this cluster logs when it is linked with `other`: that one, and the linked ones that it does not know.
+    /// With `again`, also those that it has removed while it was cut off. That removal must not reach them.
+    fn joining(&self, catalog: &Catalog, other: ClusterId, theirs: Members, again: bool) -> Members {
+        let joins = |(id, member): (ClusterId, Member)| {
+            let known = catalog.links.members.get(&id);
+            let is_new = member.is_linked() && known.is_none_or(|known| again && !known.is_linked());
+            (id != self.own_id() && (id == other || is_new)).then(|| (id, linked(member, known)))
+        };
+        theirs.into_iter().filter_map(joins).collect()
+    }
+
+    /// Links a cluster that has asked for it, and the clusters that are linked with that one.
+    pub(super) async fn admit(&self, cluster: ClusterId, members: Members) -> Result<Introduction, Problem> {
         let (catalog, _) = self.introduce().await?;
-        if cluster == self.own_id() || !member.is_linked() {
-            return Err(malformed("the cluster that wants to join has this cluster's id, or an even generation"));
+        let members = self.joining(&catalog, cluster, members, false);
+        if !members.contains_key(&cluster) {
+            return Err(malformed("the cluster that wants to join has this cluster's id, or does not describe itself"));
         }
-        let step = LinkStep::Member(cluster, Box::new(linked(member, catalog.links.members.get(&cluster))));
+        let step = LinkStep::Join { members, route: None };
         catalog.check_link_step(&step)?;
         self.begin().await?;
         self.step(step).await?;
@@ -184,7 +197,8 @@ fn check_new(
     let known = [own.catalog.members.get(&theirs.cluster), theirs.catalog.members.get(&own.cluster)];
     if known.iter().flatten().any(|member| !member.is_linked()) && !again {
         return refused(format!(
-            "the link with {name} was removed: use --again if its writes since then are wanted too"
+            "the link with {name} was removed: use --again to merge what both sides have written since, although changes of \
+             moved edges may count twice, and strict writes may be lost"
         ));
     }
     let has_key = |member: Option<&Member>, of: &Introduction| {

@@ -13,9 +13,9 @@ use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, Plugi
 
 use super::malformed;
 use crate::consensus::network::link::{Chunk, HeldPart, LinkedDocument};
-use crate::limits::{ARRIVING_EDGES_MAX, HELD_LISTED_MAX};
+use crate::limits::{ARRIVING_EDGES_MAX, HELD_LISTED_MAX, RELAYED_BYTES_MAX};
 use crate::shard::catalog::links::MovingEdge;
-use crate::shard::catalog::shared::{Birth, Introduction, Member, SharedCatalog};
+use crate::shard::catalog::shared::{Birth, Introduction, Members, SharedCatalog};
 use crate::shard::keys::link::{LinkCursor, Round};
 
 /// The version of this protocol. Two clusters must speak the same one.
@@ -32,8 +32,8 @@ pub struct Request {
 pub enum Call {
     /// Asks for an [`Introduction`], and changes nothing.
     Introduce,
-    /// Links the sender, which describes itself.
-    Join { to: ClusterId, member: Box<Member> },
+    /// Links the sender. `members` are the sender and the clusters that are linked with it.
+    Join { to: ClusterId, members: Members },
     /// All calls of a cluster that is linked.
     Linked {
         to: ClusterId,
@@ -212,10 +212,10 @@ impl Answer {
         }
     }
 
-    /// About how many bytes its documents take.
+    /// About how many bytes of its budget the source has spent on the documents. It reserves some for each one, however short.
     #[must_use]
     pub fn document_bytes(&self) -> usize {
-        self.documents.iter().map(LinkedDocument::approximate_bytes).sum()
+        self.documents.iter().map(|document| document.approximate_bytes().max(RELAYED_BYTES_MAX)).sum()
     }
 }
 

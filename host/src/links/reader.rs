@@ -161,7 +161,7 @@ impl LinkService {
                     merged.push((birth, document.clone()))
                 }
                 Admission::Hold if question.held.get(&document.collection) != Some(&HeldPart::Collection) => {
-                    let reason = "this cluster has not taken the collection, or has another one with its name";
+                    let reason = "the collection has not arrived, or two clusters have different ones with this name: then delete one";
                     update.hold((document.collection.clone(), None), reason, VersionId::ZERO);
                 }
                 Admission::Merge(_) | Admission::Hold | Admission::Drop => {}
@@ -228,7 +228,6 @@ impl LinkService {
         let (catalog, reader) = (self.catalog(), self.round(remote.cluster)?);
         self.check_shard(remote)?;
         let (_, link) = catalog.links.other(remote.cluster)?;
-        // The holds are read after the cursor. So they include all that were logged before it.
         let LinkProgress { step, cursor, caught_up, held, clashes, retry } = self.progress(remote)?;
         let rows = self.cursor_shard(remote).state.store();
         let is_due = (held > 0 || !clashes.is_empty())
@@ -248,6 +247,10 @@ impl LinkService {
         } else {
             BTreeMap::new()
         };
+        // The source takes the cursor as a confirmation, except for the holds. So both must be from the same step.
+        if self.progress(remote)?.step != step {
+            return self.question(remote, may_retry);
+        }
         let arriving = link.catch_up.as_ref().map(|catch_up| catch_up.arriving.clone()).unwrap_or_default();
         Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, arriving, wish })
     }

@@ -40,7 +40,7 @@ impl LinkService {
                 return Err(Problem::new(ProblemKind::Refused, detail));
             }
             Call::Introduce => ReplyBody::Introduction(Box::new(self.introduce().await?.1)),
-            Call::Join { member, .. } => ReplyBody::Introduction(Box::new(self.admit(from, *member).await?)),
+            Call::Join { members, .. } => ReplyBody::Introduction(Box::new(self.admit(from, members).await?)),
             Call::Linked { clock_ahead_ms, exchange, .. } => {
                 self.check_linked(from).await?;
                 if let Some(ahead_ms) = clock_ahead_ms {

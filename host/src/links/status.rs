@@ -76,7 +76,11 @@ impl LinkService {
             Some(lag_ms) if u128::from(lag_ms) > BEHIND_AFTER.as_millis() => ReplicaState::Behind,
             Some(_) => ReplicaState::Current,
         };
-        let advice = self.advice(catalog, id, (link, state), &report, &untaken);
+        let (name, mut advice) =
+            (catalog.links.name_of(id), self.advice(catalog, id, (link, state), &report, &untaken));
+        if name != other.name {
+            advice.push(format!("two clusters are called {}: rename one with `skerry cluster name`", other.name));
+        }
         let link = LinkBody {
             id,
             connects_to: if catalog.links.connects_to(id) { catalog.links.urls_of(id) } else { Vec::new() },
@@ -93,7 +97,7 @@ impl LinkService {
             release: Some(other.release.clone()),
             advice,
             link: Some(link),
-            ..Replica::new(other.name.clone(), ReplicaKind::Cluster, state)
+            ..Replica::new(name, ReplicaKind::Cluster, state)
         })
     }
 

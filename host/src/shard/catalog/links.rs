@@ -10,7 +10,7 @@ use skerry_model::{
     CatalogVersion, ClusterId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
 };
 
-use super::shared::{Birth, Description, End, Member, Shared, SharedCollection, Sharing};
+use super::shared::{Birth, Description, End, Member, Members, Shared, SharedCollection, Sharing};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin};
 use crate::limits::{
     ARRIVING_EDGES_MAX, AUTHORITY_BYTES_MAX, ENDED_COLLECTIONS_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX,
@@ -25,7 +25,7 @@ pub struct Links {
     /// `None` until this cluster is linked for the first time.
     pub own: Option<OwnCluster>,
     /// All clusters, also this one and those that were removed.
-    pub members: BTreeMap<ClusterId, Member>,
+    pub members: Members,
     /// The collections that were deleted, so that no cluster brings them back.
     pub ended: BTreeMap<Birth, End>,
     /// This cluster's own settings for each of the other members.
@@ -109,7 +109,11 @@ pub enum LinkStep {
     Begin(OwnCluster),
     /// Takes what is newer of a cluster's generation and description.
     Member(ClusterId, Box<Member>),
-    Route(ClusterId, Route),
+    /// An operator has linked these clusters. The cluster that got the command also has a route to one of them.
+    Join {
+        members: Members,
+        route: Option<(ClusterId, Route)>,
+    },
     /// Pauses the link with a cluster, or resumes it if `false`.
     Pause(ClusterId, bool),
     Recopy(ClusterId),
@@ -259,11 +263,16 @@ impl Links {
         named.max_by_key(|(_, member)| member.is_linked()).map(|(id, _)| *id)
     }
 
-    /// The name of a cluster. One without a name is called after its id.
+    /// The name of a cluster. One without a name is called after its id. So are other clusters that have the same name, which
+    /// can happen if they were named or linked at the same time.
     #[must_use]
     pub fn name_of(&self, cluster: ClusterId) -> Origin {
         let is_own = self.own.is_some_and(|own| own.cluster == cluster);
-        let described = || self.members.get(&cluster).map(|member| member.description.name.clone());
+        let has_namesake = |of: &Member| {
+            let is_namesake = |other: &Member| other.is_linked() && other.description.name == of.description.name;
+            of.is_linked() && self.members.iter().any(|(id, other)| *id != cluster && is_namesake(other))
+        };
+        let described = || Some(self.members.get(&cluster).filter(|it| !has_namesake(it))?.description.name.clone());
         let name = if is_own { self.name.clone() } else { described() };
         name.unwrap_or_else(|| Origin::new(format!("cluster-{cluster:.8}")).expect("hexadecimal digits are allowed"))
     }
@@ -407,6 +416,17 @@ impl Links {
         }
     }
 
+    fn check_join(&self, members: &Members, version: CatalogVersion) -> Result<(), Error> {
+        let mut joined = self.clone();
+        for (cluster, member) in members {
+            joined.check_member(*cluster, member)?;
+            joined.take_member(*cluster, member, version);
+            // It may have been removed in the meantime.
+            joined.other(*cluster)?;
+        }
+        Ok(())
+    }
+
     fn take_member(&mut self, cluster: ClusterId, member: &Member, version: CatalogVersion) {
         let was_linked = self.other(cluster).is_ok();
         let is_restoring = self.others().any(|(.., link)| link.catch_up.as_ref().is_some_and(|it| it.is_restore));
@@ -473,7 +493,7 @@ impl Catalog {
             LinkStep::Name(name) => links.name.as_ref() != Some(name),
             LinkStep::Begin(_) => links.own.is_none(),
             LinkStep::Member(cluster, member) => links.check_member(*cluster, member)?,
-            LinkStep::Route(cluster, route) => links.other(*cluster)?.1.route.as_ref() != Some(route),
+            LinkStep::Join { members, .. } => links.check_join(members, self.version).map(|()| true)?,
             LinkStep::Pause(cluster, is_paused) => links.other(*cluster)?.1.is_paused != *is_paused,
             LinkStep::Recopy(cluster) => links.other(*cluster).map(|_| true)?,
             LinkStep::Arrive(cluster, edge) => links.check_arrival(*cluster, edge)?,
@@ -599,7 +619,12 @@ impl Catalog {
                 self.collections.values_mut().for_each(|known| known.sharing = links.sharing_of_new(known));
             }
             LinkStep::Member(cluster, member) => links.take_member(cluster, &member, version),
-            LinkStep::Route(cluster, route) => links.change(cluster, |link| link.route = Some(route)),
+            LinkStep::Join { members, route } => {
+                members.iter().for_each(|(cluster, member)| links.take_member(*cluster, member, version));
+                if let Some((cluster, route)) = route {
+                    links.change(cluster, |link| link.route = Some(route));
+                }
+            }
             LinkStep::Pause(cluster, is_paused) => links.change(cluster, |link| link.is_paused = is_paused),
             LinkStep::Recopy(cluster) => links.change(cluster, |link| link.round = link.round.wrapping_add(1)),
             LinkStep::Remove { cluster, home } => self.remove_cluster(cluster, home),

@@ -67,6 +67,8 @@ pub struct Shared {
     pub previous_home: Option<ClusterId>,
 }
 
+pub type Members = BTreeMap<ClusterId, Member>;
+
 /// A cluster that is linked or was removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -124,7 +126,7 @@ pub struct SharedCollection {
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct SharedCatalog {
-    pub members: BTreeMap<ClusterId, Member>,
+    pub members: Members,
     pub ended: BTreeMap<Birth, End>,
     pub plugins: BTreeMap<PluginName, Plugin>,
     pub collections: BTreeMap<CollectionName, SharedCollection>,

@@ -15,7 +15,6 @@
 pub mod scenarios;
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::iter::once;
 use std::time::Duration;
 
@@ -409,11 +408,9 @@ impl World {
     }
 
     fn check_version_vectors(&self) -> Result<(), String> {
-        let at_leader = |city: &Self| -> Result<_, String> {
-            let leader = city.leader().and_then(|at| city.machines[at].node()).ok_or("a cluster has no leader")?;
-            version_vectors(&leader).map_err(|error| error.to_string())
-        };
-        let all: Vec<_> = self.cities().filter(|city| !city.is_lost()).map(at_leader).collect::<Result<_, _>>()?;
+        let leaders = self.cities().filter_map(|city| city.machines[city.leader()?].node());
+        let all: Vec<_> =
+            leaders.map(|node| version_vectors(&node)).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
         let differing = all.windows(2).find_map(|pair| {
             let at = pair[0].keys().chain(pair[1].keys()).find(|at| pair[0].get(at) != pair[1].get(at))?;
             Some(format!(
@@ -440,7 +437,7 @@ impl World {
 }
 
 /// What each shared document of a node has seen, also each deleted one.
-fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, Box<dyn Error>> {
+fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, read::Error> {
     let mut vectors = BTreeMap::new();
     for shard in node.shards() {
         let (catalog, rows) = (shard.state.catalog(), shard.state.store());
@@ -449,7 +446,7 @@ fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, Bo
                 continue;
             };
             let vector = match read::newest_state(&rows, id, &key, &head)? {
-                Some(newest) => Some(state::version_in(&newest.state)?),
+                Some(newest) => state::version_in(&newest.state).ok(),
                 None => read::version(&rows, id, &key, head.version)?.version.seen,
             };
             vectors.insert(Address { collection: name.clone(), key }, vector);

@@ -16,7 +16,7 @@ use skerry_host::limits::{LINK_FRAME_BYTES_MAX, LINK_SILENCE_MAX};
 use skerry_host::links::LinkService;
 use skerry_host::links::wire::{Dialer, Target, Wire};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::faults::{Counts, FaultKind};
@@ -41,15 +41,20 @@ struct State {
     cuts: BTreeMap<(usize, usize), u64>,
     /// The requests that have arrived at each cluster.
     arrived: BTreeMap<usize, Vec<Letter>>,
+    /// A second sender for each [`Letter`], so that connections are reset in the order of their requests. The order in which a
+    /// killed node drops its letters would not follow from the seed.
+    open: Vec<Told>,
     counts: Counts,
 }
 
-/// A request for the node with this URL. Dropping it resets the connection.
+type Told = mpsc::Sender<Result<Bytes, Problem>>;
+
+/// A request for the node with this URL. Dropping it resets the connection at the next tick.
 #[derive(Debug)]
 pub(super) struct Letter {
     pub(super) url: String,
     request: Bytes,
-    told: oneshot::Sender<Result<Bytes, Problem>>,
+    told: Told,
 }
 
 impl Letter {
@@ -60,7 +65,7 @@ impl Letter {
             frame::encode(&links.serve(request, &Principal::local_operator()).await?).map_err(malformed)
         };
         // The sender may have stopped waiting.
-        drop(self.told.send(reply.await));
+        drop(self.told.try_send(reply.await));
     }
 }
 
@@ -74,6 +79,7 @@ impl Lines {
             faults: BTreeMap::new(),
             cuts: BTreeMap::new(),
             arrived: BTreeMap::new(),
+            open: Vec::new(),
             counts,
         };
         Self(Arc::new(Mutex::new(state)))
@@ -107,9 +113,10 @@ impl Lines {
         self.0.lock().cuts.clear();
     }
 
-    /// Ends the faults whose time is over, and perhaps begins a new one.
+    /// Resets the connections of dropped letters, ends the faults whose time is over, and perhaps begins a new one.
     pub(super) fn blow(&self, now_us: u64) {
-        let State { random, cities, next_us, faults, cuts, counts, .. } = &mut *self.0.lock();
+        let State { random, cities, next_us, faults, cuts, open, counts, .. } = &mut *self.0.lock();
+        open.retain(|told| told.strong_count() > 1);
         cuts.retain(|_, until_us| *until_us > now_us);
         faults.retain(|_, (_, until_us)| *until_us > now_us);
         let Some(next_us) = next_us.as_mut().filter(|next_us| **next_us <= now_us) else { return };
@@ -159,9 +166,13 @@ impl LineEnd {
             arrives.then_some(())
         };
         cross(false).await?;
-        let (told, hears) = oneshot::channel();
-        self.lines.0.lock().arrived.entry(to).or_default().push(Letter { url: url.to_owned(), request, told });
-        let reply = hears.await.ok()?;
+        let (told, mut hears) = mpsc::channel(1);
+        {
+            let State { open, arrived, .. } = &mut *self.lines.0.lock();
+            open.push(told.clone());
+            arrived.entry(to).or_default().push(Letter { url: url.to_owned(), request, told });
+        }
+        let reply = hears.recv().await?;
         cross(true).await.map(|()| reply)
     }
 }

@@ -186,6 +186,13 @@ impl Machine {
         SimulatedClock::new(&self.now_us, &self.skew_ms)
     }
 
+    /// The time that the node believes, in milliseconds since 1970; `None` until the node has started.
+    pub(super) fn believed_ms(&self) -> Option<u64> {
+        // Outside of the node's runtime, its monotonic clock would show real time.
+        let _inside = self.process.as_ref()?.runtime.enter();
+        Some(self.node()?.clock().now_ms())
+    }
+
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.process.is_some()

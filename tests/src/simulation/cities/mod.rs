@@ -15,6 +15,7 @@
 pub mod scenarios;
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::iter::once;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use skerry_host::shard::keys::head;
 use skerry_host::shard::read;
 use skerry_model::engine::{Version, state};
 use skerry_model::env::Clock as _;
+use skerry_model::policy::EngineKind;
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, VersionId};
 
@@ -318,7 +320,7 @@ impl World {
     fn await_clocks(&mut self) -> Result<(), String> {
         let end = self.now() + CLOCK_JUMP_DOUBTED + CLOCK_TOLD_EVERY;
         let is_wrong = |city: &Self| {
-            let apart = |machine: &Machine| Some(machine.node()?.clock().now_ms().abs_diff(machine.clock().now_ms()));
+            let apart = |machine: &Machine| Some(machine.believed_ms()?.abs_diff(machine.clock().now_ms()));
             city.voters().into_iter().filter_map(|at| apart(&city.machines[at])).any(|apart_ms| apart_ms > 10_000)
         };
         while self.now() < end && self.cities().any(is_wrong) {
@@ -408,9 +410,11 @@ impl World {
     }
 
     fn check_version_vectors(&self) -> Result<(), String> {
-        let leaders = self.cities().filter_map(|city| city.machines[city.leader()?].node());
-        let all: Vec<_> =
-            leaders.map(|node| version_vectors(&node)).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+        let of_leader = |city: &Self| {
+            let leader = city.leader().and_then(|at| city.machines[at].node()).ok_or("a cluster has no leader")?;
+            version_vectors(&leader).map_err(|error| error.to_string())
+        };
+        let all: Vec<_> = self.cities().filter(|city| !city.is_lost()).map(of_leader).collect::<Result<_, _>>()?;
         let differing = all.windows(2).find_map(|pair| {
             let at = pair[0].keys().chain(pair[1].keys()).find(|at| pair[0].get(at) != pair[1].get(at))?;
             Some(format!(
@@ -436,18 +440,19 @@ impl World {
     }
 }
 
-/// What each shared document of a node has seen, also each deleted one.
-fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, read::Error> {
+/// The version vector of each shared document on a node, also of each deleted one. A strict document has none.
+fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, Box<dyn Error>> {
     let mut vectors = BTreeMap::new();
     for shard in node.shards() {
         let (catalog, rows) = (shard.state.catalog(), shard.state.store());
         for (id, key, head) in read::heads(&rows, &head::all(), usize::MAX)? {
-            let Some((name, _)) = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some()) else {
+            let Some((name, known)) = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some()) else {
                 continue;
             };
-            let vector = match read::newest_state(&rows, id, &key, &head)? {
-                Some(newest) => state::version_in(&newest.state).ok(),
-                None => read::version(&rows, id, &key, head.version)?.version.seen,
+            let vector = if catalog.engine(&known.policy) == EngineKind::State {
+                read::newest_state(&rows, id, &key, &head)?.map(|it| state::version_in(&it.state)).transpose()?
+            } else {
+                read::version(&rows, id, &key, head.version)?.version.seen
             };
             vectors.insert(Address { collection: name.clone(), key }, vector);
         }

@@ -41,12 +41,13 @@ struct State {
     cuts: BTreeMap<(usize, usize), u64>,
     /// The requests that have arrived at each cluster.
     arrived: BTreeMap<usize, Vec<Letter>>,
-    /// A second sender for each [`Letter`], so that connections are reset in the order of their requests. The order in which a
-    /// killed node drops its letters would not follow from the seed.
+    /// A second sender for each [`Letter`], which keeps the connection open until the next tick. A killed node drops its letters
+    /// in an order that the seed does not decide. The tick then resets their connections in the order of the requests.
     open: Vec<Told>,
     counts: Counts,
 }
 
+/// Sends the reply to a request back to the caller.
 type Told = mpsc::Sender<Result<Bytes, Problem>>;
 
 /// A request for the node with this URL. Dropping it resets the connection at the next tick.

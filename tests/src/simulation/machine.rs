@@ -186,7 +186,7 @@ impl Machine {
         SimulatedClock::new(&self.now_us, &self.skew_ms)
     }
 
-    /// The time that the node believes, in milliseconds since 1970; `None` until the node has started.
+    /// The time on the node's checked clock, in milliseconds since 1970; `None` until the node has started.
     pub(super) fn believed_ms(&self) -> Option<u64> {
         // Outside of the node's runtime, its monotonic clock would show real time.
         let _inside = self.process.as_ref()?.runtime.enter();

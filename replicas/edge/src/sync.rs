@@ -154,15 +154,16 @@ impl Exchange {
             }
         };
         if welcome.restored.as_ref().is_some_and(|restored| restored.linked.is_some()) {
+            let welcomed_ms = self.clock.now_ms();
             let contained = self.look_up(name, welcome.clone()).await?;
             // The lookup has taken some time, which must not count as a difference of the clocks.
-            let waited_ms = self.clock.now_ms().saturating_sub(sent_ms);
+            let waited_ms = self.clock.now_ms().saturating_sub(welcomed_ms);
             let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
-            let (now_ms, is_move) = (self.clock.now_ms(), welcome.is_move());
+            let (sent_ms, is_move) = (sent_ms.saturating_add(waited_ms), welcome.is_move());
             let follow = move |replica: &mut Replica| match is_move && replica.hello().incarnation != incarnation {
                 // The old cluster has closed only the chains up to the incarnation in the hello.
                 true => Ok(Welcomed::OtherTimeline(welcome.timeline)),
-                false => replica.welcomed_after_lookup(welcome, now_ms, &contained),
+                false => replica.welcomed_after_lookup(welcome, sent_ms, &contained),
             };
             self.check_welcome(self.owner.run(follow).await?)?;
             // Only the next hello finds out whether the edge's name is free in the new cluster.

@@ -204,11 +204,12 @@ impl Replica {
     /// Corrects this edge's time by the core's clock, in milliseconds since 1970.
     fn set_clock(&mut self, sent_ms: u64, core_ms: u64) {
         self.set_time(i64::try_from(core_ms).unwrap_or(i64::MAX));
-        // The core read its clock about halfway between the hello and now.
-        let middle = sent_ms / 2 + self.clock.now_ms() / 2;
+        // The core read its clock at some moment between the hello and now. The middle is wrong by at most half that time.
+        let uncertainty_ms = self.clock.now_ms().saturating_sub(sent_ms) / 2;
         let signed = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
-        let offset = signed(core_ms).saturating_sub(signed(middle));
-        if offset.abs_diff(self.identity.clock_offset_ms) >= limits::CLOCK_OFFSET_STEP_MS {
+        let offset = signed(core_ms).saturating_sub(signed(sent_ms + uncertainty_ms));
+        // Only an offset that is certainly wrong is replaced. Otherwise a slow line would shift a clock that is right.
+        if offset.abs_diff(self.identity.clock_offset_ms) >= uncertainty_ms + limits::CLOCK_OFFSET_STEP_MS {
             self.identity.clock_offset_ms = offset;
         }
     }

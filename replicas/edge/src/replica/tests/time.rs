@@ -1,10 +1,11 @@
 //! Devices with wrong clocks.
 
 use serde_json::json;
+use skerry_model::env::Clock as _;
 use skerry_model::request::VersionState;
 
 use super::core::Core;
-use super::enrolled;
+use super::{Machine, enrolled};
 
 /// A device without a battery for its clock starts in 1970, and cannot reach the core.
 #[test]
@@ -37,4 +38,33 @@ fn a_wrong_time_from_the_core_is_corrected_by_the_next_hello() {
     edge.put("note", json!({"n": 1}));
     let entry = edge.replica().now_ms();
     assert!(entry < i64::try_from(right + YEAR_MS / 2).unwrap(), "{entry}");
+}
+
+/// Sends a hello that takes `out_ms` to reach the core. The welcome takes `back_ms`. Returns how far the edge's time is
+/// ahead of the core's afterwards.
+fn ahead_after_hello(edge: &mut Machine, core: &mut Core, (out_ms, back_ms): (u64, u64)) -> i64 {
+    let (sent_ms, hello) = (edge.clock.now_ms(), edge.replica().hello());
+    core.now_ms += out_ms;
+    let welcome = core.welcome(&hello);
+    core.now_ms += back_ms;
+    edge.clock.pass(out_ms + back_ms);
+    edge.replica().welcomed(welcome, sent_ms).unwrap();
+    edge.replica().now_ms() - i64::try_from(core.now_ms).unwrap()
+}
+
+/// A hello is slower than its welcome if it has to open the connection, or if the core is busy.
+#[test]
+fn a_slow_hello_leaves_a_right_clock_alone() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    assert_eq!(ahead_after_hello(&mut edge, &mut core, (4_000, 0)), 0);
+    assert_eq!(ahead_after_hello(&mut edge, &mut core, (0, 4_000)), 0);
+}
+
+#[test]
+fn a_slow_hello_corrects_a_clock_that_is_certainly_wrong() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    edge.clock.set(edge.clock.now_ms() + 2_100);
+    assert_eq!(ahead_after_hello(&mut edge, &mut core, (2_000, 2_000)), 0);
 }

@@ -127,6 +127,8 @@ fn only_the_home_decides_and_a_home_can_move() {
     assert!(problem["detail"].as_str().unwrap().contains(&mesh.lines[&(0, 1)].url()), "{problem}");
     let refused = munich.cli(&["collection", "delete", "accounts", "--yes"]).unwrap_err();
     assert!(refused.contains("berlin is the home"), "{refused}");
+    let listed = munich.cli(&["collection", "list"]).unwrap();
+    assert!(listed.lines().any(|line| line.starts_with("accounts") && line.ends_with("berlin")), "{listed}");
 
     put(&at_berlin, "accounts/ann", &json!({ "balance": 2 }));
     berlin.cli(&["collection", "set-home", "accounts", "munich"]).unwrap();

@@ -152,9 +152,9 @@ impl LinkService {
     /// This cluster's round on the link with another one. Fails unless the two may exchange documents now.
     fn round(&self, cluster: ClusterId) -> Result<Round, Problem> {
         let catalog = self.catalog();
-        let (other, link) = catalog.links.other(cluster)?;
+        let (_, link) = catalog.links.other(cluster)?;
         if link.is_paused {
-            let (name, own) = (&other.name, catalog.links.name_of(self.own_id()));
+            let (name, own) = (catalog.links.name_of(cluster), catalog.links.name_of(self.own_id()));
             let detail = format!("{own} has paused the link: run `skerry replica resume {name}` at {own}");
             return Err(Problem::new(ProblemKind::Paused, detail));
         }

@@ -79,7 +79,7 @@ impl SyncService {
             let rows = self.node.shards()[remote.local(self.node.shards().len())].state.store();
             for key in [None, Some(&at.key)] {
                 if link::hold(&rows, remote, &at.collection, key).map_err(|error| storage_problem(&error))?.is_some() {
-                    let name = &other.name;
+                    let name = catalog.links.name_of(cluster);
                     let detail =
                         format!("the restored core holds back {at} of {name}: see `skerry replica show {name}` there");
                     return Err(Problem::unavailable(Outcome::NotProposed, detail));

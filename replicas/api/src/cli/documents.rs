@@ -308,10 +308,12 @@ fn show_written(written: &Written, at: &Address, output: Output) -> Result<(), E
 pub async fn list_collections(client: &Client, output: Output) -> Result<(), Error> {
     let found = patiently("listing", client.collections()).await?;
     let table = |found: &Collections| {
-        let mut table = Table::new(&["COLLECTION", "POLICY", "PLUGIN"]);
+        let is_linked = found.collections.iter().any(|collection| collection.home.is_some());
+        let mut table = Table::new(&["COLLECTION", "POLICY", "PLUGIN", if is_linked { "HOME" } else { "" }]);
         for collection in &found.collections {
             let digest = collection.plugin.map(|digest| short(&digest)).unwrap_or_default();
-            table.row([&collection.name, &collection.spec.policy, &digest]);
+            let home = collection.home.as_ref().map(ToString::to_string).unwrap_or_default();
+            table.row([&collection.name, &collection.spec.policy, &digest, &home]);
         }
         table.to_string()
     };

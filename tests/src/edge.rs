@@ -148,7 +148,7 @@ impl Edge {
     }
 
     pub fn hello(&mut self, core: &Core) {
-        let sent_ms = self.clock.now_ms();
+        let sent_ms = self.clock.counted_ms();
         self.replica().welcomed(core.welcome(), sent_ms).expect("simulated storage works");
         self.commit();
     }

@@ -141,7 +141,7 @@ impl Exchange {
     /// Sends a hello and passes the welcome to the replica.
     pub(crate) async fn hello(&self) -> Result<(), Error> {
         let hello = self.owner.run(|replica| Ok(replica.hello())).await?;
-        let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.now_ms());
+        let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.counted_ms());
         let welcome = match self.core.exchange(&Request::Hello(hello), Duration::ZERO).await? {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
@@ -154,10 +154,10 @@ impl Exchange {
             }
         };
         if welcome.restored.as_ref().is_some_and(|restored| restored.linked.is_some()) {
-            let welcomed_ms = self.clock.now_ms();
+            let welcomed_ms = self.clock.counted_ms();
             let contained = self.look_up(name, welcome.clone()).await?;
             // The lookup has taken some time, which must not count as a difference of the clocks.
-            let waited_ms = self.clock.now_ms().saturating_sub(welcomed_ms);
+            let waited_ms = self.clock.counted_ms().saturating_sub(welcomed_ms);
             let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
             let (sent_ms, is_move) = (sent_ms.saturating_add(waited_ms), welcome.is_move());
             let follow = move |replica: &mut Replica| match is_move && replica.hello().incarnation != incarnation {

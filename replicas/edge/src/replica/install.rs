@@ -145,8 +145,8 @@ impl From<Error> for InstallError {
 }
 
 impl Replica {
-    /// Handles the core's welcome. The hello was sent at `sent_ms` of this edge's own clock, in milliseconds since
-    /// 1970. The first welcome makes the edge part of the cluster.
+    /// Handles the core's welcome. The hello was sent at `sent_ms` of this edge's monotonic clock (`Clock::counted_ms`).
+    /// The first welcome makes the edge part of the cluster.
     ///
     /// # Errors
     /// [`Error`].
@@ -205,9 +205,9 @@ impl Replica {
     fn set_clock(&mut self, sent_ms: u64, core_ms: u64) {
         self.set_time(i64::try_from(core_ms).unwrap_or(i64::MAX));
         // The core read its clock at some moment between the hello and now. The middle is wrong by at most half that time.
-        let uncertainty_ms = self.clock.now_ms().saturating_sub(sent_ms) / 2;
+        let uncertainty_ms = self.clock.counted_ms().saturating_sub(sent_ms) / 2;
         let signed = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
-        let offset = signed(core_ms).saturating_sub(signed(sent_ms + uncertainty_ms));
+        let offset = signed(core_ms.saturating_add(uncertainty_ms)).saturating_sub(signed(self.clock.now_ms()));
         // Only an offset that is certainly wrong is replaced. Otherwise a slow line would shift a clock that is right.
         if offset.abs_diff(self.identity.clock_offset_ms) >= uncertainty_ms + limits::CLOCK_OFFSET_STEP_MS {
             self.identity.clock_offset_ms = offset;

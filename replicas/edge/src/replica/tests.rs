@@ -161,7 +161,7 @@ impl Machine {
     }
 
     fn hello(&mut self, core: &mut Core) -> Welcomed {
-        let sent = self.clock.now_ms();
+        let sent = self.clock.counted_ms();
         let hello = self.replica().hello();
         let welcomed = self.replica().welcomed(core.welcome(&hello), sent).unwrap();
         self.replica().commit().unwrap();

@@ -43,7 +43,7 @@ fn a_wrong_time_from_the_core_is_corrected_by_the_next_hello() {
 /// Sends a hello that takes `out_ms` to reach the core. The welcome takes `back_ms`. Returns how far the edge's time is
 /// ahead of the core's afterwards.
 fn ahead_after_hello(edge: &mut Machine, core: &mut Core, (out_ms, back_ms): (u64, u64)) -> i64 {
-    let (sent_ms, hello) = (edge.clock.now_ms(), edge.replica().hello());
+    let (sent_ms, hello) = (edge.clock.counted_ms(), edge.replica().hello());
     core.now_ms += out_ms;
     let welcome = core.welcome(&hello);
     core.now_ms += back_ms;
@@ -67,4 +67,14 @@ fn a_slow_hello_corrects_a_clock_that_is_certainly_wrong() {
     let mut edge = enrolled("shop", &mut core);
     edge.clock.set(edge.clock.now_ms() + 2_100);
     assert_eq!(ahead_after_hello(&mut edge, &mut core, (2_000, 2_000)), 0);
+}
+
+#[test]
+fn a_jump_of_the_clock_during_a_hello_is_corrected() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    let (sent_ms, hello) = (edge.clock.counted_ms(), edge.replica().hello());
+    edge.clock.set(edge.clock.now_ms() + 30_000);
+    edge.replica().welcomed(core.welcome(&hello), sent_ms).unwrap();
+    assert_eq!(edge.replica().now_ms(), i64::try_from(core.now_ms).unwrap());
 }

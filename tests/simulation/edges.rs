@@ -1,5 +1,6 @@
 //! Situations of edges that are made on purpose, in addition to those that seeds bring about.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
@@ -7,10 +8,11 @@ use skerry_api::access::Principal;
 use skerry_channel::message::{Pull, Request};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::subscription::Subscription;
+use skerry_host::node::Shard;
 use skerry_host::shard::catalog::MemberStep;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, NodeId};
+use skerry_model::{CatalogVersion, NodeId, VersionId};
 use skerry_tests::simulation::faults::Flaw;
 use skerry_tests::simulation::{Setup, World};
 
@@ -38,25 +40,41 @@ fn an_edge_leaves_a_node_that_was_removed_from_the_cluster() {
 /// this node did not have them yet.
 #[test]
 fn a_copy_does_not_begin_at_a_node_that_lacks_documents() {
+    check_refused_at_a_node_that_lacks_a_write(|_| Position::Start);
+}
+
+/// The node was in contact a moment ago. If it answered that nothing is new, `skerry-edge sync` would miss the write.
+#[test]
+fn a_pull_that_does_not_wait_misses_no_write() {
+    check_refused_at_a_node_that_lacks_a_write(|after| Position::Feed { after });
+}
+
+/// `position` gets the end of the node's feed.
+fn check_refused_at_a_node_that_lacks_a_write(position: fn(VersionId) -> Position) {
     let mut world = World::new(&Setup::small(5, 3, Flaw::None));
     world.start_all();
     world.found().unwrap();
     let leader = world.await_leader().unwrap();
     let behind = (leader + 1) % 3;
+    let in_touch = world.call(behind, Duration::from_secs(10), |services| async move {
+        let shards = services.node.shards().iter().map(|shard| services.node.is_served(shard.id));
+        futures::future::join_all(shards).await.into_iter().all(|is_served| is_served)
+    });
+    assert_eq!(in_touch, Ok(Some(true)));
     world.set_isolated(behind, true);
     let at = Address { collection: "marks".parse().unwrap(), key: "key-0".parse().unwrap() };
     let written = world.put(leader, Duration::from_secs(10), at, &json!({ "left": 1 }));
     assert_eq!(written.map(|answer| answer.map(|written| written.is_ok())), Ok(Some(true)));
 
-    let pulled = world.call(behind, Duration::from_secs(30), |services| async move {
+    let pulled = world.call(behind, Duration::from_secs(30), move |services| async move {
         let subscription = Subscription::All;
-        let start = |shard| Cursor {
+        let cursor = |shard: &Arc<Shard>| Cursor {
             timeline: services.node.timeline(),
-            shard,
+            shard: shard.id,
             subscription: subscription.digest(),
-            position: Position::Start,
+            position: position(shard.state.progress().feed_end()),
         };
-        let cursors = services.node.shards().iter().map(|shard| start(shard.id)).collect();
+        let cursors = services.node.shards().iter().map(cursor).collect();
         let pull = Pull {
             replica: "shop".parse().unwrap(),
             subscription,

@@ -228,7 +228,7 @@ impl SyncService {
         if self.went_back(&pull.cursors).await? {
             return Ok((Pulled { went_back: true, ..Pulled::nothing(timeline) }, None));
         }
-        self.catch_up_for_copies(&pull.cursors).await?;
+        self.catch_up_for(&pull).await?;
         let cursors = pull.cursors.clone();
         let (mut pulled, reserved) = self.poll(&mut pull).await?;
         // Checked after the poll, because its batches may lead past the command. The command itself ends a poll.
@@ -324,15 +324,21 @@ impl SyncService {
         Ok(false)
     }
 
-    /// Catches up with each shard of which an edge begins a copy. The edge drops its documents that the copy lacks, and a
-    /// node that has just joined the cluster lacks all of them.
-    async fn catch_up_for_copies(&self, cursors: &[Cursor]) -> Result<(), Problem> {
-        for (shard, cursor) in self.node.shards().iter().zip(cursors) {
-            if cursor.position == Position::Start {
-                self.node.read_index(shard).await?;
-            }
+    /// Catches up with the leader of a shard in two cases:
+    ///
+    /// - The edge begins a copy. It drops its documents that the copy lacks, and a node that has just joined lacks all.
+    /// - The pull does not wait. It may be the last one of `skerry-edge sync`, which must not miss a write.
+    async fn catch_up_for(&self, pull: &Pull) -> Result<(), Problem> {
+        let needs_all = |cursor: &Cursor| match cursor.position {
+            Position::Start => true,
+            Position::Copy { .. } => false,
+            Position::Feed { .. } => pull.wait_ms == 0,
+        };
+        let mut catching_up = Vec::new();
+        for (shard, cursor) in self.node.shards().iter().zip(&pull.cursors) {
+            catching_up.extend(needs_all(cursor).then(|| self.node.read_index(shard)));
         }
-        Ok(())
+        futures::future::try_join_all(catching_up).await.map(drop)
     }
 
     /// The newest catalog that a shard of this node has applied. It is never older than a batch of any shard.

@@ -372,7 +372,7 @@ pub struct Pull {
     /// For shards that are copied by comparison: the documents that the edge holds after its cursor.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<SHARDS_MAX, _, _>")]
     pub manifests: Vec<Manifest>,
-    /// How long the core may wait for news, in milliseconds.
+    /// How long the core may wait for news, in milliseconds. With 0, the node first catches up with the leaders.
     pub wait_ms: u32,
     /// How much document content the edge wants in the answer, in bytes. A single document may be larger. An edge on a
     /// slow line asks for less.

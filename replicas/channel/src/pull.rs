@@ -34,7 +34,7 @@
 use serde::{Deserialize, Serialize};
 use skerry_model::{CollectionId, DocumentKey, ShardId, Timeline, VersionId};
 
-use crate::message::Batch;
+use crate::message::{Batch, Document, Pull, Pulled};
 use crate::subscription::Digest;
 
 /// How far an edge has come in one shard's feed. Valid for one timeline and one subscription.
@@ -72,8 +72,51 @@ pub enum BatchDecision {
 /// Whether an edge at `cursor` may install this batch.
 #[must_use]
 pub fn step(cursor: &Cursor, batch: &Batch) -> BatchDecision {
-    let same_feed = batch.to.timeline == cursor.timeline
-        && batch.to.shard == cursor.shard
-        && batch.to.subscription == cursor.subscription;
-    if batch.from == *cursor && same_feed { BatchDecision::Install } else { BatchDecision::Ignore }
+    if batch.from == *cursor && cursor.is_of_same_feed(&batch.to) {
+        BatchDecision::Install
+    } else {
+        BatchDecision::Ignore
+    }
+}
+
+/// The cursors of an edge that has installed this answer. `None` if they are not known yet: the answer brings a
+/// catalog, belongs to a comparison, or has a batch that fits no cursor.
+#[must_use]
+pub fn cursors_after(pull: &Pull, pulled: &Pulled) -> Option<Vec<Cursor>> {
+    if !pull.manifests.is_empty() || !pulled.too_old.is_empty() || pulled.catalog.is_some() {
+        return None;
+    }
+    let mut cursors = pull.cursors.clone();
+    for batch in &pulled.batches {
+        *cursors.iter_mut().find(|cursor| **cursor == batch.from)? = batch.to.clone();
+    }
+    Some(cursors)
+}
+
+/// Where the feeds of all shards ended when the core gave this answer. `None` if the answer may lack changes.
+#[must_use]
+pub fn feed_ends(pull: &Pull, pulled: &Pulled) -> Option<Vec<Cursor>> {
+    let documents = pulled.batches.iter().flat_map(|batch| &batch.documents);
+    // Once an answer is full, the core does not read the remaining shards.
+    let is_full = documents.map(Document::content_bytes).sum::<usize>() >= pull.bytes_target();
+    let is_copying = pull.cursors.iter().any(|cursor| !matches!(cursor.position, Position::Feed { .. }));
+    let has_more = pulled.batches.iter().any(|batch| batch.more);
+    cursors_after(pull, pulled).filter(|_| !is_full && !is_copying && !has_more)
+}
+
+impl Cursor {
+    /// Whether this cursor is at or past `other` in the same feed. `false` while one of them is in a copy.
+    #[must_use]
+    pub fn has_reached(&self, other: &Self) -> bool {
+        let (Position::Feed { after }, Position::Feed { after: goal }) = (&self.position, &other.position) else {
+            return false;
+        };
+        self.is_of_same_feed(other) && after >= goal
+    }
+
+    /// Whether both cursors have the same timeline, shard and subscription.
+    #[must_use]
+    pub fn is_of_same_feed(&self, other: &Self) -> bool {
+        (self.timeline, self.shard, self.subscription) == (other.timeline, other.shard, other.subscription)
+    }
 }

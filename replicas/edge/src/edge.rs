@@ -392,8 +392,8 @@ impl Edge {
             .await
     }
 
-    /// Sends all unsent changes to the core and pulls until nothing is new. The background sync continues at the
-    /// same time.
+    /// Sends all unsent changes to the core and pulls to the end of the core's change feed. The background sync continues
+    /// at the same time.
     ///
     /// # Errors
     /// [`sync::Error`]; everything that was synced before the error is kept.

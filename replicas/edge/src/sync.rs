@@ -12,6 +12,7 @@ use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Document, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome,
 };
+use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
 use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::time::Instant;
@@ -122,19 +123,22 @@ enum PullOutcome {
     All,
 }
 
+/// What one call of [`Exchange::pull`] has found.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    /// The edge's cursors at the start.
+    from: Vec<Cursor>,
+    /// Where the core's feeds ended, if the last answer says so.
+    ends: Option<Vec<Cursor>>,
+    /// Whether an answer had news, or documents are still joining the subscription.
+    has_news: bool,
+}
+
 /// The request that continues this answer, assuming that all of it is installed. `None` when the core has nothing more
 /// yet, or when the next cursors are not known yet.
 fn behind(pull: &Pull, pulled: &Pulled) -> Option<Pull> {
-    let is_plain = pull.manifests.is_empty() && pulled.too_old.is_empty() && pulled.catalog.is_none();
-    if !is_plain || !pulled.batches.iter().any(|batch| batch.more) {
-        return None;
-    }
-    let mut next = Pull { wait_ms: 0, ..pull.clone() };
-    for batch in &pulled.batches {
-        let cursor = next.cursors.iter_mut().find(|cursor| **cursor == batch.from)?;
-        *cursor = batch.to.clone();
-    }
-    Some(next)
+    let cursors = cursors_after(pull, pulled).filter(|_| pulled.batches.iter().any(|batch| batch.more))?;
+    Some(Pull { wait_ms: 0, cursors, ..pull.clone() })
 }
 
 impl Exchange {
@@ -264,38 +268,40 @@ impl Exchange {
         Error::WentBack { core }
     }
 
-    /// Pulls until the core has nothing more at the moment. `true` when anything was new.
-    pub(crate) async fn pull(&self, wait_ms: u32) -> Result<bool, Error> {
+    /// Pulls until the core has nothing more at the moment.
+    pub(crate) async fn pull(&self, wait_ms: u32) -> Result<Round, Error> {
         let Some(mut pull) = self.owner.run(move |replica| replica.pull_request(wait_ms)).await? else {
-            return Ok(false);
+            return Ok(Round::default());
         };
-        let mut pulled = self.ask(pull.clone()).await?;
-        let mut news = false;
+        let mut round = Round { from: pull.cursors.clone(), ..Round::default() };
+        let mut pulled = self.ask(&mut pull).await?;
         loop {
+            round.ends = feed_ends(&pull, &pulled);
             // While a new part of the subscription is copied, two feeds take turns, and nothing is requested ahead.
             let is_alone = !self.owner.counts().borrow().joining;
             let (taken, fetched) = match behind(&pull, &pulled).filter(|_| is_alone) {
                 // The next answer is requested while this one is installed.
                 Some(next) => {
-                    pull = next.clone();
-                    let (taken, fetched) = tokio::join!(self.take(pulled), self.ask(next));
+                    pull = next;
+                    let (taken, fetched) = tokio::join!(self.take(pulled), self.ask(&mut pull));
                     (taken?, Some(fetched?))
                 }
                 None => (self.take(pulled).await?, None),
             };
-            news |= taken != PullOutcome::Nothing;
+            round.has_news |= taken != PullOutcome::Nothing;
             pulled = match fetched {
                 Some(fetched) if taken == PullOutcome::All => fetched,
                 _ => break,
             };
         }
         let counts = *self.owner.counts().borrow();
-        if !news && (counts.joining || counts.returning) {
+        if !round.has_news && (counts.joining || counts.returning) {
             // This node has not applied as much as the one where the copy began.
             tokio::time::sleep(limits::COPY_PAUSE).await;
         }
         // While two feeds take turns, an empty answer of one says nothing about the other.
-        Ok(news || counts.joining)
+        round.has_news |= counts.joining;
+        Ok(round)
     }
 
     /// Pauses before a pull while a long outbox is being sent. Pushed changes return through the feed, and the thread that
@@ -309,15 +315,16 @@ impl Exchange {
         drop(tokio::time::timeout(limits::PULL_PAUSE_DURING_PUSHES, counts.wait_for(is_short)).await);
     }
 
-    async fn ask(&self, pull: Pull) -> Result<Pulled, Error> {
+    /// Adds the wanted size and the report to a pull, and sends it.
+    async fn ask(&self, pull: &mut Pull) -> Result<Pulled, Error> {
         self.yield_to_pushes().await;
         let waiting = Duration::from_millis(u64::from(pull.wait_ms));
         let pace = self.line.down.bytes();
         let Counts { unsent, stranded, documents, .. } = *self.owner.counts().borrow();
         let report = Report { unsent, stranded, documents, version: env!("CARGO_PKG_VERSION").to_owned() };
-        let pull = Pull { bytes: u32::try_from(pace).ok(), report: Some(report), ..pull };
+        (pull.bytes, pull.report) = (u32::try_from(pace).ok(), Some(report));
         let began = Instant::now();
-        match self.core.exchange(&Request::Pull(pull), waiting).await {
+        match self.core.exchange(&Request::Pull(pull.clone()), waiting).await {
             Ok(Answer::Pulled(pulled)) => {
                 let documents = pulled.batches.iter().flat_map(|batch| &batch.documents);
                 let bytes = documents.map(Document::content_bytes).sum();
@@ -431,7 +438,7 @@ impl Exchange {
         Ok(if taken { Ok(()) } else { Err("its bytes do not match its digest".to_owned()) })
     }
 
-    /// Pushes all unsent changes and pulls until nothing is new. Says hello first, unless the edge is connected. If
+    /// Pushes all unsent changes and pulls what the core has. Says hello first, unless the edge is connected. If
     /// that connection has failed or the core was restored, says hello and tries once more.
     pub(crate) async fn everything(&self, is_in_touch: bool) -> Result<(), Error> {
         if is_in_touch {
@@ -463,7 +470,26 @@ impl Exchange {
                 pushed?;
             }
         }
-        while self.pull(0).await? {}
-        Ok(())
+        self.catch_up().await
+    }
+
+    /// Pulls until nothing is new. A busy core always has something new, so it is also enough to reach the point where its
+    /// feeds ended at an earlier pull.
+    async fn catch_up(&self) -> Result<(), Error> {
+        let mut goal: Option<Vec<Cursor>> = None;
+        loop {
+            // While documents join the subscription, a pull reads only one of two feeds.
+            let is_joining = self.owner.counts().borrow().joining;
+            let Round { from, ends, has_news } = self.pull(0).await?;
+            let all = |goal: &[Cursor], holds: fn(&Cursor, &Cursor) -> bool| {
+                from.iter().zip(goal).all(|(from, end)| holds(from, end))
+            };
+            let is_reached = goal.as_ref().is_some_and(|goal| all(goal, Cursor::has_reached));
+            if !is_joining && (is_reached || !has_news) {
+                return Ok(());
+            }
+            // A goal is useless once the subscription has changed.
+            goal = goal.filter(|goal| all(goal, Cursor::is_of_same_feed)).or(ends).filter(|_| !is_joining);
+        }
     }
 }

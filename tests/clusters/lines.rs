@@ -10,6 +10,7 @@ use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
+use skerry_tests::cities::Line;
 use skerry_tests::processes::{Cluster, Edge, run, until};
 
 use super::requests::{BINARIES, create, read, sync_status, write};
@@ -122,28 +123,13 @@ fn documents_pass_a_proxy_that_takes_short_bodies() {
     check(short_bodies);
 }
 
-/// A line that delays each answer by 200 ms.
-#[expect(clippy::disallowed_methods, reason = "the delay simulates a long line")]
-fn long(mut client: TcpStream, mut server: TcpStream) {
-    const DELAY: Duration = Duration::from_millis(200);
-    let (mut from, mut to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-    thread::spawn(move || std::io::copy(&mut from, &mut to));
-    let mut buffer = vec![0; 1 << 20];
-    while let Ok(length @ 1..) = server.read(&mut buffer) {
-        thread::sleep(DELAY);
-        if client.write_all(&buffer[..length]).is_err() {
-            break;
-        }
-    }
-    let _ = client.shutdown(Shutdown::Both);
-}
-
 #[test]
 fn sync_ends_while_others_keep_writing() {
     let cluster = Cluster::start(BINARIES, 1, 2);
     let core = cluster.url(0);
     create(&core, "items", "lww");
-    let edge = Edge::start_to(&cluster, "tablet", &proxy(&core, long));
+    let line = Line::delayed(&core, Duration::from_millis(100));
+    let edge = Edge::start_to(&cluster, "tablet", &line.url());
     assert_eq!(write(&core, "PUT", "items", "before", &json!({ "a": 1 })), 201);
     let has_ended = AtomicBool::new(false);
     let synced = thread::scope(|scope| {

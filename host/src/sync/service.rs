@@ -326,8 +326,8 @@ impl SyncService {
 
     /// Catches up with the leader of a shard in two cases:
     ///
-    /// - The edge begins a copy. It drops its documents that the copy lacks, and a node that has just joined lacks all.
-    /// - The pull does not wait. It may be the last one of `skerry-edge sync`, which must not miss a write.
+    /// - The edge begins a copy. The edge drops the documents that the copy lacks, and a new node has no documents yet.
+    /// - The pull does not wait. Such a pull can end `skerry-edge sync`, which must not miss a write.
     async fn catch_up_for(&self, pull: &Pull) -> Result<(), Problem> {
         let needs_all = |cursor: &Cursor| match cursor.position {
             Position::Start => true,

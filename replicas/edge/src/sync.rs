@@ -123,12 +123,12 @@ enum PullOutcome {
     All,
 }
 
-/// What one call of [`Exchange::pull`] has found.
+/// The result of one call of [`Exchange::pull`], which may send several requests.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     /// The edge's cursors at the start.
     from: Vec<Cursor>,
-    /// Where the core's feeds ended, if the last answer says so.
+    /// The cursors at the ends of the core's feeds. `None` if the last answer may lack changes.
     ends: Option<Vec<Cursor>>,
     /// Whether an answer had news, or documents are still joining the subscription.
     has_news: bool,
@@ -438,7 +438,7 @@ impl Exchange {
         Ok(if taken { Ok(()) } else { Err("its bytes do not match its digest".to_owned()) })
     }
 
-    /// Pushes all unsent changes and pulls what the core has. Says hello first, unless the edge is connected. If
+    /// Pushes all unsent changes and pulls the core's changes. Says hello first, unless the edge is connected. If
     /// that connection has failed or the core was restored, says hello and tries once more.
     pub(crate) async fn everything(&self, is_in_touch: bool) -> Result<(), Error> {
         if is_in_touch {
@@ -473,8 +473,8 @@ impl Exchange {
         self.catch_up().await
     }
 
-    /// Pulls until nothing is new. A busy core always has something new, so it is also enough to reach the point where its
-    /// feeds ended at an earlier pull.
+    /// Pulls until an answer is empty, or until the edge's cursors reach a goal: the ends of the feeds in the first complete
+    /// answer. The goal is needed because a busy core never gives an empty answer.
     async fn catch_up(&self) -> Result<(), Error> {
         let mut goal: Option<Vec<Cursor>> = None;
         loop {

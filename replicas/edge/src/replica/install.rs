@@ -204,7 +204,7 @@ impl Replica {
     /// Corrects this edge's time by the core's clock, in milliseconds since 1970.
     fn set_clock(&mut self, sent_ms: u64, core_ms: u64) {
         self.set_time(i64::try_from(core_ms).unwrap_or(i64::MAX));
-        // The core read its clock at some moment between the hello and now. The middle is wrong by at most half that time.
+        // The core read its clock during the round trip. Assuming the midpoint is wrong by at most half the round trip.
         let uncertainty_ms = self.clock.counted_ms().saturating_sub(sent_ms) / 2;
         let signed = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
         let offset = signed(core_ms.saturating_add(uncertainty_ms)).saturating_sub(signed(self.clock.now_ms()));

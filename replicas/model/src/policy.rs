@@ -231,6 +231,64 @@ pub trait Resolver: Send + Sync {
     /// # Errors
     /// [`PluginError`] when the plugin refuses the conflicts, fails or cannot run.
     fn resolve(&self, conflicts: &ConflictSet) -> Result<Resolution, PluginError>;
+
+    /// The same plugin as a resolver of whole documents, if it is one. Replicas then do not call [`Self::resolve`].
+    fn documents(&self) -> Option<&dyn DocumentResolver> {
+        None
+    }
+}
+
+/// The write that gave a field its value on one side of a [`DocumentConflict`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FieldWrite {
+    /// The JSON Pointer of the field.
+    pub path: String,
+    /// The writer, as in [`Candidate::origin`].
+    pub origin: String,
+    /// The effective time of the write, in milliseconds since 1970.
+    pub time: i64,
+}
+
+/// One side of a [`DocumentConflict`]. It can be the result of several writes.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Side {
+    /// The whole document; `None` if it is deleted.
+    pub value: Option<Map<String, Value>>,
+    /// The writer of this side's latest write, as in [`Candidate::origin`].
+    pub origin: String,
+    /// The effective time of that write, in milliseconds since 1970.
+    pub time: i64,
+    /// The fields in which this side differs from the base, ordered by path, at most
+    /// [`CONFLICTS_MAX`](crate::limits::CONFLICTS_MAX). A list counts as one field. An object is listed by its fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldWrite>,
+}
+
+/// Concurrent writes to one document: one step of a replay.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DocumentConflict {
+    /// The document's key.
+    pub key: String,
+    /// The document that the writer of `incoming` saw; `None` if it saw none.
+    pub base: Option<Map<String, Value>>,
+    /// The result of the writes that were merged so far. It differs from `base`.
+    pub current: Side,
+    /// The write to merge. It differs from `base`.
+    pub incoming: Side,
+    /// What the policy `lww` would make of the three.
+    pub merged: Option<Map<String, Value>>,
+}
+
+/// A plugin that merges concurrent writes as whole documents. It must be deterministic.
+pub trait DocumentResolver: Send + Sync {
+    /// The plugin's version.
+    fn version(&self) -> PluginDigest;
+
+    /// The document with both sides; `None` deletes it.
+    ///
+    /// # Errors
+    /// [`PluginError`] when the plugin refuses the conflict, fails or cannot run.
+    fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError>;
 }
 
 /// The engine that stores and merges the documents of a collection. It is fixed when the collection is created.
@@ -356,6 +414,19 @@ pub enum Chooser<'a> {
     Json,
     /// The resolver decides. [`Chooser::Lww`] decides the conflicts that the resolver does not cover or fails on.
     Resolver(&'a dyn Resolver),
+    /// The resolver merges the document with this key as a whole. If it fails, [`Chooser::Lww`] decides.
+    Document(&'a dyn DocumentResolver, &'a str),
+}
+
+impl<'a> Chooser<'a> {
+    /// The chooser for the document with this key: a resolver that can merge whole documents does so.
+    #[must_use]
+    pub fn for_key(self, key: &'a str) -> Self {
+        match self {
+            Self::Resolver(resolver) => resolver.documents().map_or(self, |whole| Self::Document(whole, key)),
+            Self::Lww | Self::Json | Self::Document(..) => self,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -45,6 +45,9 @@ pub(crate) fn run() -> Result<String, Error> {
     cargo("formatting (run `cargo fmt`)", &["fmt", "--check"], None)?;
     let clippy = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
     cargo("clippy", &clippy, None)?;
+    // `--all-targets` leaves out the test programs with `test = false`.
+    let clippy = ["clippy", "--workspace", "--test", "*", "--quiet", "--", "-D", "warnings"];
+    cargo("clippy on all test programs", &clippy, None)?;
     let doc = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
     cargo("rustdoc", &doc, Some(("RUSTDOCFLAGS", "-D warnings")))?;
     Ok("all checks pass".to_owned())

@@ -1,5 +1,8 @@
 //! `cargo xtask sim`: runs the simulation with more seeds than an ordinary test run, or replays a single seed.
 
+/// From this number of seeds on, an optimized build saves more time than it takes.
+const OPTIMIZED_SEEDS_MIN: u64 = 1_000;
+
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// Run only this seed, and print the nodes' logs (SKERRY_LOG sets the filter)
@@ -17,6 +20,20 @@ pub(crate) struct Arguments {
     /// Use the release profile: the seeds run faster, but without debug assertions
     #[arg(long)]
     release: bool,
+    /// The profile to build with. `sim` is optimized and has debug assertions [default: sim from 1,000 seeds on, else test]
+    #[arg(long, conflicts_with = "release")]
+    profile: Option<String>,
+}
+
+impl Arguments {
+    fn profile(&self) -> &str {
+        match &self.profile {
+            Some(profile) => profile,
+            None if self.release => "release",
+            None if self.seed.is_none() && self.seeds >= OPTIMIZED_SEEDS_MIN => "sim",
+            None => "test",
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +46,7 @@ pub(crate) enum Error {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
     let mut cargo = crate::cargo();
-    cargo.args(["test", "--workspace", "--test", "simulation"]).args(arguments.release.then_some("--release"));
+    cargo.args(["test", "--workspace", "--test", "simulation", "--profile", arguments.profile()]);
     cargo.args(["--", "--exact", "--nocapture", "seeds::every_seed_holds"]);
     match arguments.seed {
         Some(seed) => cargo.env("SKERRY_SEED", seed.to_string()),

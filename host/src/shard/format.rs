@@ -28,11 +28,13 @@ impl Format {
     pub const TRANSACTIONS: Self = Self(10);
     /// Clusters can be linked, and operators can pause and remove edges.
     pub const LINKS: Self = Self(11);
+    /// All nodes run document resolvers, and compute views by a replay of the writes.
+    pub const RESOLVERS: Self = Self(12);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::LINKS.0 + 1) } else { Self::LINKS }
+        if NEXT_RELEASE.load(Ordering::Relaxed) { Self(Self::RESOLVERS.0 + 1) } else { Self::RESOLVERS }
     }
 
     /// Whether this program can read the format.

@@ -45,6 +45,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A plugin gave different results on two nodes: roll it back, and try its saved inputs"
+      - alert: SkerryResolverFallsBack
+        expr: sum by (collection) (increase(skerry_plugin_fallbacks_total[1h])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "The resolver of {{ $labels.collection }} did not decide, so writes may not count: run skerry conflicts list"
       - alert: SkerryEdgeBehind
         expr: skerry_replica_behind_seconds > 3600 and skerry_replica_silent_seconds > 3600
         labels: { severity: ticket }

@@ -94,6 +94,25 @@ tests:
               summary: "A plugin gave different results on two nodes: roll it back, and try its saved inputs"
   - interval: 1m
     input_series:
+      - series: 'skerry_plugin_fallbacks_total{instance="core-1", collection="items"}'
+        values: '0x4 1x80'
+      - series: 'skerry_plugin_fallbacks_total{instance="core-1", collection="rooms"}'
+        values: '0x85'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: SkerryResolverFallsBack
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: SkerryResolverFallsBack
+        exp_alerts:
+          - exp_labels: { severity: "ticket", collection: "items" }
+            exp_annotations:
+              summary: "The resolver of items did not decide, so writes may not count: run skerry conflicts list"
+      - eval_time: 80m
+        alertname: SkerryResolverFallsBack
+        exp_alerts: []
+  - interval: 1m
+    input_series:
       - series: 'skerry_replica_behind_seconds{replica="shop-1"}'
         values: '4000x20'
       - series: 'skerry_replica_silent_seconds{replica="shop-1"}'

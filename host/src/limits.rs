@@ -248,6 +248,8 @@ pub const REVIEW_RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub const AUDIT_PAUSE: Duration = Duration::from_secs(1);
 /// Plugin inputs that a node keeps because replicas computed different views from them.
 pub const AUDIT_INPUTS_MAX: usize = 16;
+/// A view can take many calls of a resolver. The inputs of this many are recorded: those of the last calls.
+pub const RECORDED_CALLS_MAX: usize = 4;
 /// How many cases the law check tries before a plugin is deployed, and how long it may take.
 pub const LAW_EFFORT: Effort = Effort { cases: 100, time: Duration::from_secs(20), cases_min: LAW_CASES_MIN };
 /// A plugin that completes fewer cases than this in that time is too slow to be checked.

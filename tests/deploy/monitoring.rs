@@ -12,10 +12,13 @@ const ALERTS: &str = include_str!("../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../deploy/dashboard.json");
 
 /// A cluster and an edge with TLS. Some metrics exist only once they count something. So there are a conflict, a stranded
-/// change, a refused request and a linked cluster.
+/// change, a resolver, a refused request and a linked cluster.
 fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge, Cluster) {
     let core = Guarded::secured(certificates, nodes, 1);
     core.operator(&["collection", "create", "notes", "--policy", "json"]).unwrap();
+    let stock = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/prebuilt/stock.wasm");
+    core.operator(&["plugin", "deploy", "stock", stock]).unwrap();
+    core.operator(&["collection", "create", "stock", "--policy", "plugin:stock"]).unwrap();
     let [certificate, key] = ["node-3.pem", "node-3-key.pem"].map(|name| certificates.file(name));
     let edge = GuardedEdge::start(&core, &["--http-cert", &certificate, "--http-key", &key]);
     edge.operator(&["offline"]).unwrap();

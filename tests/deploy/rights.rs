@@ -54,6 +54,7 @@ POST   /v1/cluster/transfer-leader                      admin
 PUT    /v1/collections/items                            admin
 DELETE /v1/collections/none                             admin
 GET    /v1/collections/items/documents/ab/history       read:items/ab
+GET    /v1/collections/items/documents/ab/last-merge    admin
 GET    /v1/changes                                      read
 GET    /v1/changes?collection=items&prefix=a            read:items/a
 GET    /v1/plugins                                      read

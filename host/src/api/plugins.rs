@@ -9,14 +9,18 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use skerry_api::bodies::{Deployed, DryRun, Plugin, PluginVersion, Plugins, Rollback, RolledBack, Trial, TrialResult};
-use skerry_api::extract::{Named, Parameters};
+use skerry_api::bodies::{
+    Deployed, DocumentTrial, DocumentTrialResult, DryRun, LastMerge, Plugin, PluginVersion, Plugins, Rollback,
+    RolledBack, Trial, TrialResult,
+};
+use skerry_api::extract::{AtDocument, Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, OptionalJsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::plugin::PluginCalls;
+use skerry_model::policy::{Conflict, DocumentConflict};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{PluginDigest, PluginName};
 
@@ -29,6 +33,7 @@ use crate::shard::catalog::{self, Catalog};
 use crate::shard::read;
 
 const WASM: &str = "application/wasm";
+const LAST_MERGE: &str = "/v1/collections/{collection}/documents/{key}/last-merge";
 
 pub(super) fn routes(node: Node, plugins: PluginService) -> Router {
     Router::new()
@@ -39,10 +44,10 @@ pub(super) fn routes(node: Node, plugins: PluginService) -> Router {
         .with_state((node, plugins))
 }
 
-/// The route that tries a resolver. It changes nothing, so requests are not logged.
+/// The routes that try a resolver. They change nothing, so requests are not logged.
 pub(super) fn trials(plugins: PluginService) -> Router {
     let route = post(try_resolver).layer(DefaultBodyLimit::max(TRIAL_BYTES_MAX));
-    Router::new().route("/v1/plugins/{name}/try", route).with_state(plugins)
+    Router::new().route("/v1/plugins/{name}/try", route).route(LAST_MERGE, get(last_merge)).with_state(plugins)
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
@@ -53,7 +58,9 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut deploy = api.put("/v1/plugins/{name}", "Deploys a component, or says what that would change");
     deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200).problems(&[ProblemKind::NotWritableHere]);
     let mut trial = api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts");
-    trial.takes::<Trial>().answers::<TrialResult>(200).problems(NOT_FOUND);
+    trial.takes::<AnyTrial>().answers::<AnyTrialResult>(200).problems(NOT_FOUND);
+    let mut last_merge = api.get(LAST_MERGE, "The last input that a document resolver gets for the view of a document");
+    last_merge.answers::<LastMerge>(200).problems(&[ProblemKind::CollectionNotFound]);
     let mut roll_back = api.post("/v1/plugins/{name}/rollback", "Returns to an earlier version");
     roll_back.takes::<Rollback>().without_body().answers::<RolledBack>(200).problems(NOT_FOUND);
     roll_back.problems(&[ProblemKind::NotWritableHere]);
@@ -134,12 +141,50 @@ async fn deploy(
     Ok(Json(Outcome::Deployed(Deployed { name, digest, replaced, staged_on, collections, laws })))
 }
 
+/// The input for a field resolver or for a document resolver.
+// An untagged enum would not say which field of a body is wrong.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Trial")]
+struct AnyTrial {
+    /// The conflicts of one document, for a field resolver.
+    conflicts: Option<Vec<Conflict>>,
+    /// Instead of `conflicts`: the concurrent writes for a document resolver.
+    document: Option<DocumentConflict>,
+    /// A component in Base64, which decides instead of the active version.
+    component: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum AnyTrialResult {
+    Fields(TrialResult),
+    Document(DocumentTrialResult),
+}
+
 async fn try_resolver(
     State(plugins): State<PluginService>,
     Named(name): Named<PluginName>,
-    JsonBody(trial): JsonBody<Trial>,
-) -> Result<Json<TrialResult>, ProblemResponse> {
-    Ok(Json(plugins.try_resolver(name, trial).await?))
+    JsonBody(AnyTrial { conflicts, document, component }): JsonBody<AnyTrial>,
+) -> Result<Json<AnyTrialResult>, ProblemResponse> {
+    let result = match (conflicts, document) {
+        (Some(conflicts), None) => {
+            plugins.try_resolver(name, Trial { conflicts, component }).await.map(AnyTrialResult::Fields)
+        }
+        (None, Some(document)) => plugins
+            .try_document_resolver(name, DocumentTrial { document, component })
+            .await
+            .map(AnyTrialResult::Document),
+        _ => Err(Problem::new(ProblemKind::Malformed, "the body needs either `conflicts` or `document`")),
+    };
+    Ok(Json(result?))
+}
+
+async fn last_merge(
+    State(plugins): State<PluginService>,
+    AtDocument(at): AtDocument,
+) -> Result<Json<LastMerge>, ProblemResponse> {
+    Ok(Json(plugins.last_merge(at).await?))
 }
 
 async fn roll_back(

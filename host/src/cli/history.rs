@@ -60,9 +60,13 @@ impl History {
 }
 
 fn document(version: &PastVersion) -> String {
-    match &version.value {
+    let document = match &version.value {
         Some(value) => serde_json::to_string(value).expect("JSON that was read can be written"),
         None if version.deleted => "deleted".to_owned(),
         None => String::new(),
+    };
+    match &version.fallback {
+        Some(reason) => format!("{document}  (the plugin did not decide: {})", plain(reason)).trim_start().to_owned(),
+        None => document,
     }
 }

@@ -346,6 +346,7 @@ impl StateMachine {
             let known = all.entry(collection).or_default();
             known.opened += counts.opened;
             known.settled += counts.settled;
+            known.fallbacks += counts.fallbacks;
         }
         if let Some(catalog) = moved {
             self.state.conflicts.lock().retain(|&id, _| catalog.collection_by_id(id).is_some());

@@ -93,6 +93,7 @@ impl Reader {
                 origin: stored.origin.to_string(),
                 plugin: stored.plugin,
                 conflicts: stored.conflicts,
+                fallback: stored.fallback,
                 deleted: stored.body == version::StoredView::Deleted,
                 value: view.and_then(|view| view.object().ok()),
             });

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use serde_json::json;
-use skerry_model::engine::MergeDocument;
+use serde_json::{Value, json};
+use skerry_model::policy::World;
 use skerry_model::request::Address;
-use skerry_model::{CollectionName, PluginDigest, VersionId};
+use skerry_model::{CollectionName, PluginDigest, Scn, VersionId};
 use skerry_store::{Direction, Limit};
 
-use super::PluginService;
+use super::recorder::Recorder;
+use super::{PluginService, replays_since};
 use crate::env::executor::compute;
-use crate::evaluate::plugins::Health;
-use crate::evaluate::{Context, WorkingDocument, diverges};
+use crate::evaluate::{WorkingDocument, diverges};
 use crate::limits::{AUDIT_INPUTS_MAX, AUDIT_PAUSE, FEED_STEP};
 use crate::node::shard::Shard;
 use crate::shard::keys::feed;
@@ -60,6 +60,7 @@ impl PluginService {
         let mut progress = shard.state.watch();
         let mut after = progress.borrow().feed_end();
         let mut count = 0_u32;
+        let mut replays = None;
         while progress.changed().await.is_ok() {
             let reached = *progress.borrow_and_update();
             if shard.raft.is_leader() || shard.state.catalog().plugins().next().is_none() {
@@ -67,6 +68,7 @@ impl PluginService {
                 tokio::time::sleep(AUDIT_PAUSE).await;
                 continue;
             }
+            replays = replays.or_else(|| replays_since(&shard));
             let found = shard.state.store().scan(&feed::after(after), Limit::rows(FEED_STEP), Direction::Forward);
             let Ok(entries) = found else { continue };
             // If there are too many new versions, skips to the newest ones.
@@ -79,7 +81,7 @@ impl PluginService {
                 after = version;
                 count = count.wrapping_add(1);
                 if count.is_multiple_of(self.audit.options.one_in.max(1)) {
-                    self.audit_version(&shard, version, entry).await;
+                    self.audit_version(&shard, version, entry, replays).await;
                 }
             }
             if behind {
@@ -89,11 +91,15 @@ impl PluginService {
         }
     }
 
-    async fn audit_version(&self, shard: &Shard, version: VersionId, entry: feed::Entry) {
+    async fn audit_version(&self, shard: &Shard, version: VersionId, entry: feed::Entry, replays_since: Option<Scn>) {
         let feed::Entry { collection: id, key, .. } = entry;
-        let context = Context { health: Arc::<Health>::default(), ..self.documents.context(shard) };
+        let (context, recorder) = Recorder::attach(self.documents.context(shard));
         let Some((name, collection)) = context.catalog.collection_by_id(id) else { return };
         let (name, collection, rows) = (name.clone(), collection.clone(), shard.state.store());
+        let is_resolver = context.catalog.world(&collection.policy) == Some(World::Resolver);
+        if is_resolver && replays_since.is_none_or(|since| version.scn <= since) {
+            return;
+        }
         let active = context.catalog.digest(&collection.policy);
         let is_newest =
             || matches!(read::head(&rows, id, &key), Ok(Some(head)) if head.version == version && head.live);
@@ -104,19 +110,19 @@ impl PluginService {
             move || {
                 let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None).ok()?;
                 let differs = diverges(&context, &collection, &working).ok()?;
-                Some((differs, working.document().filter(|_| differs).map(input)))
+                Some(differs.then(|| inputs(&working, &recorder)))
             }
         };
-        let Some(Some((differs, input))) = compute(self.node.executor(), job).await else { return };
+        let Some(Some(diverging)) = compute(self.node.executor(), job).await else { return };
         // If the document has changed meanwhile, the result may belong to another version.
         if !is_newest() {
             return;
         }
         self.audit.audited.fetch_add(1, Ordering::Relaxed);
-        if differs {
+        if let Some(inputs) = diverging {
             self.audit.divergences.fetch_add(1, Ordering::Relaxed);
             tracing::error!(collection = %name, %key, %digest, %version, "a plugin's result differs from the leader's");
-            self.keep_input(&name, digest, version, input.flatten());
+            self.keep_inputs(&name, digest, version, &inputs);
         }
     }
 
@@ -124,47 +130,45 @@ impl PluginService {
     pub(crate) async fn report_other_view(&self, at: &Address) {
         tracing::error!(document = %at, "a linked cluster has another view of the same version");
         let shard = self.node.shard_of(&at.collection, &at.key);
-        let (context, rows, key) = (self.documents.context(shard), shard.state.store(), at.key.clone());
+        let (context, recorder) = Recorder::attach(self.documents.context(shard));
+        let (rows, key) = (shard.state.store(), at.key.clone());
         let Some(collection) = context.catalog.collection(&at.collection).cloned() else { return };
         let Some(digest) = context.catalog.digest(&collection.policy) else { return };
         let job = move || {
             let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None).ok()?;
-            Some((working.head()?.version, working.document().and_then(input)))
+            // Only the calls matter here, also if they fail.
+            let _ = diverges(&context, &collection, &working);
+            Some((working.head()?.version, inputs(&working, &recorder)))
         };
-        if let Some(Some((version, input))) = compute(self.node.executor(), job).await {
-            self.keep_input(&at.collection, digest, version, input);
+        if let Some(Some((version, inputs))) = compute(self.node.executor(), job).await {
+            self.keep_inputs(&at.collection, digest, version, &inputs);
         }
     }
 
-    /// Saves the plugin's input as a file for `skerry plugin try`.
-    fn keep_input(
-        &self,
-        name: &CollectionName,
-        digest: PluginDigest,
-        version: VersionId,
-        input: Option<serde_json::Value>,
-    ) {
-        let (Some(folder), Some(input)) = (&self.audit.options.inputs, input) else { return };
-        let written = || -> std::io::Result<()> {
+    /// Saves each input of the plugin as a file for `skerry plugin try`.
+    fn keep_inputs(&self, name: &CollectionName, digest: PluginDigest, version: VersionId, inputs: &[Value]) {
+        let Some(folder) = &self.audit.options.inputs else { return };
+        let write = |(call, input): (usize, &Value)| -> std::io::Result<()> {
             std::fs::create_dir_all(folder)?;
             if std::fs::read_dir(folder)?.count() >= AUDIT_INPUTS_MAX {
                 return Ok(());
             }
             let digest = digest.to_string();
-            let path = folder.join(format!("{name}-{}-{version}.json", &digest[..16]));
+            let suffix = if call == 0 { String::new() } else { format!("-{}", call + 1) };
+            let path = folder.join(format!("{name}-{}-{version}{suffix}.json", &digest[..16]));
             tracing::error!(path = %path.display(), "saved the input of the plugin: run it with skerry plugin try");
             std::fs::write(path, format!("{input:#}\n"))
         };
-        if let Err(error) = written() {
+        if let Err(error) = inputs.iter().enumerate().try_for_each(write) {
             tracing::error!(%error, "the input of the plugin could not be saved");
         }
     }
 }
 
-/// The plugin's input for a document, in the format of an example file.
-fn input(document: &dyn MergeDocument) -> Option<serde_json::Value> {
-    match document.state() {
-        Ok(Some(state)) => Some(json!({ "state": hex::encode(state) })),
-        _ => document.conflicts().ok().map(|set| json!({ "conflicts": set.conflicts })),
+/// The plugin's inputs for a document whose view was just computed, each in the format of an example file.
+fn inputs(working: &WorkingDocument, recorder: &Recorder) -> Vec<Value> {
+    match working.document().map(|document| document.state()) {
+        Some(Ok(Some(state))) => vec![json!({ "state": hex::encode(state) })],
+        _ => recorder.take().iter().map(|input| json!(input)).collect(),
     }
 }

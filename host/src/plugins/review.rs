@@ -1,4 +1,4 @@
-//! Follow-up work after a plugin has changed. The leader of each shard updates the views that the new version changes,
+//! Follow-up work after a plugin or the format has changed. The leader of each shard updates the views that are out of date,
 //! at a limited rate. A version that fails on too many documents is rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver as _;
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{CollectionId, PluginDigest, PluginName, Term};
+use skerry_model::{CollectionId, PluginDigest, PluginName, Scn, Term};
 use skerry_store::{Direction, KeyRange};
 
-use super::PluginService;
+use super::{PluginService, replays_since};
 use crate::env::executor::compute;
-use crate::evaluate::{WorkingDocument, review, storage_problem};
+use crate::evaluate::{Resolvers, WorkingDocument, review, storage_problem};
 use crate::limits::{HEALTH_PAUSE, REVIEW_PAUSE, REVIEW_RETRY_PAUSE, REVIEW_STEP, SCAN_STEP};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -29,6 +29,7 @@ use crate::shard::record::Documents;
 struct Judge {
     policy: String,
     settle: bool,
+    replays_since: Option<Scn>,
     /// The term in which this node leads. After another leader, this node must review all views again.
     term: Term,
 }
@@ -40,23 +41,25 @@ impl PluginService {
         let mut leads = shard.raft.server_metrics();
         let mut progress = shard.state.watch();
         let mut done: BTreeMap<CollectionId, Judge> = BTreeMap::new();
+        let mut replays = None;
         loop {
             leads.borrow_and_update();
             let reached = progress.borrow_and_update().catalog;
             let mut again = false;
             if shard.raft.is_leader() {
                 let catalog = shard.state.catalog();
+                replays = replays.or_else(|| replays_since(&shard));
                 done.retain(|id, _| catalog.collection_by_id(*id).is_some());
                 for (name, collection) in catalog.collections().filter(|(_, collection)| is_judged(collection)) {
                     let settle = collection.settles_at(self.node.peers().founding().cluster);
                     let policy = catalog.describe(&collection.policy);
-                    let judge = Judge { policy, settle, term: shard.term() };
+                    let judge = Judge { policy, settle, replays_since: replays, term: shard.term() };
                     if done.get(&collection.id) == Some(&judge) {
                         continue;
                     }
                     // An unfinished review leaves some views old and some new, so neither setting counts as done.
                     done.remove(&collection.id);
-                    match self.review_collection(&shard, &catalog, collection).await {
+                    match self.review_collection(&shard, &catalog, collection, replays).await {
                         Ok(()) => drop(done.insert(collection.id, judge)),
                         Err(reason) => {
                             tracing::debug!(shard = %shard.id, collection = %name, reason, "views are not updated yet");
@@ -82,6 +85,7 @@ impl PluginService {
         shard: &Arc<Shard>,
         catalog: &Arc<Catalog>,
         collection: &Collection,
+        replays_since: Option<Scn>,
     ) -> Result<(), String> {
         // The versions in older intents may have been computed with the settings from before.
         shard.await_resolved(shard.state.progress().scn).await.map_err(|problem| problem.detail)?;
@@ -90,9 +94,16 @@ impl PluginService {
         loop {
             // Reading may wait for the disk, and must not block the tokio workers, which also send heartbeats.
             let job = {
-                let (shard, catalog, collection, range) =
-                    (Arc::clone(shard), Arc::clone(catalog), collection.clone(), range.clone());
-                move || candidates(&shard, &catalog, &collection, &range)
+                let selection = Selection {
+                    shard: Arc::clone(shard),
+                    catalog: Arc::clone(catalog),
+                    collection: collection.clone(),
+                    resolvers: self.documents.context(shard).resolvers,
+                    replays_since,
+                    merges_documents: BTreeMap::new(),
+                };
+                let range = range.clone();
+                move || selection.candidates(&range)
             };
             let found = compute(self.node.executor(), job).await;
             let (places, rest) = found.unwrap_or_else(|| Err("reading the documents failed".to_owned()))?;
@@ -204,50 +215,64 @@ fn is_judged(collection: &Collection) -> bool {
     !matches!(collection.policy, Policy::Strict | Policy::Counter | Policy::Set)
 }
 
-/// Reads the first documents of a range. Returns those whose view may have to change, and the rest of the range.
-fn candidates(
-    shard: &Shard,
-    catalog: &Catalog,
-    collection: &Collection,
-    range: &KeyRange,
-) -> Result<(Vec<DocumentId>, Option<KeyRange>), String> {
-    let heads = read::heads(&shard.state.store(), range, SCAN_STEP).map_err(|error| error.to_string())?;
-    let last = heads.last().filter(|_| heads.len() == SCAN_STEP).map(|(id, key, _)| head::key(*id, key));
-    let rest = last.map(|last| range.clone().behind(last, Direction::Forward));
-    let mut places = Vec::new();
-    for (id, key, head) in heads {
-        let place = (id, key);
-        if may_read_differently(shard, catalog, collection, &place, &head)? {
-            places.push(place);
-        }
-    }
-    Ok((places, rest))
+/// Selects the documents of a collection whose views may be out of date.
+struct Selection {
+    shard: Arc<Shard>,
+    catalog: Arc<Catalog>,
+    collection: Collection,
+    resolvers: Arc<dyn Resolvers>,
+    /// See [`replays_since`].
+    replays_since: Option<Scn>,
+    /// The answers of [`Self::may_merge_documents`] so far.
+    merges_documents: BTreeMap<PluginDigest, bool>,
 }
 
-/// Whether the view in a document's newest version may be out of date.
-fn may_read_differently(
-    shard: &Shard,
-    catalog: &Catalog,
-    collection: &Collection,
-    (id, key): &DocumentId,
-    head: &Head,
-) -> Result<bool, String> {
-    if !head.live {
-        return Ok(false);
+impl Selection {
+    /// Reads the first documents of a range. Returns those whose view may have to change, and the rest of the range.
+    fn candidates(mut self, range: &KeyRange) -> Result<(Vec<DocumentId>, Option<KeyRange>), String> {
+        let heads = read::heads(&self.shard.state.store(), range, SCAN_STEP).map_err(|error| error.to_string())?;
+        let last = heads.last().filter(|_| heads.len() == SCAN_STEP).map(|(id, key, _)| head::key(*id, key));
+        let rest = last.map(|last| range.clone().behind(last, Direction::Forward));
+        let mut places = Vec::new();
+        for (id, key, head) in heads {
+            let place = (id, key);
+            if self.may_read_differently(&place, &head)? {
+                places.push(place);
+            }
+        }
+        Ok((places, rest))
     }
-    // The decisions about open conflicts may not be written back yet.
-    if collection.settle && head.conflicts > 0 {
-        return Ok(true);
+
+    /// Whether the view in a document's newest version may be out of date.
+    fn may_read_differently(&mut self, (id, key): &DocumentId, head: &Head) -> Result<bool, String> {
+        if !head.live {
+            return Ok(false);
+        }
+        let is_before_replay = self.replays_since.is_some_and(|since| head.version.scn <= since);
+        // The decisions about open conflicts may not be written back yet, or may count a write twice.
+        if head.conflicts > 0 && (self.collection.settle || is_before_replay) {
+            return Ok(true);
+        }
+        let newest = read::version(&self.shard.state.store(), *id, key, head.version);
+        let judged_by = newest.map_err(|error| storage_problem(&error).detail)?.version.plugin;
+        let active = self.catalog.digest(&self.collection.policy);
+        Ok(match self.catalog.world(&self.collection.policy) {
+            Some(_) if judged_by == active => false,
+            // A field resolver is not called for documents without conflicts, so another version cannot change their views.
+            // A document resolver also decides about concurrent writes to different fields.
+            Some(World::Resolver) => {
+                head.conflicts > 0
+                    || judged_by.is_none()
+                    || active.into_iter().chain(judged_by).any(|digest| self.may_merge_documents(digest))
+            }
+            Some(World::MergePolicy) => true,
+            None => judged_by.is_some() || head.conflicts > 0,
+        })
     }
-    let newest = read::version(&shard.state.store(), *id, key, head.version);
-    let newest = newest.map_err(|error| storage_problem(&error).detail)?;
-    let judged_by = newest.version.plugin;
-    let active = catalog.digest(&collection.policy);
-    Ok(match catalog.world(&collection.policy) {
-        // A resolver is not called for documents without conflicts, so another version cannot change their views. A new
-        // version that resolves more fields is called at the next write.
-        Some(World::Resolver) => judged_by != active && (head.conflicts > 0 || judged_by.is_none()),
-        Some(World::MergePolicy) => judged_by != active,
-        None => judged_by.is_some() || head.conflicts > 0,
-    })
+
+    /// Whether a plugin version is a document resolver. Also `true` if it is no longer stored, or cannot run here.
+    fn may_merge_documents(&mut self, digest: PluginDigest) -> bool {
+        let ask = || self.resolvers.resolver(digest).ok().is_none_or(|resolver| resolver.documents().is_some());
+        *self.merges_documents.entry(digest).or_insert_with(ask)
+    }
 }

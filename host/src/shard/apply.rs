@@ -98,6 +98,8 @@ pub type Conflicts = Vec<(CollectionId, ConflictCounts)>;
 pub struct ConflictCounts {
     pub opened: u64,
     pub settled: u64,
+    /// New versions in which the built-in order decided, because the resolver did not.
+    pub fallbacks: u64,
 }
 
 /// Computes what the record at `index` changes in a shard.
@@ -481,6 +483,7 @@ fn count_conflicts((effect, head): (&DocumentEffect, &Option<Head>)) -> Option<(
     for made in &effect.versions {
         counts.opened += u64::from(made.conflicts.saturating_sub(open));
         counts.settled += u64::from(open.saturating_sub(made.conflicts));
+        counts.fallbacks += u64::from(made.fallback.is_some());
         open = made.conflicts;
     }
     (counts != ConflictCounts::default()).then_some((effect.collection, counts))

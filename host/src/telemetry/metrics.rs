@@ -17,6 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use skerry_channel::message::{Pushed, Verdict};
+use skerry_model::policy::World;
 use skerry_model::{Origin, Scn};
 use skerry_store::{LATENCY_BUCKETS, LogWriterCounters};
 
@@ -129,6 +130,7 @@ struct KindLabels {
 struct PluginCounters {
     calls: Family<OutcomeLabels, Counter>,
     fuel: Counter,
+    fallbacks: Family<[(&'static str, String); 1], Counter>,
     audited: Counter,
     divergences: Counter,
 }
@@ -265,6 +267,8 @@ impl Metrics {
         let plugins = PluginCounters::default();
         registry.register("plugin_calls", "Calls to plugins, by outcome", plugins.calls.clone());
         registry.register("plugin_fuel", "Fuel used by successful calls to plugins", plugins.fuel.clone());
+        let fallbacks = "Versions that this node proposed whose resolver failed, refused or exceeded a limit";
+        registry.register("plugin_fallbacks", fallbacks, plugins.fallbacks.clone());
         registry.register("plugin_audited", "Views that this node recomputed as a follower", plugins.audited.clone());
         let divergence = "Recomputed views that differ from the leader's: more than 0 is an alarm";
         registry.register("plugin_divergence", divergence, plugins.divergences.clone());
@@ -436,9 +440,18 @@ impl Metrics {
     fn count_conflicts(&self, node: &Node) {
         // Collections that were deleted disappear.
         self.0.conflicts.clear();
+        self.0.plugins.fallbacks.clear();
         for shard in node.shards() {
             let catalog = shard.state.catalog();
-            for (id, counts) in shard.state.conflicts() {
+            let conflicts = shard.state.conflicts();
+            // The series begins with 0, or Prometheus would see no increase at the first fallback.
+            for (name, collection) in catalog.collections() {
+                if catalog.world(&collection.policy) == Some(World::Resolver) {
+                    let count = conflicts.get(&collection.id).map_or(0, |counts| counts.fallbacks);
+                    self.0.plugins.fallbacks.get_or_create(&[("collection", name.to_string())]).inc_by(count);
+                }
+            }
+            for (id, counts) in conflicts {
                 let Some((name, collection)) = catalog.collection_by_id(id) else { continue };
                 for (change, count) in [("opened", counts.opened), ("settled", counts.settled)] {
                     let (collection, policy) = (name.to_string(), collection.policy.to_string());

@@ -1,5 +1,7 @@
 //! JSON bodies of all routes except the document routes.
 
+mod trials;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
@@ -13,13 +15,15 @@ use skerry_channel::token::{self, BadToken};
 use skerry_model::archive::WhenFull;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::plugin::{Laws, PluginCalls};
-use skerry_model::policy::{Choice, Conflict, Policy, World};
+use skerry_model::policy::{Choice, Policy, World};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_model::{
     ClusterId, CollectionName, DocumentKey, NodeId, Origin, PluginDigest, PluginName, PublicKey, RestorePointName,
     ShardId, Term, Timeline, TokenName,
 };
+
+pub use self::trials::{DocumentTrial, DocumentTrialResult, LastMerge, Trial, TrialResult};
 
 /// Body of `PUT /v1/collections/{c}`: the settings of a collection. Template, text fields and inbox cannot change after
 /// the collection is created.
@@ -535,32 +539,6 @@ pub struct ViewChange {
     pub fallback: Option<String>,
 }
 
-/// Body of `POST /v1/plugins/{name}/try`: conflicts for a resolver to decide.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Trial {
-    /// The conflicts of one document.
-    pub conflicts: Vec<Conflict>,
-    /// A component in Base64, which decides instead of the active version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub component: Option<String>,
-}
-
-/// Answer of `POST /v1/plugins/{name}/try`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct TrialResult {
-    /// The version that has decided.
-    pub digest: PluginDigest,
-    /// The decisions, by JSON Pointer. Conflicts that the resolver leaves to the built-in order are missing.
-    pub choices: BTreeMap<String, Choice>,
-    /// The fields that the resolver adds to the view.
-    pub notes: BTreeMap<String, Value>,
-    /// The fuel of the call.
-    pub fuel: u64,
-    /// The duration of the call, in microseconds.
-    pub time_us: u64,
-}
-
 /// Body of `POST /v1/plugins/{name}/rollback`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -872,6 +850,9 @@ pub struct PastVersion {
     pub plugin: Option<PluginDigest>,
     /// The number of open conflicts.
     pub conflicts: u32,
+    /// Why the built-in order decided the conflicts instead of the resolver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<String>,
     /// Whether this version deleted the document.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,

@@ -24,6 +24,8 @@ pub(crate) enum Page {
     Value(ValueLink),
     Playground {
         plugin: Option<PluginName>,
+        /// `None` for the kind of input that the document's resolver gets.
+        input: Option<PlaygroundInput>,
         /// The document with whose conflicts the playground begins.
         #[serde(flatten)]
         at: Option<Address>,
@@ -31,6 +33,13 @@ pub(crate) enum Page {
     Edges {
         prefix: Option<String>,
     },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum PlaygroundInput {
+    Fields,
+    Documents,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

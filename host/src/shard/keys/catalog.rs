@@ -9,6 +9,7 @@ use super::{RowKind, Unreadable};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::shared::Birth;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::format::Format;
 
 /// The key of the whole catalog.
 #[must_use]
@@ -87,6 +88,26 @@ where
         steps.push((CatalogVersion::new(version), decode_step(&row)?.1));
     }
     Ok(steps)
+}
+
+/// The SCN at which the shard reached a format. `None` if it has not reached it yet.
+pub(crate) fn format_reached_at<E>(rows: &(impl OrderedStore + ?Sized), format: Format) -> Result<Option<Scn>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let mut range = steps_after(CatalogVersion::default());
+    loop {
+        let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
+        for (_, row) in &steps {
+            if let (scn, CatalogStep::RaiseFormat(raised)) = decode_step(row)?
+                && raised >= format
+            {
+                return Ok(Some(scn));
+            }
+        }
+        let Some((last, _)) = steps.last() else { return Ok(None) };
+        range = range.behind(last.clone(), Direction::Forward);
+    }
 }
 
 /// The collection that had this name at an SCN. `None` if there was none. If the collection still exists in `present`,

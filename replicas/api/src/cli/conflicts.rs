@@ -51,7 +51,7 @@ pub struct Settle {
     /// Key of the document
     #[arg(add = complete::keys())]
     key: DocumentKey,
-    /// Settle only the conflict at this JSON Pointer
+    /// Settle only the conflict at this JSON Pointer; '' is the whole document
     #[arg(long, value_name = "POINTER")]
     at: Option<String>,
     /// Choose the value of candidate N, by its number in `conflicts show`
@@ -60,7 +60,7 @@ pub struct Settle {
     /// Set this value
     #[arg(long, requires = "at", conflicts_with = "remove", value_name = "JSON", value_parser = json)]
     value: Option<Value>,
-    /// Remove the field or list item
+    /// Remove the field or list item. With --at '', delete the document
     #[arg(long, requires = "at")]
     remove: bool,
 }
@@ -133,7 +133,8 @@ impl Settle {
         let settled = settle.keys().cloned().collect();
         let written = patiently("settling", client.settle(&at, &bodies::Settle { settle }, found.etag)).await?;
         let done = Settled { settled, etag: written.stamp.map(|stamp| stamp.etag) };
-        Ok(output.show(&done, |done| format!("settled {}", done.settled.join(", ")))?)
+        let places: Vec<_> = done.settled.iter().map(|path| place(path)).collect();
+        Ok(output.show(&done, |_| format!("settled {}", places.join(", ")))?)
     }
 
     /// The choice in the arguments, or else the value that readers see (`shown`).
@@ -177,6 +178,10 @@ async fn list(client: &Client, collections: &[CollectionName], output: Output) -
     Ok(())
 }
 
+fn place(path: &str) -> &str {
+    if path.is_empty() { "the whole document" } else { path }
+}
+
 fn show(conflicts: &request::Conflicts) -> String {
     let mut text = format!("policy {}", policy(&conflicts.policy));
     let mut add = |line: String| write!(text, "\n{line}").expect("a string takes every line");
@@ -187,19 +192,21 @@ fn show(conflicts: &request::Conflicts) -> String {
         add("no open conflicts".to_owned());
     }
     for open in &conflicts.conflicts {
-        add(format!("\n{}", plain(&open.conflict.path)));
+        add(format!("\n{}", plain(place(&open.conflict.path))));
+        let value = |value: Option<&Value>| match value {
+            None | Some(Value::Null) if open.conflict.path.is_empty() => "(deleted)".to_owned(),
+            None => "(left out)".to_owned(),
+            Some(value) => value.to_string(),
+        };
         let mut table = Table::default();
         if let Some(ancestor) = &open.conflict.ancestor {
-            table.row([&"  before", &"", &ancestor]);
+            table.row([&"  before", &"", &value(Some(ancestor))]);
         }
         for (number, candidate) in open.conflict.candidates.iter().enumerate() {
             let by = format!("by {} at {}", candidate.origin, utc(candidate.time));
-            table.row([&"  candidate", &number, &candidate.value, &by]);
+            table.row([&"  candidate", &number, &value(Some(&candidate.value)), &by]);
         }
-        match &open.shown {
-            Some(shown) => table.row([&"  shown", &"", &shown]),
-            None => table.row([&"  shown", &"", &"(left out)"]),
-        }
+        table.row([&"  shown", &"", &value(open.shown.as_ref())]);
         add(table.to_string());
     }
     text

@@ -1,7 +1,7 @@
 //! Explains the open conflicts of a document, and settles them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use maud::{Markup, html};
@@ -34,6 +34,23 @@ pub(super) fn latest_first(conflict: &Conflict) -> Vec<usize> {
     order
 }
 
+pub(super) fn fallback_badge() -> Markup {
+    html! { span class="badge danger" { "the plugin did not decide" } }
+}
+
+fn place(path: &str) -> Markup {
+    html! { @if path.is_empty() { strong { "The whole document" } } @else { code { (values::name(path)) } } }
+}
+
+/// The fields that a candidate for the whole document has changed. Long documents would look alike without them.
+fn changed_fields(conflict: &Conflict, value: &Value) -> Option<String> {
+    let before = conflict.ancestor.as_ref().filter(|_| conflict.path.is_empty())?.as_object()?;
+    let after = value.as_object()?;
+    let names: BTreeSet<_> = before.keys().chain(after.keys()).map(String::as_str).collect();
+    let changed: Vec<_> = names.into_iter().filter(|name| before.get(*name) != after.get(*name)).collect();
+    (!changed.is_empty()).then(|| changed.join(", "))
+}
+
 /// The conflicts that fit on one page, with their indexes.
 fn on_page(open: &Conflicts) -> impl Iterator<Item = (usize, &OpenConflict)> {
     let mut candidates = 0;
@@ -61,7 +78,7 @@ impl Explanation<'_> {
             section class="card why" data-key="why" {
                 h2 { "Why it reads like this" }
                 @if let Some(reason) = &self.open.fallback {
-                    p { span class="badge danger" { "the plugin did not decide" } " " (sentence(reason)) }
+                    p { (fallback_badge()) " " (sentence(reason)) }
                 }
                 form action=(Action::Settle(seen)) method="post" {
                     @for (number, open) in on_page(self.open) { (self.conflict(number, open)) }
@@ -70,7 +87,7 @@ impl Explanation<'_> {
                     div class="row" {
                         @if self.may_write { button class="primary" { "Settle" } }
                         @if playground::is_allowed(self.api) {
-                            a href=(Page::Playground { plugin: None, at: Some(self.at.clone()) }) {
+                            a href=(Page::Playground { plugin: None, input: None, at: Some(self.at.clone()) }) {
                                 "Try it in the playground"
                             }
                         }
@@ -94,10 +111,12 @@ impl Explanation<'_> {
         html! {
             fieldset data-key=(path[..path.floor_char_boundary(INLINE_CHARS_MAX)]) {
                 legend {
-                    code { (values::name(path)) } " "
+                    (place(path)) " "
                     span class="quiet" {
                         @match ancestor {
-                            Some(before) => { "was " (self.value(before, format!("{number}/ancestor"))) ", then got " }
+                            Some(before) => {
+                                "was " (self.value(open, before, format!("{number}/ancestor"))) ", then got "
+                            }
                             None => "got ",
                         }
                         (candidates.len()) " values from writers who did not know of each other"
@@ -120,7 +139,7 @@ impl Explanation<'_> {
                             label { (self.radio(number, "value", false)) "Another value" }
                             input name={ "value-" (number) } aria-label="Another value as JSON" placeholder="JSON";
                         }
-                        label { (self.radio(number, "remove", false)) "Remove" }
+                        label { (self.radio(number, "remove", false)) (if path.is_empty() { "Delete" } else { "Remove" }) }
                         label { (self.radio(number, "", false)) "Leave open" }
                     }
                 }
@@ -146,17 +165,25 @@ impl Explanation<'_> {
         html! {
             label.choice.shown[has_won] data-key={ (candidate.origin) " " (candidate.sequence) " " (candidate.time) } {
                 (self.radio(number, &index.to_string(), has_won))
-                span class="value" { (self.value(&candidate.value, format!("{number}/candidates/{index}/value"))) }
+                span class="value" {
+                    (self.value(open, &candidate.value, format!("{number}/candidates/{index}/value")))
+                }
                 span {
                     strong { (values::name(&candidate.origin)) } " " (time(candidate.time))
-                    small { @if has_won { span class="badge good" { "shown" } " " } (reason) }
+                    small {
+                        @if has_won { span class="badge good" { "shown" } " " }
+                        @if let Some(fields) = changed_fields(&open.conflict, &candidate.value) {
+                            "Changed " code { (values::name(&fields)) } ". "
+                        }
+                        (reason)
+                    }
                 }
             }
         }
     }
 
     fn decision(&self, number: usize, open: &OpenConflict) -> Markup {
-        let shown = open.shown.as_ref().map(|shown| self.value(shown, format!("{number}/shown")));
+        let shown = open.shown.as_ref().map(|shown| self.value(open, shown, format!("{number}/shown")));
         html! {
             label class="choice shown" data-key="plugin" {
                 (self.radio(number, "shown", true))
@@ -165,7 +192,7 @@ impl Explanation<'_> {
                     strong { "Decision of the plugin" @if let Policy::Plugin { name, .. } = self.policy { " " (name) } }
                     small {
                         span class="badge good" { "shown" }
-                        @if !self.open.notes.is_empty() {
+                        @if !self.open.notes.is_empty() && !open.conflict.path.is_empty() {
                             " It also adds " (values::inline(&Value::from_iter(self.open.notes.clone())))
                             ", unless you overrule it."
                         }
@@ -182,7 +209,10 @@ impl Explanation<'_> {
     }
 
     /// `place` is the path of the value in the list of conflicts.
-    fn value(&self, value: &Value, place: String) -> Markup {
+    fn value(&self, open: &OpenConflict, value: &Value, place: String) -> Markup {
+        if open.conflict.path.is_empty() && value.is_null() {
+            return html! { span class="badge warning" { "deleted" } };
+        }
         let link =
             ValueLink { pointer: format!("/conflicts/{place}"), ..ValueLink::new(self.at, ValueSource::Conflicts) };
         html! { (values::inline(value)) @if values::is_long(value) { " " a href=(Page::Value(link)) { "Show all" } } }
@@ -210,7 +240,8 @@ pub(super) fn settle(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Mark
             "shown" => shown.clone().map_or(Choice::Remove, Choice::Value),
             "remove" => Choice::Remove,
             "value" => {
-                Choice::Value(form.json(&format!("value-{number}"), &format!("the value for {}", conflict.path))?)
+                let place = if conflict.path.is_empty() { "the whole document" } else { &conflict.path };
+                Choice::Value(form.json(&format!("value-{number}"), &format!("the value for {place}"))?)
             }
             _ => Choice::Candidate(form.parsed(&field)?),
         };
@@ -239,13 +270,15 @@ fn settled(open: &Conflicts, choices: &BTreeMap<String, Choice>, undo: &Undoable
                candidate: &Candidate,
                chosen: Option<&Value>| {
         let (path, value) = (conflict.path.as_str(), candidate.value.to_string());
-        let notes = if *by_plugin { &notes } else { &Value::Null };
+        let notes = if *by_plugin && !path.is_empty() { &notes } else { &Value::Null };
         html! {
             tr {
-                th scope="row" { code { (values::name(path)) } }
+                th scope="row" { (place(path)) }
                 td { (values::name(&candidate.origin)) }
                 td {
-                    code { (shortened(&value, STRING_PAGE_CHARS)) }
+                    @if path.is_empty() && candidate.value.is_null() { "deleted" } @else {
+                        code { (shortened(&value, STRING_PAGE_CHARS)) }
+                    }
                     @if paths_hold && chosen != Some(&candidate.value) && path.len() + value.len() <= STRING_PAGE_CHARS {
                         @let pointer = Value::from(path);
                         (undo.button(

@@ -103,14 +103,21 @@ pub(super) fn write(
 /// because HTML cannot carry every character.
 pub(super) fn replace(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Markup, Problem> {
     let (path, pointer) = (document_path(&seen.at), form.json("pointer", "the pointer")?);
-    let mut content: Value = api.send_if(seen.etag.as_ref(), Method::GET, &path, Bytes::new())?.json()?;
+    // A candidate for the whole document needs no old content, and the document may be deleted by now.
+    let mut content = match pointer == "" {
+        true => Value::Null,
+        false => api.send_if(seen.etag.as_ref(), Method::GET, &path, Bytes::new())?.json()?,
+    };
     let place = pointer.as_str().and_then(|pointer| content.pointer_mut(pointer));
     *place.ok_or_else(|| malformed("the document has no such field"))? = form.json("value", "the value")?;
     let notes = form.json("notes", "the list of notes")?;
     if let Value::Object(fields) = &mut content {
         fields.retain(|name, value| notes.get(name) != Some(value));
     }
-    let undo = write(api, seen, Method::PUT, &path, json(&content))?;
+    let undo = match content {
+        Value::Null => write(api, seen, Method::DELETE, &path, Bytes::new())?,
+        _ => write(api, seen, Method::PUT, &path, json(&content))?,
+    };
     Ok(done(html! { div class="row" { strong { "Replaced." } (undo) } }))
 }
 

@@ -75,7 +75,7 @@ fn content(api: &Api, page: Page) -> Result<Markup, Problem> {
         }
         Page::Document(link) => document::page(api, &link),
         Page::Value(link) => document::value(api, link),
-        Page::Playground { plugin, at } => playground::page(api, plugin, at.as_ref()),
+        Page::Playground { plugin, input, at } => playground::page(api, plugin, input, at.as_ref()),
         Page::Edges { prefix } => edges::page(api, &prefix.unwrap_or_default()),
     }
 }
@@ -120,7 +120,7 @@ fn navigation(api: &Api) -> impl Iterator<Item = Page> {
         (Page::Overview, rights.include(&Right::Monitor)),
         (Page::Waiting { cursor: None }, is_core || api.may(Method::GET, "/v1/stranded")),
         (Page::Collections, rights.concern(None)),
-        (Page::Playground { plugin: None, at: None }, playground::is_allowed(api)),
+        (Page::Playground { plugin: None, input: None, at: None }, playground::is_allowed(api)),
         (Page::Edges { prefix: None }, is_core && api.may(Method::GET, "/v1/replicas")),
     ];
     pages.into_iter().filter_map(|(page, is_shown)| is_shown.then_some(page))

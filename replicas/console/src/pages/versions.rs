@@ -7,7 +7,7 @@ use skerry_api::bodies::{History, PastVersion};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, ETag};
 
-use super::edit;
+use super::{conflicts, edit};
 use crate::api::{Api, document_path, encoded, if_found, json, parameter};
 use crate::html::{Form, button, count, done, sentence, time};
 use crate::limits::VERSIONS_MAX;
@@ -66,6 +66,7 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<Writable<'_>>) -> Re
                         small { "Compared with " (time(other.time)) }
                     }
                 }
+                @if let Some(reason) = &version.fallback { p { (conflicts::fallback_badge()) " " (sentence(reason)) } }
                 (values::differences(against.as_ref().and_then(|(_, before)| before.as_ref()), after.as_ref()))
                 @if after.is_some() {
                     div class="row" {
@@ -83,6 +84,7 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<Writable<'_>>) -> Re
                                 (list.cause(index))
                             }
                             " · " (listed.origin) small { (time(listed.time)) }
+                            @if listed.fallback.is_some() { (conflicts::fallback_badge()) }
                         }
                         @if index != selected {
                             a href=(select(&version.etag, Some(&listed.etag))) data-stays { "Compare" }

@@ -1,0 +1,92 @@
+//! The playground for resolvers that merge whole documents.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use serde_json::{Map, Value, json};
+use skerry_api::bodies::{DocumentTrial, DocumentTrialResult, LastMerge};
+use skerry_model::document::pointer;
+use skerry_model::policy::DocumentConflict;
+use skerry_model::problem::Problem;
+use skerry_model::request::Address;
+
+use super::{Trials, input};
+use crate::api::{Api, document_path};
+use crate::html::Form;
+use crate::limits::{DIFFERENCES_MAX, PLAYGROUND_BYTES_MAX};
+use crate::values;
+
+/// `None` for a deleted document.
+type Document = Option<Map<String, Value>>;
+
+/// The last input of a document's resolver as JSON. `None` if there is none, or if it is too large to edit.
+pub(super) fn last_merge(api: &Api, at: &Address) -> Result<Option<String>, Problem> {
+    let LastMerge { document } = api.get(&(document_path(at) + "/last-merge"))?;
+    Ok(document.map(|conflict| text(&json!(conflict))).filter(|text| text.len() <= PLAYGROUND_BYTES_MAX))
+}
+
+pub(super) fn example() -> String {
+    let side = |remaining, origin, time| json!({ "value": { "remaining": remaining }, "origin": origin, "time": time });
+    text(&json!({
+        "key": "rope",
+        "base": { "remaining": 5 },
+        "current": side(4, "shop-1", 1_000),
+        "incoming": side(3, "shop-2", 2_000),
+        "merged": { "remaining": 3 },
+    }))
+}
+
+/// JSON with one line for each document, so that all four can be compared without scrolling.
+fn text(conflict: &Value) -> String {
+    let part = |name: &str| match name {
+        "current" | "incoming" => {
+            let line = |field| Some(format!("    \"{field}\": {}", conflict[name].get(field)?));
+            let lines: Vec<_> = ["value", "origin", "time", "fields"].into_iter().filter_map(line).collect();
+            format!("  \"{name}\": {{\n{}\n  }}", lines.join(",\n"))
+        }
+        _ => format!("  \"{name}\": {}", conflict[name]),
+    };
+    format!("{{\n{}\n}}", ["key", "base", "current", "incoming", "merged"].map(part).join(",\n"))
+}
+
+pub(super) fn legend() -> Markup {
+    html! {
+        small {
+            "One writer has changed " code { "base" } " into " code { "incoming" } ", while the others have made "
+            code { "current" } ". " code { "merged" } " is the result of lww: keep it in step when you edit."
+        }
+    }
+}
+
+/// A row for each field in which the inputs or the results differ.
+pub(super) fn decisions(api: &Api, form: &Form) -> Result<Markup, Problem> {
+    let conflict: DocumentConflict = input(form)?;
+    let body = |component| DocumentTrial { document: conflict.clone(), component };
+    let trials = Trials::<DocumentTrialResult>::run(api, form, body)?;
+    let inputs = [&conflict.base, &conflict.current.value, &conflict.incoming.value, &conflict.merged];
+    let results = trials.0.iter().filter_map(|(_, result)| Some(&result.as_ref().ok()?.document));
+    let all: Vec<_> = inputs.into_iter().chain(results).collect();
+    let names: BTreeSet<_> = inputs.into_iter().flatten().flat_map(Map::keys).map(String::as_str).collect();
+    let differs = |name: &&str| all.iter().any(|document| field(document, name) != field(&conflict.base, name));
+    let fate = |document: &Document| html! { @if document.is_some() { "kept" } @else { "deleted" } };
+    let added = |result: &DocumentTrialResult| {
+        let fields = result.document.clone().into_iter().flatten();
+        values::inline(&fields.filter(|(name, _)| !names.contains(name.as_str())).collect())
+    };
+    let rows = html! {
+        @if all.iter().any(|document| document.is_none()) {
+            (trials.row("The whole document", |result| fate(&result.document), Some(fate(&conflict.merged))))
+        }
+        @for name in names.iter().copied().filter(differs).take(DIFFERENCES_MAX) {
+            @let label = html! { code { (values::name(&pointer(&[name]))) } };
+            @let lww = values::optional(field(&conflict.merged, name));
+            (trials.row(label, |result| values::optional(field(&result.document, name)), Some(lww)))
+        }
+        (trials.row("Added fields", added, None))
+    };
+    Ok(trials.table(&rows, |result| result.fuel, |result| result.time_us))
+}
+
+fn field<'a>(document: &'a Document, name: &str) -> Option<&'a Value> {
+    document.as_ref()?.get(name)
+}

@@ -1,9 +1,23 @@
 //! The macro that adds a law check to the tests of a plugin. It adds nothing to the component.
 
-/// Adds a test that checks the laws: `laws!(resolver Stock)` or `laws!(merge_policy MaxRegister)`. The test of a
-/// resolver also tries the conflicts in the folder `conflicts`, or in another one: `laws!(resolver Stock, "examples")`.
+/// Adds a test that checks the laws: `laws!(document_resolver Orders)`, `laws!(resolver Stock)` or
+/// `laws!(merge_policy MaxRegister)`. The test of a resolver also tries the conflicts in the folder `conflicts`, or in
+/// another one: `laws!(resolver Stock, "examples")`.
 #[macro_export]
 macro_rules! laws {
+    (document_resolver $resolver:ty) => {
+        $crate::laws!(document_resolver $resolver, "conflicts");
+    };
+    (document_resolver $resolver:ty, $folder:literal) => {
+        #[cfg(all(test, not(target_arch = "wasm32")))]
+        #[test]
+        fn the_laws_hold_for_documents() {
+            let subject = $crate::laws::NativeResolver::<$resolver>::new();
+            let examples = $crate::laws::document_conflicts_in($folder);
+            let checked = $crate::laws::check_document_resolver(&subject, &examples, $crate::laws::Effort::TEST);
+            $crate::laws::assert_kept(checked);
+        }
+    };
     (resolver $resolver:ty) => {
         $crate::laws!(resolver $resolver, "conflicts");
     };

@@ -3,12 +3,15 @@
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-/// Decides what readers see when concurrent writes to a document conflict.
+/// Decides what readers see of fields that several writers have changed concurrently.
 pub trait Resolver {
     /// Which conflicts the resolver decides, and whether it needs ancestors. Called once per version of the plugin.
     fn wants() -> Wants;
 
     /// Decides all conflicts of one document at once. They come in the order of their paths.
+    ///
+    /// A resolver that wants ancestors may be called several times for one conflict, if the writers saw different values.
+    /// Each call then has two candidates, the result so far and one more write, and the ancestor of that write.
     ///
     /// # Errors
     /// One sentence for readers, if it cannot decide. The conflicts stay open, and readers see the built-in order.
@@ -21,7 +24,8 @@ pub struct Wants {
     /// Whether each conflict should have its ancestor.
     pub ancestor: bool,
     /// JSON Pointers (RFC 6901) of the fields that the resolver decides, each with everything below it. An empty list
-    /// means every field. The built-in order decides conflicts in other fields.
+    /// means every field. The built-in order decides conflicts in other fields. The step `*` matches any one field name
+    /// or list index, as in `/lines/*/qty`.
     pub paths: Vec<String>,
 }
 
@@ -63,11 +67,11 @@ pub struct Candidate {
 pub struct Conflict {
     /// The field, as a JSON Pointer (RFC 6901).
     pub path: String,
-    /// The value that all candidates replaced. `None` if the resolver did not ask for it, or if there is no single such
-    /// value. In JSON, `null` is an ancestor with the value null; without an ancestor the field is missing.
+    /// The value that all candidates replaced. `None` if the resolver did not ask for it, or if several writers created
+    /// the field. In JSON, `null` is an ancestor with the value null; without an ancestor the field is missing.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub ancestor: Option<Value>,
-    /// The written values, at least two, sorted by their Automerge operation ids, lowest first.
+    /// The written values, at least two, in the same order on every replica.
     pub candidates: Vec<Candidate>,
 }
 

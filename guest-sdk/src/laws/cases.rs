@@ -3,7 +3,7 @@
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use crate::{Candidate, Conflict, INTEGER_MAX, Wants};
+use crate::{Candidate, Conflict, DocumentConflict, INTEGER_MAX, Side, Wants};
 
 /// Clocks can be wrong or show the same time, so this list has equal times and one before 1970.
 const TIMES: [i64; 6] = [1_000, 1_000, 1_001, 2_000, 0, -5];
@@ -108,15 +108,16 @@ pub(super) fn conflicts(rng: &mut Rng, wants: &Wants, examples: &[Vec<Conflict>]
 fn made_up(rng: &mut Rng, wants: &Wants) -> Vec<Conflict> {
     let any = ANY_PATHS.map(str::to_owned);
     let paths = if wants.paths.is_empty() { &any[..] } else { &wants.paths };
-    let mut paths: Vec<&String> = paths.iter().take(CONFLICTS_MAX).collect();
+    let mut paths: Vec<String> = paths.iter().take(CONFLICTS_MAX).map(|wanted| matching_path(wanted)).collect();
     if paths.len() > 1 && rng.bool() {
         paths.truncate(1);
     }
     paths.sort();
+    paths.dedup();
     let conflict = |path: &String| {
         let kind = rng.u8(1..=8);
         let kind = if kind == 8 { 0 } else { kind };
-        let mut conflict = Conflict::at(if path.is_empty() { "/field" } else { path });
+        let mut conflict = Conflict::at(path);
         conflict.ancestor = (rng.u8(..5) > 0).then(|| of_kind(rng, kind));
         for _ in 0..rng.usize(2..=CANDIDATES_MAX) {
             let value = of_kind(rng, kind);
@@ -124,7 +125,13 @@ fn made_up(rng: &mut Rng, wants: &Wants) -> Vec<Conflict> {
         }
         conflict
     };
-    paths.into_iter().map(conflict).collect()
+    paths.iter().map(conflict).collect()
+}
+
+/// The path of a field that a wanted path covers. `0` stands for `*`, because it is both a field name and a list index.
+fn matching_path(wanted: &str) -> String {
+    let wanted = if wanted.is_empty() { ANY_PATHS[0] } else { wanted };
+    wanted.split('/').map(|step| if step == "*" { "0" } else { step }).collect::<Vec<_>>().join("/")
 }
 
 fn mutated_conflict(rng: &mut Rng, conflict: &Conflict) -> Conflict {
@@ -151,4 +158,40 @@ fn add(rng: &mut Rng, conflict: &mut Conflict, value: Value) {
     let free: Vec<&&str> = ORIGINS.iter().filter(is_new).collect();
     let origin = rng.choice(free).map_or_else(|| format!("edge-{}", conflict.candidates.len()), |it| (*it).to_owned());
     conflict.candidates.push(Candidate { value, origin, sequence: rng.u64(1..=3), time: time(rng) });
+}
+
+/// Generates a document conflict by changing an example, or a made-up document if there are no examples.
+pub(super) fn document_conflict(rng: &mut Rng, examples: &[DocumentConflict]) -> DocumentConflict {
+    let (key, documents) = match rng.choice(examples) {
+        Some(DocumentConflict { key, base, current, incoming, .. }) => {
+            (key.as_str(), [json!(base), json!(current.value), json!(incoming.value)])
+        }
+        None => {
+            let document = json!({ "field": of_kind(rng, 0), "list": [integer(rng)] });
+            ("a", [document.clone(), mutated(rng, &document), mutated(rng, &document)])
+        }
+    };
+    let [base, current, incoming] = documents.map(|document| mutated_document(rng, document));
+    let mut side = |origin: &str, mut document: Value| {
+        // Skerry does not call a resolver for a side that equals the base.
+        while document == base {
+            document["field"] = of_kind(rng, 0);
+        }
+        Side::new(origin, time(rng), document)
+    };
+    let (current, incoming) = (side(ORIGINS[0], current), side(ORIGINS[1], incoming));
+    DocumentConflict::new(key, base, current, incoming)
+}
+
+/// Returns an object, or null for a deleted document.
+fn mutated_document(rng: &mut Rng, document: Value) -> Value {
+    match (rng.u8(..10), document) {
+        (0, _) => Value::Null,
+        (1, Value::Object(fields)) => {
+            let removed = rng.choice(fields.keys()).cloned();
+            fields.into_iter().filter(|(name, _)| Some(name) != removed.as_ref()).collect()
+        }
+        (2..=6, document) => Some(mutated(rng, &document)).filter(Value::is_object).unwrap_or(document),
+        (_, document) => document,
+    }
 }

@@ -5,6 +5,7 @@
 //! case breaks a law, the check makes it smaller for as long as it still breaks this law.
 
 mod cases;
+mod document;
 mod found;
 mod policy;
 mod resolver;
@@ -16,21 +17,23 @@ mod tests;
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use document::check_document_resolver;
 pub use policy::{PolicyCase, PolicyExamples, check_policy};
 pub use resolver::{Decision, check_resolver, decision};
-pub use subject::{Failed, NativePolicy, NativeResolver, PolicySubject, ResolverSubject};
+pub use subject::{DocumentSubject, Failed, NativePolicy, NativeResolver, PolicySubject, ResolverSubject};
 
 /// The limits of a law check.
 #[derive(Debug, Clone, Copy)]
 pub struct Effort {
     /// The largest number of cases.
     pub cases: u32,
-    /// No new case starts after this time. Making a failing case smaller may take a tenth of it in addition.
+    /// No case beyond `cases_min` starts after this time. Making a failing case smaller may take a tenth of it in addition.
     pub time: Duration,
-    /// The smallest number of cases. A plugin is too slow if fewer are tried in `time`.
+    /// This many cases are tried however busy the machine is. A component is too slow if the check runs out of fuel sooner.
     pub cases_min: u32,
 }
 
@@ -40,6 +43,11 @@ impl Effort {
 
     fn end(self) -> Instant {
         Instant::now() + self.time
+    }
+
+    /// Whether the check ends after this number of cases.
+    fn is_spent(self, cases: u32, end: Instant) -> bool {
+        cases >= self.cases_min && Instant::now() >= end
     }
 
     fn end_of_shrinking(self) -> Instant {
@@ -57,7 +65,7 @@ pub enum Law {
     Deterministic,
     /// The order of the candidates does not change the decision of a resolver.
     Order,
-    /// Settling two candidates before a third one arrives does not change the result. This law is only advice.
+    /// Replaying three candidates one by one gives the same result as deciding them at once. This law is only advice.
     Stable,
     /// `apply` accepts the policy's own examples one after another.
     Examples,
@@ -77,6 +85,8 @@ pub enum Law {
     Concurrent,
     /// `migrate(merge(a, b))` and `merge(migrate(a), migrate(b))` are the same bytes.
     Migrates,
+    /// Swapping `current` and `incoming` does not change the result of a document resolver. This law is only advice.
+    Symmetric,
 }
 
 impl fmt::Display for Law {
@@ -97,6 +107,7 @@ impl fmt::Display for Law {
             Self::Associative => "merge is not associative",
             Self::Concurrent => "an operation vanishes where two concurrent ones meet",
             Self::Migrates => "migrate does not respect merge",
+            Self::Symmetric => "the result depends on which side is current and which is incoming",
         })
     }
 }
@@ -127,7 +138,7 @@ impl fmt::Display for Finding {
         match law {
             // The case may have values of types that the author did not think of.
             Law::Total => f.write_str(
-                "; for values that it does not expect, a plugin may return an error, or throw in JavaScript",
+                "; for values that it does not expect, a plugin may return an error, or throw an Error in JavaScript",
             )?,
             Law::Order => {
                 f.write_str("; if candidates are equally good, choose by their values, not by their order")?
@@ -159,7 +170,7 @@ pub enum Stopped {
     Broken(Box<Finding>),
     /// The plugin could not be run. It may still keep all laws.
     Unavailable(String),
-    /// Only this number of cases was tried in time.
+    /// Only this number of cases was tried before the check ran out of fuel.
     TooSlow(u32),
 }
 
@@ -211,11 +222,12 @@ pub fn assert_kept(checked: Result<Report, Stopped>) {
         Ok(report) => report.advice().iter().for_each(|sentence| eprintln!("worth knowing: {sentence}")),
         Err(Stopped::Broken(finding)) => panic!("{finding}"),
         Err(Stopped::Unavailable(reason)) => panic!("the plugin cannot be run: {reason}"),
-        Err(Stopped::TooSlow(cases)) => panic!("it is too slow: {cases} cases were tried in time"),
+        Err(Stopped::TooSlow(cases)) => panic!("it is too slow: only {cases} cases were tried"),
     }
 }
 
-/// The conflicts in each `.json` file of a folder, as `{"conflicts": […]}`. Empty if there is no such folder.
+/// The conflicts in each `.json` file of a folder, as `{"conflicts": […]}`. Empty if there is no such folder. Examples
+/// for a document resolver are left out.
 ///
 /// # Panics
 /// If a file cannot be read or has another form.
@@ -225,16 +237,32 @@ pub fn conflicts_in(folder: &str) -> Vec<Vec<crate::Conflict>> {
     struct File {
         conflicts: Vec<crate::Conflict>,
     }
+    examples_in::<File>(folder, "incoming").into_iter().map(|file| file.conflicts).collect()
+}
+
+/// The document conflict in each `.json` file of a folder. Empty if there is no such folder. Examples for a field
+/// resolver are left out.
+///
+/// # Panics
+/// If a file cannot be read or has another form.
+#[must_use]
+pub fn document_conflicts_in(folder: &str) -> Vec<crate::DocumentConflict> {
+    examples_in(folder, "conflicts")
+}
+
+/// Reads the `.json` files of a folder, except those with the field `of_other_world`.
+fn examples_in<T: DeserializeOwned>(folder: &str, of_other_world: &str) -> Vec<T> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
     let mut paths: Vec<_> = entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
     paths.sort();
     let files = paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "json"));
     let read = |path: &std::path::PathBuf| {
         let text = std::fs::read(path).expect("a file that is listed can be read");
-        let file: Result<File, _> = serde_json::from_slice(&text);
-        file.unwrap_or_else(|error| unreadable(path, &error)).conflicts
+        let file: Value = serde_json::from_slice(&text).unwrap_or_else(|error| unreadable(path, &error));
+        let is_wanted = file.get(of_other_world).is_none();
+        is_wanted.then(|| serde_json::from_value(file).unwrap_or_else(|error| unreadable(path, &error)))
     };
-    files.map(read).collect()
+    files.filter_map(read).collect()
 }
 
 #[allow(clippy::panic, reason = "it is part of a test")]

@@ -1,7 +1,5 @@
 //! The law check for merge policies.
 
-use std::time::Instant;
-
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -76,7 +74,7 @@ pub fn check_policy(
         .map_err(|trouble| trouble.stop("migrate() of a real document"))?;
     let mut report = Report::default();
     for case in 0..effort.cases {
-        if Instant::now() > end {
+        if effort.is_spent(case, end) {
             break;
         }
         let case = made(case, &operations, states.len());

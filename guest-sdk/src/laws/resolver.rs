@@ -1,7 +1,6 @@
 //! The law check for resolvers.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -68,7 +67,7 @@ pub fn check_resolver(
     let mut advised = None;
     let end = effort.end();
     for case in 0..effort.cases {
-        if Instant::now() > end {
+        if effort.is_spent(case, end) {
             break;
         }
         let as_it_is = usize::try_from(case).ok().and_then(|at| examples[..given].get(at)).cloned();
@@ -97,12 +96,14 @@ pub fn check_resolver(
                 return Err(Stopped::Broken(Box::new(shrunk(&conflicts, found, effort, still))));
             }
         }
-        if advised.is_none() {
-            advised = unstable(resolver, &conflicts)
-                .map(|found| shrunk(&conflicts, found, effort, |conflicts| unstable(resolver, conflicts)));
+        // Only a resolver that wants ancestors gets its own results back in a replay.
+        if wants.ancestor && advised.is_none() {
+            advised = unstable(resolver, &conflicts).map(|found| (conflicts, found));
         }
     }
-    report.advice.extend(advised);
+    // Last, because the clock ends the shrinking: it must not decide how much fuel is left for cases.
+    let still = |conflicts: &[Conflict]| unstable(resolver, conflicts);
+    report.advice.extend(advised.map(|(conflicts, found)| shrunk(&conflicts, found, effort, still)));
     report.complete(effort)
 }
 
@@ -178,7 +179,7 @@ fn shown(decided: Option<Decision>) -> Value {
     decided.map_or_else(|| json!("refused"), |decided| json!(decided))
 }
 
-/// Compares two ways to decide three candidates: settle the first two before the third one arrives, or all at once.
+/// Compares two ways to decide three candidates: one by one as in a replay, or all at once.
 fn unstable(resolver: &dyn ResolverSubject, conflicts: &[Conflict]) -> Option<BrokenLaw> {
     let [conflict] = conflicts else { return None };
     let [first, second, third] = &conflict.candidates[..] else { return None };
@@ -186,10 +187,10 @@ fn unstable(resolver: &dyn ResolverSubject, conflicts: &[Conflict]) -> Option<Br
         let conflict = Conflict { candidates, ..conflict.clone() };
         decide(resolver, &[conflict]).ok()?.ok()
     };
-    let settled = met(vec![first.clone(), second.clone()])?.decided.remove(&conflict.path)?;
-    let time = first.time.max(second.time);
-    let resolution = Candidate { value: settled, origin: "core".to_owned(), sequence: 1, time };
+    let so_far = met(vec![first.clone(), second.clone()])?.decided.remove(&conflict.path)?;
+    let later = if first.time > second.time { first } else { second };
+    let resolution = Candidate { value: so_far, ..later.clone() };
     let (in_turn, at_once) = (met(vec![resolution, third.clone()])?, met(conflict.candidates.clone())?);
-    let compared = "with the first two settled before, and all at once";
+    let compared = "replayed one by one, and all at once";
     (in_turn != at_once).then(|| BrokenLaw { law: Law::Stable, compared, one: json!(in_turn), other: json!(at_once) })
 }

@@ -7,7 +7,10 @@ use serde_json::Value;
 
 use crate::export_policy::ExportPolicy;
 use crate::policy_bindings::{Guest, skerry::plugin::merging as wit};
-use crate::{Choice, Conflict, Context, INTEGER_MAX, MergePolicy, Resolution, Resolver, Wants};
+use crate::{
+    Choice, Conflict, Context, Document, DocumentConflict, DocumentResolver, INTEGER_MAX, MergePolicy, Resolution,
+    Resolver, Wants,
+};
 
 /// The largest number of levels of nested arrays and objects in a document.
 const DEPTH_MAX: usize = 64;
@@ -23,7 +26,7 @@ pub enum Failed {
     Different(String),
     /// The plugin could not be run. It may still keep all laws.
     Unavailable(String),
-    /// The time limit of the law check was reached.
+    /// The law check has used up its fuel.
     OutOfTime,
 }
 
@@ -37,6 +40,15 @@ pub trait ResolverSubject {
     /// # Errors
     /// [`Failed`].
     fn resolve(&self, conflicts: &[Conflict]) -> Result<Resolution, Failed>;
+}
+
+/// A document resolver under test.
+pub trait DocumentSubject {
+    /// Merges both sides of a conflict; `None` deletes the document.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Document>, Failed>;
 }
 
 /// A merge policy under test.
@@ -111,6 +123,14 @@ impl<R: Resolver> ResolverSubject for NativeResolver<R> {
     }
 }
 
+impl<R: DocumentResolver> DocumentSubject for NativeResolver<R> {
+    fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Document>, Failed> {
+        let merged = twice(|| R::merge(conflict))?.map_err(Failed::Refused)?;
+        check_values(merged.iter().flat_map(Document::values), DEPTH_MAX - 1).map_err(Failed::Broken)?;
+        Ok(merged)
+    }
+}
+
 /// The author's merge policy, compiled natively. Its states are encoded as in the component. Each call is made twice,
 /// and both results must be equal.
 #[derive(Debug, Default)]
@@ -171,7 +191,11 @@ fn within_contract(resolution: &Resolution) -> Result<(), String> {
         Choice::Candidate(_) | Choice::Remove => None,
     });
     let noted = resolution.notes.iter().map(|note| &note.value);
-    match chosen.chain(noted).find(|value| !can_be_held(value, DEPTH_MAX)) {
+    check_values(chosen.chain(noted), DEPTH_MAX)
+}
+
+fn check_values<'a>(mut values: impl Iterator<Item = &'a Value>, depth: usize) -> Result<(), String> {
+    match values.find(|value| !can_be_held(value, depth)) {
         Some(value) => {
             Err(format!("{value} cannot be in a document: it nests too deep, or an integer in it is too large"))
         }

@@ -1,5 +1,6 @@
 //! Plugins with subtle mistakes that authors could easily make, and the law that each of them breaks.
 
+mod documents;
 mod policies;
 mod resolvers;
 

@@ -11,6 +11,7 @@ pub struct Calls {
     failed: AtomicU64,
     not_run: AtomicU64,
     fuel: AtomicU64,
+    error_fuel: AtomicU64,
 }
 
 impl Calls {
@@ -36,6 +37,15 @@ impl Calls {
     #[must_use]
     pub fn fuel(&self) -> u64 {
         self.fuel.load(Ordering::Relaxed)
+    }
+
+    /// Like [`Self::fuel`], but with the calls in which a resolver returned an error.
+    pub(crate) fn fuel_with_errors(&self) -> u64 {
+        self.fuel() + self.error_fuel.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_error_fuel(&self, fuel: u64) {
+        self.error_fuel.fetch_add(fuel, Ordering::Relaxed);
     }
 
     /// Counts a call by its fuel, or by its failure.

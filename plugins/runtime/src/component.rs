@@ -15,15 +15,17 @@ use crate::policy::CompiledPolicy;
 use crate::resolver::CompiledResolver;
 use crate::weight;
 
-/// The function that only a resolver exports.
-const OF_A_RESOLVER: &str = "resolve";
+/// The function that only a field resolver exports.
+pub(crate) const OF_A_RESOLVER: &str = "resolve";
+/// The function that only a document resolver exports.
+pub(crate) const OF_A_DOCUMENT_RESOLVER: &str = "resolve-document";
 /// The function that only a merge policy exports.
 const OF_A_POLICY: &str = "merge";
 
 /// A plugin that is ready to be called. Clones share the compiled code and the counters.
 #[derive(Debug, Clone)]
 pub enum CompiledPlugin {
-    /// Decides conflicts in JSON documents.
+    /// Decides conflicts in JSON documents, field by field or as whole documents.
     Resolver(Arc<CompiledResolver>),
     /// Defines a kind of document.
     MergePolicy(Arc<CompiledPolicy>),
@@ -88,18 +90,21 @@ impl Runtime {
     /// seconds for one that contains a JavaScript engine.
     ///
     /// # Errors
-    /// [`Error`], for example if the component is too large, imports a function, or exports neither world.
+    /// [`Error`], for example if the component is too large, imports a function, or exports none of the worlds.
     pub fn compile(&self, component: &[u8]) -> Result<CompiledPlugin, Error> {
         let digest = PluginDigest::of(component);
         let compiled = self.compile_component(component)?;
         let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
-        match (exports(OF_A_RESOLVER), exports(OF_A_POLICY)) {
-            (true, false) => Ok(CompiledPlugin::Resolver(Arc::new(self.resolver_of(digest, &compiled)?))),
-            (false, true) => Ok(CompiledPlugin::MergePolicy(Arc::new(self.policy_of(digest, &compiled)?))),
-            (true, true) => Err(Error::World { reason: format!("it exports `{OF_A_RESOLVER}` and `{OF_A_POLICY}`") }),
-            (false, false) => {
-                Err(Error::World { reason: format!("it exports neither `{OF_A_RESOLVER}` nor `{OF_A_POLICY}`") })
-            }
+        let resolves = [OF_A_RESOLVER, OF_A_DOCUMENT_RESOLVER].into_iter().find(|name| exports(*name));
+        match (resolves, exports(OF_A_POLICY)) {
+            (Some(_), false) => Ok(CompiledPlugin::Resolver(Arc::new(self.resolver_of(digest, &compiled)?))),
+            (None, true) => Ok(CompiledPlugin::MergePolicy(Arc::new(self.policy_of(digest, &compiled)?))),
+            (Some(name), true) => Err(Error::World { reason: format!("it exports `{name}` and `{OF_A_POLICY}`") }),
+            (None, false) => Err(Error::World {
+                reason: format!(
+                    "it exports neither `{OF_A_RESOLVER}` nor `{OF_A_POLICY}` nor `{OF_A_DOCUMENT_RESOLVER}`"
+                ),
+            }),
         }
     }
 

@@ -3,7 +3,10 @@
 use skerry_model::PluginDigest;
 use skerry_model::policy::PluginError;
 
-use crate::limits::FUNCTION_VALUES_MAX;
+use crate::limits::{FUNCTION_VALUES_MAX, REASON_BYTES_MAX};
+
+/// A plugin's error that begins with this text reports a bug in the plugin, and is no refusal. The rest is the reason.
+pub const FAILURE_MARK: &str = "\0failed:";
 
 /// Why a runtime cannot start, or why a component is refused.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +70,7 @@ pub enum Error {
 /// Why a call has no result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The plugin returned this error. Its text is cut at [`REASON_BYTES_MAX`](crate::limits::REASON_BYTES_MAX).
+    /// The plugin returned this error. Its text is cut at [`REASON_BYTES_MAX`].
     Refused(String),
     /// The plugin trapped, passed a limit or broke the contract. The same on every replica.
     Plugin(String),
@@ -76,6 +79,12 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The failure that a plugin's error reports, if it begins with [`FAILURE_MARK`].
+    pub(crate) fn reported(words: &str) -> Option<Self> {
+        let reason = words.strip_prefix(FAILURE_MARK)?.trim_start();
+        Some(Self::Plugin(beginning(reason, REASON_BYTES_MAX).to_owned()))
+    }
+
     /// The error for a failed call of `function`, which describes the plugin.
     pub(crate) fn of(self, function: &'static str) -> Error {
         match self {

@@ -1,24 +1,29 @@
 //! The law check of a component. Every call runs on both back ends, Cranelift and Pulley. They must return the same
-//! result and use the same fuel.
+//! result and use the same fuel. Fuel also decides whether a plugin is too slow, so a busy machine comes to the same
+//! verdict as an idle one.
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skerry_guest::laws::{
-    Effort, Failed, Finding, PolicyExamples, PolicySubject, Report, ResolverSubject, Stopped, check_policy,
-    check_resolver,
+    DocumentSubject, Effort, Failed, Finding, PolicyExamples, PolicySubject, Report, ResolverSubject, Stopped,
+    check_document_resolver, check_policy, check_resolver,
 };
 use skerry_guest::{self as guest, Context};
-use skerry_model::policy::{self, ConflictSet, MergePolicy, OperationContext, PluginError, Resolver, World};
+use skerry_model::policy::{
+    self, ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolver, World,
+};
 use skerry_model::{PluginDigest, Writer};
 
+use crate::calls::Calls;
 use crate::component::CompiledPlugin;
 use crate::engine::Runtime;
 use crate::error::Error;
+use crate::limits::{LAW_FUEL_CALLS, LAW_FUEL_CASES, LAW_OVERTIME_MS_MAX};
 use crate::policy::CompiledPolicy;
 use crate::profile::RuntimeProfile;
 use crate::resolver::CompiledResolver;
@@ -31,7 +36,7 @@ pub enum Refused {
     Component(#[from] Error),
     #[error("{0}")]
     Law(Box<Finding>),
-    #[error("only {cases} cases of the law check were tried in {seconds} s: the plugin is too slow")]
+    #[error("the law check used up its fuel after only {cases} cases ({seconds} s): the plugin is too slow")]
     TooSlow { cases: u32, seconds: u64 },
     /// This host could not run the check. The component itself may be fine.
     #[error("the law check cannot run here now: {0}")]
@@ -49,7 +54,7 @@ pub struct CheckedPlugin {
     pub profile: String,
     #[serde(flatten)]
     pub report: Report,
-    /// Fuel of the most expensive call that returned a result.
+    /// Fuel of the most expensive call that returned a result or an error.
     pub fuel_most: u64,
     pub fuel_limit: u64,
 }
@@ -59,6 +64,8 @@ pub struct CheckedPlugin {
 pub struct Samples {
     /// Conflicts of live documents, for a resolver.
     pub conflicts: Vec<ConflictSet>,
+    /// Conflicts of live documents, for a document resolver.
+    pub documents: Vec<DocumentConflict>,
     /// States of live documents, for a merge policy. They are in the encoding of `before`, if that is set.
     pub states: Vec<Bytes>,
     /// The active component of a merge policy, if its states have another encoding.
@@ -123,19 +130,21 @@ impl LawChecker {
     /// [`Refused`].
     pub fn try_on(&self, candidate: Candidate, samples: &Samples, effort: Effort) -> Result<CheckedPlugin, Refused> {
         let Candidate { native, pulley } = candidate;
-        // A tenth more, so that a failing case can be made smaller.
-        let end = Instant::now() + effort.time + effort.time / 10;
+        let began = Instant::now();
+        let calls = LAW_FUEL_CALLS * u64::from(effort.cases.div_ceil(LAW_FUEL_CASES).max(1));
+        let budget = Budget {
+            fuel: self.native.profile().fuel.saturating_mul(calls),
+            alarm: began + effort.time + Duration::from_millis(LAW_OVERTIME_MS_MAX),
+        };
         let (digest, world, state_version) = (native.digest(), native.world(), native.state_version());
         let (report, fuel_most) = match (native, pulley) {
             (CompiledPlugin::Resolver(native), CompiledPlugin::Resolver(pulley)) => {
-                let both = BothBackends::new(native, pulley, end);
-                let wants = both.native.wants();
-                let examples: Vec<_> = samples.conflicts.iter().map(|set| handed(wants, set)).collect();
-                (check_resolver(&both, &examples, effort), both.fuel_most.get())
+                let both = BothBackends::new(native, pulley, budget);
+                (both.check(samples, effort), both.fuel_most.get())
             }
             (CompiledPlugin::MergePolicy(native), CompiledPlugin::MergePolicy(pulley)) => {
-                let both = BothBackends::new(native, pulley, end);
-                let before = samples.before.as_deref().map(|component| self.before(component, end)).transpose()?;
+                let both = BothBackends::new(native, pulley, budget);
+                let before = samples.before.as_deref().map(|component| self.before(component, budget)).transpose()?;
                 let examples = PolicyExamples {
                     states: samples.states.iter().map(|state| state.to_vec()).collect(),
                     before: before.as_ref().map(|before| before as &dyn PolicySubject),
@@ -147,16 +156,24 @@ impl LawChecker {
         let report = report.map_err(|stopped| match stopped {
             Stopped::Broken(finding) => Refused::Law(finding),
             Stopped::Unavailable(reason) => Refused::Host(reason),
-            Stopped::TooSlow(cases) => Refused::TooSlow { cases, seconds: effort.time.as_secs() },
+            Stopped::TooSlow(cases) => Refused::TooSlow { cases, seconds: began.elapsed().as_secs() },
         })?;
         let (profile, fuel_limit) = (self.native.profile().name.clone(), self.native.profile().fuel);
         Ok(CheckedPlugin { digest, world, state_version, profile, report, fuel_most, fuel_limit })
     }
 
-    fn before(&self, component: &[u8], end: Instant) -> Result<BothBackends<CompiledPolicy>, Error> {
+    fn before(&self, component: &[u8], budget: Budget) -> Result<BothBackends<CompiledPolicy>, Error> {
         let policy = |runtime: &Runtime| runtime.compile_policy(component).map(Arc::new);
-        Ok(BothBackends::new(policy(&self.native)?, policy(&self.pulley)?, end))
+        Ok(BothBackends::new(policy(&self.native)?, policy(&self.pulley)?, budget))
     }
+}
+
+/// The limits for all calls of a check.
+#[derive(Clone, Copy)]
+struct Budget {
+    fuel: u64,
+    /// Some work costs almost no fuel, so the host needs a time at which it gives up.
+    alarm: Instant,
 }
 
 /// One plugin on both back ends.
@@ -164,39 +181,48 @@ struct BothBackends<P> {
     native: Arc<P>,
     pulley: Arc<P>,
     fuel_most: Cell<u64>,
-    end: Instant,
+    fuel_spent: Cell<u64>,
+    budget: Budget,
 }
 
 trait Counted {
-    /// The fuel of all calls so far that returned a result.
-    fn fuel(&self) -> u64;
+    fn counters(&self) -> &Calls;
+
+    /// The fuel of all calls so far that returned a result or an error.
+    fn fuel(&self) -> u64 {
+        self.counters().fuel_with_errors()
+    }
 }
 
 impl Counted for CompiledResolver {
-    fn fuel(&self) -> u64 {
-        self.calls().fuel()
+    fn counters(&self) -> &Calls {
+        self.calls()
     }
 }
 
 impl Counted for CompiledPolicy {
-    fn fuel(&self) -> u64 {
-        self.calls().fuel()
+    fn counters(&self) -> &Calls {
+        self.calls()
     }
 }
 
 impl<P: Counted> BothBackends<P> {
-    fn new(native: Arc<P>, pulley: Arc<P>, end: Instant) -> Self {
-        Self { native, pulley, fuel_most: Cell::new(0), end }
+    fn new(native: Arc<P>, pulley: Arc<P>, budget: Budget) -> Self {
+        Self { native, pulley, fuel_most: Cell::new(0), fuel_spent: Cell::new(0), budget }
     }
 
     /// Makes a call on both back ends and returns the result if both agree.
     fn ask<T: PartialEq>(&self, call: impl Fn(&P) -> Result<T, PluginError>) -> Result<T, Failed> {
-        if Instant::now() > self.end {
+        if Instant::now() > self.budget.alarm {
+            return Err(Failed::Unavailable("this machine did not finish it in time: try again".to_owned()));
+        }
+        if self.fuel_spent.get() > self.budget.fuel {
             return Err(Failed::OutOfTime);
         }
         let before = (self.native.fuel(), self.pulley.fuel());
         let answers = (call(&self.native), call(&self.pulley));
         let fuel = (self.native.fuel() - before.0, self.pulley.fuel() - before.1);
+        self.fuel_spent.set(self.fuel_spent.get() + fuel.0);
         match answers {
             (Err(error @ PluginError::Host { .. }), _) | (_, Err(error @ PluginError::Host { .. })) => {
                 Err(failed(error))
@@ -221,6 +247,34 @@ fn failed(error: PluginError) -> Failed {
         PluginError::Refused { reason } => Failed::Refused(reason),
         PluginError::Plugin { reason, .. } => Failed::Broken(reason),
         PluginError::Host { reason, .. } => Failed::Unavailable(reason),
+    }
+}
+
+impl BothBackends<CompiledResolver> {
+    /// Checks each world that the component exports. The report is about the world that this release calls.
+    fn check(&self, samples: &Samples, effort: Effort) -> Result<Report, Stopped> {
+        let check_fields = |effort| {
+            let examples: Vec<_> = samples.conflicts.iter().map(|set| handed(self.native.wants(), set)).collect();
+            check_resolver(self, &examples, effort)
+        };
+        if self.native.documents().is_none() {
+            return check_fields(effort);
+        }
+        let mut effort = effort;
+        if self.native.resolves_fields() {
+            effort.time /= 2;
+            check_fields(effort)?;
+            self.fuel_spent.set(0);
+        }
+        let examples: Vec<_> = samples.documents.iter().cloned().map(guest_document_conflict).collect();
+        check_document_resolver(self, &examples, effort)
+    }
+}
+
+impl DocumentSubject for BothBackends<CompiledResolver> {
+    fn merge(&self, conflict: &guest::DocumentConflict) -> Result<Option<guest::Document>, Failed> {
+        let conflict = model_document_conflict(conflict.clone());
+        self.ask(|resolver| resolver.merge(&conflict))
     }
 }
 
@@ -332,4 +386,24 @@ pub fn guest_resolution(resolution: policy::Resolution) -> guest::Resolution {
         choices: resolution.choices.into_iter().map(choice).collect(),
         notes: resolution.notes.into_iter().map(note).collect(),
     }
+}
+
+fn guest_document_conflict(conflict: DocumentConflict) -> guest::DocumentConflict {
+    let write = |policy::FieldWrite { path, origin, time }| guest::FieldWrite { path, origin, time };
+    let side = |policy::Side { value, origin, time, fields }| {
+        let fields = fields.into_iter().map(write).collect();
+        guest::Side { value, origin, time, fields }
+    };
+    let DocumentConflict { key, base, current, incoming, merged } = conflict;
+    guest::DocumentConflict { key, base, current: side(current), incoming: side(incoming), merged }
+}
+
+fn model_document_conflict(conflict: guest::DocumentConflict) -> DocumentConflict {
+    let write = |guest::FieldWrite { path, origin, time }| policy::FieldWrite { path, origin, time };
+    let side = |guest::Side { value, origin, time, fields }| {
+        let fields = fields.into_iter().map(write).collect();
+        policy::Side { value, origin, time, fields }
+    };
+    let guest::DocumentConflict { key, base, current, incoming, merged } = conflict;
+    DocumentConflict { key, base, current: side(current), incoming: side(incoming), merged }
 }

@@ -34,11 +34,11 @@ mod weight;
 pub use calls::Calls;
 pub use component::CompiledPlugin;
 pub use engine::{Backend, Runtime};
-pub use error::Error;
+pub use error::{Error, FAILURE_MARK};
 pub use laws::{
     Candidate, CheckedPlugin, LawChecker, Refused, Samples, guest_conflicts, guest_resolution, handed, model_conflicts,
 };
 pub use plugins::Plugins;
 pub use policy::CompiledPolicy;
 pub use profile::{Feature, OperatorCosts, RuntimeProfile};
-pub use resolver::{CompiledResolver, ResolverOutcome};
+pub use resolver::{CompiledResolver, DocumentOutcome, ResolverOutcome};

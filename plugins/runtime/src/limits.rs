@@ -27,6 +27,12 @@ pub const FUNCTION_VALUES_MAX: usize = 2 << 20;
 pub const FUNCTION_VALUES_MIN: usize = 2_048;
 /// Examples that a merge policy may return.
 pub const EXAMPLES_MAX: usize = 256;
+/// The fuel of a law check for each [`LAW_FUEL_CASES`] cases, as a multiple of the fuel of one call.
+pub const LAW_FUEL_CALLS: u64 = 16;
+/// The cases that share one such amount of fuel.
+pub const LAW_FUEL_CASES: u32 = 100;
+/// How long a law check may run beyond its time, in milliseconds. Then the host gives up, without judging the plugin.
+pub const LAW_OVERTIME_MS_MAX: u64 = 300_000;
 /// The accuracy of a call's time limit, in milliseconds.
 pub const ALARM_TICK_MS: u64 = 50;
 

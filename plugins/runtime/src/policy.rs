@@ -95,7 +95,19 @@ impl CompiledPolicy {
         output_bytes: usize,
         work: impl FnOnce(&bindings::MergePolicy, &mut Store<Limiter>) -> wasmtime::Result<T>,
     ) -> Result<T, PluginError> {
-        self.run_in(input_bytes, output_bytes, |store| self.instance.instantiate(store), work)
+        self.run_in(input_bytes, output_bytes, |store| self.instance.instantiate(store), work, |_| None)
+    }
+
+    /// Makes a call that returns a state or the policy's error.
+    fn run_fallible(
+        &self,
+        input_bytes: usize,
+        work: impl FnOnce(&bindings::MergePolicy, &mut Store<Limiter>) -> wasmtime::Result<Result<Vec<u8>, String>>,
+    ) -> Result<Bytes, PluginError> {
+        let instantiate = |store: &mut Store<Limiter>| self.instance.instantiate(store);
+        let reported = |answer: &Result<Vec<u8>, String>| Failure::reported(answer.as_ref().err()?);
+        let answer = self.run_in(input_bytes, self.state_bytes(), instantiate, work, reported)?;
+        self.state(answer.map_err(|words| self.refused(&words))?)
     }
 
     fn run_in<I, T>(
@@ -104,6 +116,7 @@ impl CompiledPolicy {
         output_bytes: usize,
         instantiate: impl FnOnce(&mut Store<Limiter>) -> wasmtime::Result<I>,
         work: impl FnOnce(&I, &mut Store<Limiter>) -> wasmtime::Result<T>,
+        reported: impl FnOnce(&T) -> Option<Failure>,
     ) -> Result<T, PluginError> {
         let max = self.runtime.profile.input_bytes.max(2 * self.runtime.profile.state_bytes);
         let outcome = if input_bytes > max {
@@ -111,6 +124,7 @@ impl CompiledPolicy {
         } else {
             call(&self.runtime, output_bytes, instantiate, work)
         };
+        let outcome = outcome.and_then(|(answer, fuel)| reported(&answer).map_or(Ok((answer, fuel)), Err));
         let fuel = outcome.as_ref().map(|(_, fuel)| *fuel);
         [&self.calls, &*self.runtime.calls].into_iter().for_each(|calls| calls.count(fuel));
         outcome.map(|(answer, _)| answer).map_err(|failure| failure.by(self.digest))
@@ -158,10 +172,7 @@ impl MergePolicy for CompiledPolicy {
             sequence: context.sequence,
             time: context.time_ms,
         };
-        let applied = self.run(state.len() + text.len(), self.state_bytes(), |policy, store| {
-            policy.call_apply(store, state, &text, &context)
-        })?;
-        applied.map_err(|words| self.refused(&words)).and_then(|state| self.state(state))
+        self.run_fallible(state.len() + text.len(), |policy, store| policy.call_apply(store, state, &text, &context))
     }
 
     fn merge(&self, a: &Bytes, b: &Bytes) -> Result<Bytes, PluginError> {
@@ -173,9 +184,13 @@ impl MergePolicy for CompiledPolicy {
         let Some(instance) = &self.with_delta else { return Ok(None) };
         let input_bytes = before.len() + after.len();
         let instantiate = |store: &mut Store<Limiter>| instance.instantiate(store);
-        let delta = self.run_in(input_bytes, self.state_bytes(), instantiate, |policy, store| {
-            policy.call_delta(store, before, after)
-        })?;
+        let delta = self.run_in(
+            input_bytes,
+            self.state_bytes(),
+            instantiate,
+            |policy, store| policy.call_delta(store, before, after),
+            |_| None,
+        )?;
         delta.map(|delta| self.state(delta)).transpose()
     }
 
@@ -189,9 +204,7 @@ impl MergePolicy for CompiledPolicy {
     }
 
     fn migrate(&self, from: u32, state: &Bytes) -> Result<Bytes, PluginError> {
-        let migrated =
-            self.run(state.len(), self.state_bytes(), |policy, store| policy.call_migrate(store, from, state))?;
-        migrated.map_err(|words| self.refused(&words)).and_then(|state| self.state(state))
+        self.run_fallible(state.len(), |policy, store| policy.call_migrate(store, from, state))
     }
 }
 

@@ -1,27 +1,35 @@
 //! A compiled resolver. It receives values as canonical JSON text, and everything that it returns is checked.
 
+mod documents;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skerry_model::PluginDigest;
 use skerry_model::document;
 use skerry_model::limits::CONFLICTS_MAX;
-use skerry_model::policy::{Candidate, Choice, Conflict, ConflictSet, PluginError, Resolution, Resolver, Wants};
+use skerry_model::policy::{
+    Candidate, Choice, Conflict, ConflictSet, DocumentResolver, PluginError, Resolution, Resolver, Wants,
+};
 use wasmtime::component::Component;
 
+pub use self::documents::DocumentOutcome;
 use crate::bindings;
 use crate::calls::Calls;
+use crate::component::{OF_A_DOCUMENT_RESOLVER, OF_A_RESOLVER};
 use crate::engine::Runtime;
 use crate::error::{Error, Failure, beginning};
 use crate::instance::{Limiter, call, too_much};
 use crate::limits::{NOTE_NAME_BYTES_MAX, NOTES_MAX, PATH_BYTES_MAX, PATHS_MAX, REASON_BYTES_MAX};
 
-/// A resolver that any number of threads may call at the same time.
+/// A resolver that any number of threads may call at the same time. Its component exports the world `resolver`, the world
+/// `document-resolver`, or both.
 pub struct CompiledResolver {
     digest: PluginDigest,
     wants: Wants,
     runtime: Runtime,
-    instance: bindings::ResolverPre<Limiter>,
+    fields: Option<bindings::ResolverPre<Limiter>>,
+    documents: Option<bindings::DocumentResolverPre<Limiter>>,
     calls: Calls,
 }
 
@@ -46,7 +54,16 @@ impl Runtime {
     pub(crate) fn resolver_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledResolver, Error> {
         let unlike = |error: wasmtime::Error| Error::World { reason: format!("{error:#}") };
         let instance = self.linker().instantiate_pre(compiled).map_err(unlike)?;
-        let instance = bindings::ResolverPre::new(instance).map_err(unlike)?;
+        let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
+        let documents = exports(OF_A_DOCUMENT_RESOLVER).then(|| bindings::DocumentResolverPre::new(instance.clone()));
+        let documents = documents.transpose().map_err(unlike)?;
+        let fields = (documents.is_none() || exports(OF_A_RESOLVER)).then(|| bindings::ResolverPre::new(instance));
+        let fields = fields.transpose().map_err(unlike)?;
+        let wants = fields.as_ref().map(|instance| self.describe(instance)).transpose()?.unwrap_or_default();
+        Ok(CompiledResolver { digest, wants, runtime: self.clone(), fields, documents, calls: Calls::default() })
+    }
+
+    fn describe(&self, instance: &bindings::ResolverPre<Limiter>) -> Result<Wants, Error> {
         let output_bytes = self.profile.output_bytes;
         let described = call(
             self,
@@ -54,8 +71,7 @@ impl Runtime {
             |store| instance.instantiate(store),
             |resolver, store| resolver.call_describe(store),
         );
-        let wants = checked_wants(described.map_err(|failure| failure.of("describe"))?.0)?;
-        Ok(CompiledResolver { digest, wants, runtime: self.clone(), instance, calls: Calls::default() })
+        checked_wants(described.map_err(|failure| failure.of("describe"))?.0)
     }
 }
 
@@ -68,8 +84,29 @@ impl CompiledResolver {
         if conflicts.conflicts.is_empty() {
             return Ok(ResolverOutcome { resolution: Resolution { choices: Vec::new(), notes: Vec::new() }, fuel: 0 });
         }
-        let outcome = self.call_unchecked(conflicts);
-        let fuel = outcome.as_ref().map(|outcome| outcome.fuel);
+        let Some(instance) = &self.fields else {
+            let reason = "it is a document resolver: it merges whole documents, not conflicts of single fields";
+            return Err(PluginError::Refused { reason: reason.to_owned() });
+        };
+        self.counted(self.call_unchecked(instance, conflicts), |outcome| outcome.fuel)
+    }
+
+    /// Whether the component exports the world `resolver`. Without it, releases that do not know document resolvers
+    /// cannot run the component.
+    #[must_use]
+    pub fn resolves_fields(&self) -> bool {
+        self.fields.is_some()
+    }
+
+    /// The meaning of an error that the resolver returned after it had used this fuel.
+    fn undecided(&self, words: &str, fuel: u64) -> Failure {
+        self.calls.count_error_fuel(fuel);
+        let refused = || Failure::Refused(format!("it decides nothing: {}", beginning(words, REASON_BYTES_MAX)));
+        Failure::reported(words).unwrap_or_else(refused)
+    }
+
+    fn counted<T>(&self, outcome: Result<T, Failure>, fuel: impl FnOnce(&T) -> u64) -> Result<T, PluginError> {
+        let fuel = outcome.as_ref().map(fuel);
         [&self.calls, &*self.runtime.calls].into_iter().for_each(|calls| calls.count(fuel));
         outcome.map_err(|failure| failure.by(self.digest))
     }
@@ -79,7 +116,11 @@ impl CompiledResolver {
         &self.calls
     }
 
-    fn call_unchecked(&self, conflicts: &ConflictSet) -> Result<ResolverOutcome, Failure> {
+    fn call_unchecked(
+        &self,
+        instance: &bindings::ResolverPre<Limiter>,
+        conflicts: &ConflictSet,
+    ) -> Result<ResolverOutcome, Failure> {
         let profile = self.runtime.profile();
         let found = conflicts.conflicts.len();
         if found > CONFLICTS_MAX {
@@ -93,12 +134,10 @@ impl CompiledResolver {
         let (answer, fuel) = call(
             &self.runtime,
             profile.output_bytes,
-            |store| self.instance.instantiate(store),
+            |store| instance.instantiate(store),
             |resolver, store| resolver.call_resolve(store, &input),
         )?;
-        let answer = answer.map_err(|words| {
-            Failure::Refused(format!("it decides nothing: {}", beginning(&words, REASON_BYTES_MAX)))
-        })?;
+        let answer = answer.map_err(|words| self.undecided(&words, fuel))?;
         if answer_bytes(&answer) > profile.output_bytes {
             return Err(Failure::Plugin(too_much(profile.output_bytes)));
         }
@@ -118,6 +157,10 @@ impl Resolver for CompiledResolver {
 
     fn resolve(&self, conflicts: &ConflictSet) -> Result<Resolution, PluginError> {
         self.call(conflicts).map(|outcome| outcome.resolution)
+    }
+
+    fn documents(&self) -> Option<&dyn DocumentResolver> {
+        self.documents.is_some().then_some(self)
     }
 }
 

@@ -165,12 +165,12 @@ fn a_panic_is_caught() {
     assert!(finding.one.as_str().unwrap().contains("panicked"), "{finding}");
 }
 
-/// A mean without a count. It is right for all candidates at once, but wrong after a mean was written back.
+/// A mean without a count. It is right for all candidates at once, but wrong in a replay.
 struct Mean;
 
 impl Resolver for Mean {
     fn wants() -> Wants {
-        Wants::fields(["price"])
+        Wants::fields(["price"]).with_ancestor()
     }
 
     fn resolve(conflicts: &[Conflict]) -> Result<Resolution, String> {
@@ -244,9 +244,18 @@ fn decisions_name_values_and_notes() {
 }
 
 #[test]
-fn a_resolver_is_too_slow_if_too_few_cases_were_tried() {
+fn the_smallest_number_of_cases_is_tried_however_late_it_is() {
     let effort = Effort { time: Duration::ZERO, cases_min: 20, ..Effort::TEST };
-    assert_eq!(check::<Largest>(effort), Err(Stopped::TooSlow(0)));
+    assert_eq!(kept(check::<Largest>(effort)).cases, 20);
+}
+
+#[test]
+fn generated_paths_have_a_real_step_for_a_star() {
+    let wants = Wants { ancestor: false, paths: vec!["/lines/*/qty".to_owned(), "/lines/0/qty".to_owned()] };
+    for case in 0..20 {
+        let paths: Vec<_> = made_up_conflicts(case, &wants).into_iter().map(|conflict| conflict.path).collect();
+        assert_eq!(paths, ["/lines/0/qty"]);
+    }
 }
 
 #[test]

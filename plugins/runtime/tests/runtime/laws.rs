@@ -1,11 +1,13 @@
 //! The law check of components.
 
+use std::time::Duration;
+
 use serde_json::json;
 use skerry_guest::laws::{Effort, Law};
 use skerry_model::policy::{Candidate, Conflict, ConflictSet, World};
 use skerry_runtime::{CheckedPlugin, LawChecker, Refused, RuntimeProfile, Samples, standard};
 
-use super::guest::{Choice, Guest};
+use super::guest::{Choice, Guest, profile, refusal};
 
 const CASES: u32 = 30;
 
@@ -81,4 +83,25 @@ fn bytes_that_are_not_a_component_are_refused_before_the_check() {
 fn the_check_reports_the_world() {
     let checked = check(standard::MAX_REGISTER.component, &Samples::default()).unwrap();
     assert_eq!((checked.world, checked.profile.as_str()), (World::MergePolicy, "1"));
+}
+
+/// A check without any time stands for a machine that is very busy.
+#[test]
+fn fuel_and_not_time_decides_whether_a_plugin_is_too_slow() {
+    let checker = LawChecker::new(&profile(|profile| profile.fuel = 100_000)).unwrap();
+    let check = |guest: &Guest, time| {
+        checker.check(&guest.bytes(), &Samples::default(), Effort { cases: 100, time, cases_min: 20 })
+    };
+    let cheap = Guest::answering(&[Choice::Value("0")], &[]).asking_for_a();
+    assert_eq!(check(&cheap, Duration::ZERO).unwrap().report.cases, 20);
+
+    // 1,600,000 fuel are enough for 18 of these calls, and a case has three.
+    let resolve = format!("(memory.fill (i32.const 0x100000) (i32.const 0) (i32.const 90000)) {}", cheap.resolve);
+    let costly = Guest { resolve, ..cheap };
+    for guest in [Guest { answer: refusal("no"), ..costly.clone() }, costly] {
+        for time in [Duration::ZERO, Duration::from_secs(600)] {
+            let checked = check(&guest, time);
+            assert!(matches!(checked, Err(Refused::TooSlow { cases: 6, .. })), "{checked:?}");
+        }
+    }
 }

@@ -5,10 +5,13 @@
 mod agreement;
 mod answers;
 mod components;
+mod documents;
 mod golden;
 mod guest;
 mod laws;
+mod ledgers;
 mod limits;
 mod plugins;
 mod policies;
+mod released;
 mod stock;

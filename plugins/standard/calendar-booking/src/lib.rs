@@ -15,19 +15,22 @@
 //! - The earliest time wins, then the lower origin, then the lower canonical JSON text. `rejected` has the same order.
 //!   The times come from the writers' clocks. If these differ, the later of two bookings a minute apart may win.
 //! - If several writers wrote the same booking, it counts once, with the earliest time.
-//! - If one writer frees a slot (null) and another one books it, the slot is booked, just as a field is kept if one
-//!   writer removes it and another one writes it. If all writers free a slot, it is null.
-//! - The note `contested` names the places with rejected bookings, as JSON Pointers (RFC 6901).
+//! - A booking stays whole. If two writers change the same booking, their two versions compete.
+//! - A writer that frees or overwrites a slot cancels only the bookings that it saw. The earliest of the others wins.
+//! - `contested` names the slots with rejected bookings, as JSON Pointers (RFC 6901). Each merge computes it anew.
 //!
-//! After a conflict, a slot always has this form, even if no booking lost and `rejected` is empty. The form has all
-//! that is needed to compare the bookings again. So if it is written back and conflicts with another booking, all of
-//! them compete again, with the times and origins in the form. To settle a slot, write the booking that should stay. To
-//! free it, write null or remove it.
+//! A slot that both sides have written has this form, even if no booking lost and `rejected` is empty. The form has all
+//! that is needed to compare the bookings again, so a booking that arrives later competes with all of them. To end a
+//! contest, replace the form with the booking that should stay. To free a slot, write null or remove it. Remove the slot
+//! from `contested` in the same write: no resolver runs for a write without a concurrent one.
 //!
-//! If two writers changed fields inside the same booking, the earlier writer wins all of them, so that they fit
-//! together, and `contested` names the fields. If two writers created `slots` itself independently, readers see the
-//! slots of both, each in the form above. A template with `"slots": {}` avoids this. The resolver returns an error if
-//! one of the two values is neither an object nor null.
+//! If two writers created `slots` independently, readers see the slots of both. The resolver returns an error if both
+//! changed `slots` and one of the values is neither an object nor null.
+//!
+//! The document resolver is in `documents.rs`. The component is also a field resolver, for edges of releases that do
+//! not know document resolvers.
+
+mod documents;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +39,7 @@ use skerry_guest::{Candidate, Choice, Conflict, Resolution, Resolver, Value, Wan
 
 /// The field that this resolver decides.
 const FIELD: &str = "slots";
-/// The note that names the places with rejected bookings.
+/// The field that names the places with rejected bookings.
 const CONTESTED: &str = "contested";
 
 /// The earliest booking wins.
@@ -74,6 +77,8 @@ impl Resolver for CalendarBooking {
     }
 }
 
+skerry_guest::document_resolver!(CalendarBooking);
+skerry_guest::laws!(document_resolver CalendarBooking);
 skerry_guest::resolver!(CalendarBooking);
 skerry_guest::laws!(resolver CalendarBooking);
 
@@ -134,30 +139,36 @@ fn part(conflict: &Conflict, contested: &mut Vec<String>) -> Result<Value, Strin
 
 /// Returns the bookings in a written value: those of an earlier decision, or the value itself.
 fn entries(value: &Value, by: &Candidate) -> Vec<Entry> {
+    decided_entries(value)
+        .unwrap_or_else(|| vec![Entry { booking: value.clone(), origin: by.origin.clone(), time: by.time }])
+}
+
+/// Returns all bookings of a decided slot; `None` for any other value.
+fn decided_entries(value: &Value) -> Option<Vec<Entry>> {
     // serde would also read a decision from a list, but a list is a booking.
-    let decision = if value.is_object() { Decided::deserialize(value).ok() } else { None };
-    match decision {
-        Some(Decided { winner, mut rejected }) => {
-            rejected.push(winner);
-            rejected
-        }
-        None => vec![Entry { booking: value.clone(), origin: by.origin.clone(), time: by.time }],
-    }
+    value.get("winner")?;
+    let Decided { winner, mut rejected } = Decided::deserialize(value).ok()?;
+    rejected.push(winner);
+    Some(rejected)
 }
 
 /// Returns the value of a slot. The order of the entries does not matter.
-fn slot(path: String, mut entries: Vec<Entry>, contested: &mut Vec<String>) -> Value {
+fn slot(path: String, entries: Vec<Entry>, contested: &mut Vec<String>) -> Value {
+    let decided = contest(entries);
+    if decided.as_ref().is_some_and(|decided| !decided.rejected.is_empty()) {
+        contested.push(path);
+    }
+    json!(decided)
+}
+
+/// Ranks the bookings of a slot; `None` if there are none.
+fn contest(mut entries: Vec<Entry>) -> Option<Decided> {
     entries.retain(|entry| !entry.booking.is_null());
     entries.sort_by_cached_key(|entry| (entry.time, entry.origin.clone(), entry.booking.to_string()));
     let mut seen = BTreeSet::new();
     entries.retain(|entry| seen.insert(entry.booking.to_string()));
     let mut entries = entries.into_iter();
-    let Some(winner) = entries.next() else { return Value::Null };
-    let rejected: Vec<Entry> = entries.collect();
-    if !rejected.is_empty() {
-        contested.push(path);
-    }
-    json!(Decided { winner, rejected })
+    Some(Decided { winner: entries.next()?, rejected: entries.collect() })
 }
 
 #[cfg(test)]

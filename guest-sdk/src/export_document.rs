@@ -1,0 +1,56 @@
+//! Connects a [`DocumentResolver`] to the interface of its component: converts JSON text into documents, and back.
+
+use std::marker::PhantomData;
+
+use serde_json::Value;
+
+use crate::document_bindings::{Guest, skerry::plugin::documents as wit};
+use crate::{Document, DocumentConflict, DocumentResolver, FieldWrite, Side, panics};
+
+/// The exports of a component with a document resolver. Use [`crate::document_resolver!`] instead of this type.
+pub struct ExportDocument<R>(PhantomData<R>);
+
+impl<R: DocumentResolver> Guest for ExportDocument<R> {
+    fn resolve_document(conflict: wit::DocumentConflict) -> Result<Option<String>, String> {
+        panics::keep();
+        let conflict = DocumentConflict {
+            key: conflict.key,
+            base: document(conflict.base)?,
+            current: side(conflict.current)?,
+            incoming: side(conflict.incoming)?,
+            merged: document(conflict.merged)?,
+        };
+        let merged = R::merge(&conflict)?;
+        // The instance ends with this call, so freeing four documents would only cost fuel.
+        std::mem::forget(conflict);
+        Ok(merged.map(|fields| Value::Object(fields).to_string()))
+    }
+}
+
+fn side(side: wit::Side) -> Result<Side, String> {
+    let write = |wit::FieldWrite { path, origin, time }| FieldWrite { path, origin, time };
+    let fields = side.fields.into_iter().map(write).collect();
+    Ok(Side { value: document(side.value)?, origin: side.origin, time: side.time, fields })
+}
+
+fn document(text: Option<String>) -> Result<Option<Document>, String> {
+    let parsed = text.as_deref().map(serde_json::from_str).transpose();
+    parsed.map_err(|error| format!("the host passed a document that is not a JSON object: {error}"))
+}
+
+/// Exports a type that implements [`DocumentResolver`] as the document resolver of this component. Use it once, in a
+/// crate with the `crate-type` `cdylib`. In a native build it only checks the type.
+#[macro_export]
+macro_rules! document_resolver {
+    ($resolver:ty) => {
+        #[doc(hidden)]
+        #[allow(unsafe_code, reason = "the component's exports are unsafe functions; nothing else is in this block")]
+        const _: () = {
+            type Exported = $crate::ExportDocument<$resolver>;
+            const fn is_component<C: $crate::document_bindings::Guest>() {}
+            is_component::<Exported>();
+            #[cfg(target_arch = "wasm32")]
+    $crate::document_bindings::export_document!(Exported with_types_in $crate::document_bindings);
+        };
+    };
+}

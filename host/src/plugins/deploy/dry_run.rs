@@ -75,7 +75,9 @@ fn compare(run: &mut DryRun, plugin: &CompiledPlugin, visited: &SampledDocument<
         return Ok(());
     };
     let after = match plugin {
-        CompiledPlugin::Resolver(resolver) => document.view(Chooser::Resolver(&**resolver)),
+        CompiledPlugin::Resolver(resolver) => {
+            document.view(Chooser::Resolver(&**resolver).for_key(visited.key.as_str()))
+        }
         CompiledPlugin::MergePolicy(policy) => {
             let engine = StateEngine::new(Arc::clone(policy) as _);
             engine.load(&document.save()).and_then(|document| document.view(Chooser::Lww))

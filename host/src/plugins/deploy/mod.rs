@@ -11,7 +11,7 @@ use skerry_model::plugin::{Laws, PluginCalls};
 use skerry_model::policy::World;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{NodeId, PluginDigest, PluginName};
-use skerry_runtime::CheckedPlugin;
+use skerry_runtime::{CheckedPlugin, CompiledPlugin};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
@@ -23,6 +23,7 @@ use crate::limits::{PLUGIN_CHUNK_BYTES, STAGE_TIMEOUT};
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::shard::catalog::{CatalogStep, Error, PluginVersion};
+use crate::shard::format::Format;
 use crate::shard::read;
 use crate::shard::record::Effect;
 
@@ -115,7 +116,7 @@ impl PluginService {
     }
 
     /// Runs the law check on a component, with cases made from the collections that would use it. Also returns how many
-    /// live documents the cases were made from.
+    /// live documents the cases were made from. Refuses a component that some nodes are too old to run.
     async fn check_laws(&self, name: &PluginName, component: &Bytes) -> Result<(CheckedPlugin, u64), Problem> {
         let size = component.len();
         if size > PLUGIN_BYTES_MAX {
@@ -125,10 +126,20 @@ impl PluginService {
         let (service, name, component) = (self.clone(), name.clone(), component.clone());
         let checked = compute_apart(self.node.executor(), move || {
             let plugins = service.documents.evaluator().plugins();
-            plugins.check(&component, |plugin| samples::gather(&service, &name, plugin))
+            let (mut documents_only, mut live_documents) = (false, 0);
+            let (checked, live) = plugins.check(&component, |plugin| {
+                documents_only = matches!(plugin, CompiledPlugin::Resolver(resolver) if !resolver.resolves_fields());
+                samples::gather(&service, &name, plugin).inspect(|samples| live_documents = samples.documents.len())
+            })?;
+            // A component with both worlds gets two samples of the same document.
+            Ok((checked, live.max(live_documents as u64), documents_only))
         });
         let failed = || Problem::new(ProblemKind::Refused, "the component cannot be checked: see this node's log");
-        checked.await.unwrap_or_else(|| Err(failed()))
+        let (checked, live, documents_only) = checked.await.unwrap_or_else(|| Err(failed()))?;
+        if documents_only {
+            self.node.await_format(Format::RESOLVERS, "document resolvers").await?;
+        }
+        Ok((checked, live))
     }
 
     /// Checks a component, stages it on all nodes that answer, and activates it if they are a quorum.

@@ -1,11 +1,13 @@
 //! Live documents of the collections that use a plugin, as this node has applied them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use serde::Serialize;
+use serde_json::{Map, Value};
 use skerry_model::engine::MergeDocument;
-use skerry_model::policy::{ConflictSet, World};
+use skerry_model::policy::{Chooser, DocumentConflict, DocumentResolver, PluginError, Resolver as _};
 use skerry_model::problem::Problem;
-use skerry_model::{CollectionName, DocumentKey, PluginName};
+use skerry_model::{CollectionName, DocumentKey, PluginDigest, PluginName};
 use skerry_runtime::{CompiledPlugin, Samples};
 use skerry_store::Direction;
 
@@ -35,7 +37,8 @@ pub(crate) fn gather(service: &PluginService, name: &PluginName, plugin: &Compil
         visit(service, shard, name, LAW_SAMPLED_MAX / shards, |visited| {
             if visited.has_conflicts || is_state(known.world) {
                 let document = visited.load().ok().flatten();
-                taken += usize::from(document.is_some_and(|document| take(&mut samples, known.world, &*document)));
+                taken +=
+                    usize::from(document.is_some_and(|document| take(&mut samples, plugin, &visited.key, &*document)));
             }
             Ok(taken < LAW_SAMPLES_MAX.div_ceil(shards))
         })?;
@@ -43,23 +46,50 @@ pub(crate) fn gather(service: &PluginService, name: &PluginName, plugin: &Compil
     Ok(samples)
 }
 
-fn take(samples: &mut Samples, world: World, document: &dyn MergeDocument) -> bool {
-    match world {
-        World::Resolver => {
-            let conflicts = document.conflicts().ok();
-            let fits = |set: &ConflictSet| {
-                serde_json::to_vec(set)
-                    .is_ok_and(|text| !set.conflicts.is_empty() && text.len() <= LAW_SAMPLE_BYTES_MAX)
-            };
-            let conflicts = conflicts.filter(fits);
-            samples.conflicts.extend(conflicts.clone());
-            conflicts.is_some()
+fn take(samples: &mut Samples, plugin: &CompiledPlugin, key: &DocumentKey, document: &dyn MergeDocument) -> bool {
+    match plugin {
+        CompiledPlugin::Resolver(resolver) => {
+            let conflicts = resolver.resolves_fields().then(|| document.conflicts().ok()).flatten();
+            let conflicts = conflicts.filter(|set| !set.conflicts.is_empty() && fits(set));
+            let step = resolver.documents().and_then(|_| FirstStep::of(key, document)).filter(fits);
+            let taken = conflicts.is_some() || step.is_some();
+            samples.conflicts.extend(conflicts);
+            samples.documents.extend(step);
+            taken
         }
-        World::MergePolicy => {
+        CompiledPlugin::MergePolicy(_) => {
             let state = document.state().ok().flatten().filter(|state| state.len() <= LAW_SAMPLE_BYTES_MAX);
             samples.states.extend(state.clone());
             state.is_some()
         }
+    }
+}
+
+fn fits(sample: &impl Serialize) -> bool {
+    serde_json::to_vec(sample).is_ok_and(|text| text.len() <= LAW_SAMPLE_BYTES_MAX)
+}
+
+/// Records the first step of a replay. It stands in for the new plugin, which runs only within the law check's limits.
+#[derive(Default)]
+struct FirstStep(OnceLock<DocumentConflict>);
+
+impl FirstStep {
+    fn of(key: &DocumentKey, document: &dyn MergeDocument) -> Option<DocumentConflict> {
+        let first = Self::default();
+        document.view(Chooser::Document(&first, key.as_str())).ok()?;
+        first.0.into_inner()
+    }
+}
+
+impl DocumentResolver for FirstStep {
+    /// No component has this digest, so no cache takes these results for those of a plugin.
+    fn version(&self) -> PluginDigest {
+        PluginDigest::of(&[])
+    }
+
+    fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
+        self.0.get_or_init(|| conflict.clone());
+        Ok(conflict.merged.clone())
     }
 }
 

@@ -1,15 +1,24 @@
-//! Data folders of earlier releases. Each release adds a file with its folders, and all later releases must open them.
+//! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
+mod shops;
+
+use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use skerry_tests::processes::{Cluster, Edge, http};
+use skerry_host::shard::format::Format;
+use skerry_tests::processes::{Binaries, Cluster, Edge, http, until};
 use tempfile::TempDir;
 
 use super::guarded::BINARIES;
 
 const KEYS: [&str; 3] = ["lantern", "rope", "tent"];
+/// A century, so that a node deletes nothing because of the age of the folders.
+const KEEP_EVERYTHING: [&str; 2] = ["--history=3155760000", "--rejoin-window=3155760000"];
+/// The window of this level is so long that all copies of a plugin together take the space of one.
+const ZSTD_LEVEL: i32 = 19;
 
 fn archives() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/folders")
@@ -21,21 +30,71 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     assert!(done.success());
 }
 
+/// Unpacks each file whose name begins with one of the prefixes.
+fn unpacked(prefixes: &[&str]) -> Vec<TempDir> {
+    let mut folders = Vec::new();
+    for entry in archives().read_dir().unwrap().map(Result::unwrap) {
+        let name = entry.file_name().into_string().unwrap();
+        if !prefixes.iter().any(|prefix| name.starts_with(prefix)) {
+            continue;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        if name.ends_with(".gz") {
+            tar(&["-x", "-z"], &entry.path(), folder.path());
+        } else {
+            let plain = tempfile::NamedTempFile::new().unwrap();
+            zstd::stream::copy_decode(File::open(entry.path()).unwrap(), plain.as_file()).unwrap();
+            tar(&["-x"], plain.path(), folder.path());
+        }
+        folders.push(folder);
+    }
+    assert!(!folders.is_empty());
+    folders
+}
+
+fn pack(folder: &Path, name: &str) {
+    let plain = tempfile::NamedTempFile::new().unwrap();
+    tar(&["-c", "-S"], plain.path(), folder);
+    let packed = zstd::encode_all(File::open(plain.path()).unwrap(), ZSTD_LEVEL).unwrap();
+    let file = File::create_new(archives().join(format!("{name}.tar.zst")));
+    file.expect("this format has no file yet").write_all(&packed).unwrap();
+}
+
+fn format_of(cluster: &Cluster) -> String {
+    let (_, status) = http(&format!("{}/v1/cluster", cluster.url(0)), "GET", None).unwrap();
+    status["format"].as_str().unwrap().to_owned()
+}
+
+fn until_format(cluster: &Cluster, format: &str) {
+    until(format!("format {format}"), || (format_of(cluster) == format).then_some(()));
+}
+
+/// Starts this release on the folder of a node, and waits for the upgrade.
+fn open(folder: TempDir) -> Cluster {
+    let cluster = Cluster::start_in(folder, BINARIES, 1, 2, &KEEP_EVERYTHING);
+    until_format(&cluster, &Format::newest().to_string());
+    cluster
+}
+
 fn document(place: &str, collection: &str, key: &str) -> String {
     format!("{place}/v1/collections/{collection}/documents/{key}")
 }
 
 /// What the folders contain: a core node with three collections, and an edge with an unsent change.
 fn check(folder: TempDir) {
-    let cluster = Cluster::start_in(folder, BINARIES, 1, 2, &[]);
-    let get = |collection: &str, key: &str| http(&document(&cluster.url(0), collection, key), "GET", None).unwrap();
+    let mut cluster = open(folder);
+    let core = cluster.url(0);
+    let get = |collection: &str, key: &str| http(&document(&core, collection, key), "GET", None).unwrap();
     for key in KEYS {
         assert_eq!(get("items", key), (200, json!({ "name": key, "stock": 2 })));
     }
     assert_eq!(get("visits", "today").1, json!({ "value": 3 }));
     assert_eq!(get("notes", "plan").1, json!({ "text": "Pack the tent." }));
     let history = http(&format!("{}/history", document(&cluster.url(0), "items", "rope")), "GET", None).unwrap().1;
-    assert_eq!(history["versions"].as_array().unwrap().len(), 2, "{history}");
+    // On a nearly full disk, a node shortens its history whatever the options say.
+    if !cluster.node(0).said().contains("versions older than an hour are deleted") {
+        assert_eq!(history["versions"].as_array().unwrap().len(), 2, "{history}");
+    }
     let edge = Edge::start(&cluster, "shop");
     edge.synced();
     assert_eq!(get("items", "written-offline"), (200, json!({ "n": 1 })));
@@ -44,23 +103,29 @@ fn check(folder: TempDir) {
 
 #[test]
 fn folders_of_earlier_releases_open() {
-    let mut opened = 0;
-    for archive in archives().read_dir().unwrap() {
-        let folder = tempfile::tempdir().unwrap();
-        tar(&["-x", "-z"], &archive.unwrap().path(), folder.path());
-        check(folder);
-        opened += 1;
-    }
-    assert!(opened > 0);
+    unpacked(&["format-", "release-"]).into_iter().for_each(check);
 }
 
-/// Makes the file for this release.
+/// Makes the files for this release, or for the one that `SKERRY_BINARY` and `SKERRY_STOCK` name.
 #[test]
-#[ignore = "changes a file of the repository"]
+#[ignore = "adds files to the repository"]
 fn make_folders() {
+    let (binaries, stock) = match std::env::var("SKERRY_BINARY") {
+        Ok(skerry) => {
+            let stock = std::env::var("SKERRY_STOCK").expect("SKERRY_STOCK names the stock.wasm of that release");
+            (Binaries::beside(&skerry), std::fs::read(stock).unwrap())
+        }
+        Err(_) => (BINARIES, skerry_runtime::standard::STOCK.component.to_vec()),
+    };
+    let format = shops::make(binaries, &stock);
+    make(binaries, &format);
+}
+
+fn make(binaries: Binaries, format: &str) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_owned();
-    let mut cluster = Cluster::start_in(folder, BINARIES, 1, 2, &[]);
+    let mut cluster = Cluster::start_in(folder, binaries, 1, 2, &[]);
+    until_format(&cluster, format);
     for (collection, policy) in [("items", "lww"), ("visits", "counter"), ("notes", "json")] {
         let create = ["collection", "create", collection, "--policy", policy];
         let text: &[&str] = if collection == "notes" { &["--text", "/text"] } else { &[] };
@@ -79,5 +144,5 @@ fn make_folders() {
     edge.restart_offline();
     send("PUT", document(&edge.url(), "items", "written-offline"), json!({ "n": 1 }));
     assert!(edge.process().stop() && cluster.node(0).stop());
-    tar(&["-c", "-z", "-S"], &archives().join(concat!("release-", env!("CARGO_PKG_VERSION"), ".tar.gz")), &path);
+    pack(&path, &format!("format-{format}"));
 }

@@ -59,6 +59,8 @@ mod recover;
 #[cfg(test)]
 mod requests;
 #[cfg(test)]
+mod resolvers;
+#[cfg(test)]
 mod restore;
 #[cfg(test)]
 mod snapshot;

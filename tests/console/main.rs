@@ -39,6 +39,7 @@ fn main() -> ExitCode {
     let tests = tests![
         story::a_newcomer_understands_and_settles_the_lantern,
         story::another_candidate_removes_the_notes_of_the_plugin,
+        story::a_delete_against_an_edit_is_explained_tried_and_settled,
         story::a_plugin_is_tried_deployed_and_rolled_back,
         story::stranded_work_is_found_at_the_core_and_decided_at_the_edge,
         documents::each_choice_leaves_exactly_that_document_everywhere,

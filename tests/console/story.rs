@@ -28,6 +28,7 @@ pub(crate) fn a_newcomer_understands_and_settles_the_lantern(browser: &Browser) 
     browser.click("Try it in the playground");
     browser.click_on(".playground button");
     browser.sees(r#"Added fields {"oversold":1}"#);
+    browser.inspect("playground-documents");
     let pages = [
         ("Overview", "Waiting for a person 1 document"),
         ("Edges", "shop-2"),
@@ -80,6 +81,41 @@ pub(crate) fn another_candidate_removes_the_notes_of_the_plugin(browser: &Browse
     until_reads(&url, "rope", &json!({ "remaining": 0, "oversold": 1 }));
     browser.click("Use this instead");
     until_reads(&url, "rope", &json!({ "remaining": 1 }));
+    browser.assert_unharmed();
+}
+
+pub(crate) fn a_delete_against_an_edit_is_explained_tried_and_settled(browser: &Browser) {
+    let (cluster, url) = cluster(1, 1);
+    cluster.cli(&["plugin", "deploy", "stock", &component(&cluster, "stock", standard::STOCK.component)]).unwrap();
+    send("PUT", &format!("{url}/v1/collections/items"), Some(&json!({ "policy": "plugin:stock" })));
+    put(&url, "rope", &json!({ "name": "Rope", "remaining": 3 }));
+    let edge = Edge::start(&cluster, "shop");
+    edge.synced();
+    send("POST", &format!("{}/v1/sync/offline", edge.url()), None);
+    send("DELETE", &document(&url, "rope"), None);
+    send("PATCH", &document(&edge.url(), "rope"), Some(&json!({ "remaining": 2 })));
+    send("POST", &format!("{}/v1/sync/online", edge.url()), None);
+    edge.synced();
+
+    browser.open(&page(&url, "rope"));
+    browser.sees("The whole document was");
+    browser.sees("deleted core");
+    browser.sees("Changed remaining.");
+    browser.inspect("whole-document");
+    browser.click("Try it in the playground");
+    browser.click_on(".playground button");
+    browser.sees("The whole document kept kept");
+    browser.click("Switch to single fields");
+    browser.sees("so this is an example");
+    browser.click_on(".playground button");
+    browser.sees("/remaining 2 3");
+
+    browser.open(&page(&url, "rope"));
+    browser.click("Settle");
+    browser.click("Changed your mind");
+    until_reads(&url, "rope", &json!({ "name": "Rope", "remaining": 2 }));
+    browser.click("Use this instead");
+    browser.sees("There is no such document.");
     browser.assert_unharmed();
 }
 

@@ -168,7 +168,7 @@ pub(super) fn document_conflict(rng: &mut Rng, examples: &[DocumentConflict]) ->
         }
         None => {
             let document = json!({ "field": of_kind(rng, 0), "list": [integer(rng)] });
-            ("a", [document.clone(), mutated(rng, &document), mutated(rng, &document)])
+            ("a", [document.clone(), document.clone(), document])
         }
     };
     let [base, current, incoming] = documents.map(|document| mutated_document(rng, document));

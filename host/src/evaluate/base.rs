@@ -6,7 +6,7 @@ use skerry_model::VersionId;
 use skerry_model::document::View;
 use skerry_model::engine::rebase::{self, LateWrite};
 use skerry_model::engine::{Version, Write};
-use skerry_model::policy::EngineKind;
+use skerry_model::policy::{Chooser, EngineKind};
 use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_store::OrderedStore;
@@ -21,6 +21,7 @@ pub(super) struct PastVersion {
     pub(super) seen: Version,
     /// The view at that version. `None` if the document was deleted.
     pub(super) view: Option<View>,
+    pub(super) has_fallback: bool,
 }
 
 /// A write, with the version that its writer saw.
@@ -55,7 +56,11 @@ pub(super) fn find<'a>(
         Error::Missing { .. } => unknown(),
         error => storage_problem(&error),
     })?;
-    let past = PastVersion { seen: found.version.seen.ok_or_else(unknown)?, view: found.view };
+    let past = PastVersion {
+        seen: found.version.seen.ok_or_else(unknown)?,
+        view: found.view,
+        has_fallback: found.version.fallback.is_some(),
+    };
     if found.version.epoch == working.epoch() {
         return Ok(Based { write: Cow::Borrowed(write), base: Some(past) });
     }
@@ -67,9 +72,13 @@ pub(super) fn find<'a>(
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
     let resolver = context.resolver(&collection.policy)?;
-    // A write brings back a document that somebody has deleted meanwhile.
-    let present = object(if working.exists { &working.view } else { &past.view })?;
-    let merged = late.merged_with(&present, &*engine, chooser(&collection.policy, resolver.as_ref()))?;
+    let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
+    let merged = match chooser {
+        _ if working.exists => late.merged_with(&object(&working.view)?, &*engine, chooser)?,
+        Chooser::Document(..) => late.resolved_with(None, &*engine, chooser)?,
+        // A write brings back a document that somebody has deleted meanwhile.
+        _ => late.merged_with(late.seen, &*engine, chooser)?,
+    };
     Ok(Based { write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)), base: None })
 }
 

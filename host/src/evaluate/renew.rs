@@ -62,14 +62,14 @@ pub(super) fn most_writers_are_gone(
     Ok(2 * gone > writers.len())
 }
 
-/// Makes the last new version of a document the first one of a new epoch if its past is too long. Readers see no
-/// difference. A shared document keeps its epoch, because a linked cluster may have accepted changes in it.
+/// Makes the last new version of a document the first one of a new epoch if its past is too long. Its view stays
+/// the same. A shared document keeps its epoch, because a linked cluster may have accepted changes in it.
 pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, working: &mut WorkingDocument) {
     if collection.shared().is_some() {
         return;
     }
     let (Some(last), Some(view)) = (working.versions.last(), &working.view) else { return };
-    let (conflicts, length) = (last.conflicts, view.bytes().len());
+    let (has_fallback, length) = (last.fallback.is_some(), view.bytes().len());
     let Some(document) = working.merge.as_mut() else { return };
     let is_due = match document.as_json() {
         Some(document) => document.is_overgrown(length, context.renewal.history_bytes),
@@ -83,14 +83,16 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
     // If this fails, the document stays as it is.
     let renewed = catch_unwind(AssertUnwindSafe(|| {
-        let chooser = chooser(&collection.policy, resolver.as_ref());
+        let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
         let Some((next, created)) = document.renewed(&circumstances, chooser)? else { return Ok(None) };
         let viewed = next.view(chooser)?;
         Ok::<_, Error>(Some((next, created, viewed)))
     }));
     match renewed {
-        Ok(Ok(Some((next, created, viewed)))) if viewed.view == working.view && viewed.conflicts == conflicts => {
-            working.begin_epoch(context, collection, next, created);
+        Ok(Ok(Some((next, created, viewed))))
+            if viewed.view == working.view && viewed.fallback.is_some() == has_fallback =>
+        {
+            working.begin_epoch(context, collection, next, created, viewed.conflicts);
         }
         Ok(Ok(None)) => {}
         Ok(Ok(Some(_))) => tracing::warn!(key = %working.key(), "a new epoch would change what readers see"),
@@ -106,9 +108,11 @@ impl WorkingDocument {
         collection: &Collection,
         next: Box<dyn MergeDocument>,
         created: Delta,
+        conflicts: u32,
     ) {
-        let merge = self.versions.last_mut().and_then(|last| last.merge.as_mut());
-        let merge = merge.expect("each version of a merge document has its changes");
+        let last = self.versions.last_mut().expect("only a new version begins an epoch");
+        last.conflicts = conflicts;
+        let merge = last.merge.as_mut().expect("each version of a merge document has its changes");
         self.bytes += created.0.len();
         match &mut merge.state {
             Some(stored) => *stored = StoredSize::whole(created.0.len()),

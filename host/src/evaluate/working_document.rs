@@ -224,7 +224,7 @@ impl WorkingDocument {
     /// A problem if the plugin cannot run here now, or if the document has become too large.
     pub fn open(&self, context: &Context, collection: &Collection) -> Result<Option<OpenConflicts>, Problem> {
         let resolver = context.resolver(&collection.policy)?;
-        let chooser = chooser(&collection.policy, resolver.as_ref());
+        let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(self.key.as_str());
         Ok(self.merge.as_ref().map(|merge| merge.open(chooser)).transpose()?)
     }
 
@@ -250,6 +250,11 @@ impl WorkingDocument {
             (Some(head), true) => Some(etag(context.timeline, head.version, self.plugin)),
             _ => Some(ETag("\0".to_owned())),
         }
+    }
+
+    /// Whether the built-in order has decided the present view in place of the plugin.
+    pub(super) fn has_fallback(&self) -> bool {
+        self.versions.last().map_or(&self.fallback, |newest| &newest.fallback).is_some()
     }
 
     /// Whether readers see no difference between the stored and the new view.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use skerry_model::Scn;
 use skerry_model::document::{self, View};
-use skerry_model::engine::{self, Delta, Open, Settlement, Version, Write, WriteContext};
+use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
 use skerry_model::policy::Resolver;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{DocumentChange, WriteRequest};
@@ -171,6 +171,8 @@ fn merge(
         Some(PastVersion { view, .. }) => view.as_ref().map(View::object).transpose()?,
         None => seen(working)?,
     };
+    let has_fallback = base.map_or_else(|| working.has_fallback(), |base| base.has_fallback);
+    let basis = Basis::new(chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str()), !has_fallback);
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     let circumstances = WriteContext {
         author: &context.core,
@@ -181,7 +183,7 @@ fn merge(
     };
     let before = base.map(|_| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
-    let Some(delta) = merge.apply(write, &circumstances)? else { return Ok(false) };
+    let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
     let mut deltas = vec![delta];
     if let Some(before) = before {
         reconcile(context, working, &before, &mut deltas);
@@ -222,34 +224,17 @@ pub(super) fn settled_view(
 ) -> Result<NewView, Problem> {
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     deltas.extend(merge.join(&context.core, context.time_ms()));
-    let new = new_view(context, collection, working, resolver)?;
-    let (true, 1.., None) = (collection.settles_at(context.cluster), new.conflicts, &new.fallback) else {
-        return Ok(new);
-    };
-    let Ok(Some(open)) = working.open(context, collection) else { return Ok(new) };
-    let times = open.conflicts.iter().flat_map(|open| &open.conflict.candidates).map(|candidate| candidate.time);
-    // Not the present time: a write that was made in the meantime and is still on its way must not look older than this
-    // change.
-    let time_ms = times.max().unwrap_or_else(|| context.time_ms());
-    let ends = |open: Open| (open.conflict.path, open.shown.into());
-    let conflicts = open.conflicts.into_iter().map(ends).collect();
-    let settlement = Settlement { conflicts, notes: open.notes };
-    let circumstances = WriteContext { author: &context.core, time_ms, number: None, base: None, seen: None };
-    let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
-    match merge.apply(&Write::Settle(settlement), &circumstances) {
-        Ok(Some(delta)) => {
-            deltas.push(delta);
-            new_view(context, collection, working, resolver)
-        }
-        Ok(None) => Ok(new),
-        Err(error) => {
-            tracing::warn!(key = %working.key(), %error, "the results of decided conflicts are not written back");
-            Ok(new)
-        }
-    }
+    let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
+    let concluded = merge.conclude(&context.core, chooser, collection.settles_at(context.cluster));
+    let was_settled = concluded.as_ref().is_ok_and(|(_, written)| !written.is_empty());
+    let viewed = concluded.map(|(viewed, written)| {
+        deltas.extend(written);
+        viewed
+    });
+    counted_view(context, collection, working, viewed, was_settled)
 }
 
-/// The view of the merge document under the collection's policy. Also counts whether a plugin failed on it.
+/// The view of the merge document under the collection's policy.
 pub(super) fn new_view(
     context: &Context,
     collection: &Collection,
@@ -257,12 +242,24 @@ pub(super) fn new_view(
     resolver: Option<&Arc<dyn Resolver>>,
 ) -> Result<NewView, Problem> {
     let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
-    let viewed = merge.view(chooser(&collection.policy, resolver));
+    let viewed = merge.view(chooser(&collection.policy, resolver).for_key(working.key.as_str()));
+    counted_view(context, collection, working, viewed, false)
+}
+
+/// Counts whether a plugin failed on a view.
+fn counted_view(
+    context: &Context,
+    collection: &Collection,
+    working: &WorkingDocument,
+    viewed: Result<Viewed, engine::Error>,
+    was_settled: bool,
+) -> Result<NewView, Problem> {
+    let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
     note_failure(context, collection, working, viewed.as_ref().err());
     let viewed = viewed?;
     let plugin = context.catalog.digest(&collection.policy);
     // Without a conflict, a resolver has decided nothing.
-    if let Some(digest) = plugin.filter(|_| viewed.conflicts > 0 || merge.plugin().is_some()) {
+    if let Some(digest) = plugin.filter(|_| was_settled || viewed.conflicts > 0 || merge.plugin().is_some()) {
         context.health.note(digest, collection.id, working.key(), viewed.failed);
     }
     Ok(NewView { view: viewed.view, plugin, conflicts: viewed.conflicts, fallback: viewed.fallback })

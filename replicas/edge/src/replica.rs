@@ -103,6 +103,7 @@ use crate::table::Table;
 
 mod audit;
 mod base;
+mod decider;
 mod document;
 mod fork;
 mod history;

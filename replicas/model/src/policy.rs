@@ -173,7 +173,7 @@ pub struct Wants {
     /// Whether conflicts should carry their ancestor.
     pub ancestor: bool,
     /// JSON Pointers of the fields that the resolver decides, including everything inside them. An empty list means all
-    /// fields. The built-in order decides all other conflicts.
+    /// fields. A step `*` stands for any field or item. The built-in order decides all other conflicts.
     pub paths: Vec<String>,
 }
 
@@ -182,7 +182,8 @@ impl Wants {
     #[must_use]
     pub fn covers(&self, path: &str) -> bool {
         let below = |wanted: &String| {
-            path.strip_prefix(wanted.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            let mut steps = path.split('/');
+            wanted.split('/').all(|wanted| steps.next().is_some_and(|step| wanted == step || wanted == "*"))
         };
         self.paths.is_empty() || self.paths.iter().any(below)
     }
@@ -259,7 +260,7 @@ pub struct Side {
     /// The effective time of that write, in milliseconds since 1970.
     pub time: i64,
     /// The fields in which this side differs from the base, ordered by path, at most
-    /// [`CONFLICTS_MAX`](crate::limits::CONFLICTS_MAX). A list counts as one field. An object is listed by its fields.
+    /// 1,000. A list counts as one field. An object is listed by its fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldWrite>,
 }
@@ -459,5 +460,12 @@ mod tests {
         assert!(wants.covers("/stock") && wants.covers("/stock/remaining"));
         assert!(!wants.covers("/stocked") && !wants.covers("/"));
         assert!(Wants::default().covers("/anything"));
+    }
+
+    #[test]
+    fn a_star_covers_any_one_step() {
+        let wants = Wants { ancestor: false, paths: vec!["/lines/*/qty".to_owned()] };
+        assert!(wants.covers("/lines/0/qty") && wants.covers("/lines/tea/qty/boxes"));
+        assert!(!wants.covers("/lines/0") && !wants.covers("/lines/0/price") && !wants.covers("/lines/0/1/qty"));
     }
 }

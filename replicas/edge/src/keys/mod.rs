@@ -297,6 +297,7 @@ mod testing {
             incarnation,
             change,
             operation,
+            seen: None,
             covered: false,
             replayed: false,
             recreates: false,

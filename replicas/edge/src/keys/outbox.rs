@@ -58,6 +58,9 @@ pub(crate) struct OutboxEntry {
     /// The change frame: the bytes that are sent, and that the chain covers.
     pub(crate) change: Bytes,
     pub(crate) operation: Operation,
+    /// The whole document that the writer saw, if the operation lacks it and a resolver of whole documents may need it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) seen: Option<View>,
     /// Whether the published state contains the change already.
     pub(crate) covered: bool,
     /// Whether a core had acknowledged the change before it was restored. Then the frame may have no delta, and only
@@ -119,6 +122,7 @@ mod tests {
             incarnation: incarnation(),
             change: "frame".into(),
             operation,
+            seen: None,
             covered: false,
             withdrawn: None,
             replayed: false,

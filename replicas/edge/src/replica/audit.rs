@@ -38,7 +38,7 @@ impl Replica {
     ) {
         let Some(digest) = head.plugin else { return };
         // A view that cannot be computed here now proves nothing.
-        let Ok(outcome) = self.outcome(collection, document) else { return };
+        let Ok(outcome) = self.outcome(collection, &place.key, document) else { return };
         let viewed = outcome.viewed;
         let agrees = viewed.view == head.view && viewed.fallback == head.fallback && viewed.conflicts == head.conflicts;
         if agrees || outcome.plugin != Some(digest) {

@@ -2,6 +2,7 @@
 //! stored for it. To check the ETag, the edge computes the view of that version and the ETag again.
 
 use skerry_channel::message::Collection;
+use skerry_model::DocumentKey;
 use skerry_model::document::View;
 use skerry_model::engine::{MergeDocument, Version};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -15,6 +16,8 @@ pub(super) struct PastVersion {
     pub(super) version: Version,
     /// What readers saw; `None` if there was no document.
     pub(super) view: Option<View>,
+    /// Whether a plugin has decided that view.
+    pub(super) is_decided: bool,
 }
 
 impl Replica {
@@ -25,6 +28,7 @@ impl Replica {
     pub(super) fn named_base(
         &self,
         collection: &Collection,
+        key: &DocumentKey,
         document: &dyn MergeDocument,
         named: &ETag,
     ) -> Answer<PastVersion> {
@@ -34,8 +38,9 @@ impl Replica {
         };
         let version = seen_in(named, &self.known.replica).ok_or_else(unknown)?;
         let viewed = |chooser: skerry_model::policy::Chooser<'_>| document.view_at(&version, chooser);
-        let view = self.outcome_of(collection, &viewed).map_err(|_| unknown())?.viewed.view;
+        let outcome = self.outcome_of(collection, key, &viewed).map_err(|_| unknown())?;
+        let (is_decided, view) = (outcome.is_decided(), outcome.viewed.view);
         let same = view.as_ref().is_some_and(|view| tag(&self.known.replica, &version.0, view) == *named);
-        if same { Ok(PastVersion { version, view }) } else { Err(unknown()) }
+        if same { Ok(PastVersion { version, view, is_decided }) } else { Err(unknown()) }
     }
 }

@@ -8,10 +8,11 @@ use skerry_channel::pull::Position;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::{StateEngine, Unavailable, built_in};
-use skerry_model::engine::{self, Engine, MergeDocument, OpenConflicts, Viewed};
-use skerry_model::policy::{Chooser, EngineKind, MergePolicy, Policy};
-use skerry_model::{Epoch, PluginDigest, ShardId, VersionId};
+use skerry_model::engine::{self, Engine, MergeDocument, Viewed};
+use skerry_model::policy::{Chooser, EngineKind, MergePolicy};
+use skerry_model::{DocumentKey, Epoch, PluginDigest, ShardId, VersionId};
 
+use super::decider::Decider;
 use super::shown::Shown;
 use super::{Error, PendingChange, PendingPhase, Replica, stored_value};
 use crate::keys::head::Head;
@@ -25,6 +26,13 @@ pub(super) struct EvaluatedView {
     pub(super) plugin: Option<PluginDigest>,
     /// Whether the plugin was missing or could not run, so that the view must be computed again.
     pub(super) unsettled: bool,
+}
+
+impl EvaluatedView {
+    /// Whether a plugin has decided the view.
+    pub(super) fn is_decided(&self) -> bool {
+        self.plugin.is_some() && self.viewed.fallback.is_none()
+    }
 }
 
 impl Replica {
@@ -168,56 +176,24 @@ impl Replica {
     pub(super) fn outcome(
         &self,
         collection: &Collection,
+        key: &DocumentKey,
         document: &dyn MergeDocument,
     ) -> Result<EvaluatedView, engine::Error> {
-        self.outcome_of(collection, &|chooser| document.view(chooser))
+        self.outcome_of(collection, key, &|chooser| document.view(chooser))
     }
 
     /// The same for any version of a document. `view` computes the view of that version.
     pub(super) fn outcome_of(
         &self,
         collection: &Collection,
+        key: &DocumentKey,
         view: &dyn Fn(Chooser<'_>) -> Result<Viewed, engine::Error>,
     ) -> Result<EvaluatedView, engine::Error> {
-        let built_in = |chooser| view(chooser).map(|viewed| EvaluatedView { viewed, plugin: None, unsettled: false });
-        if collection.policy.engine(collection.world) == EngineKind::State {
-            let viewed = view(Chooser::Lww)?;
-            return Ok(EvaluatedView { viewed, plugin: collection.plugin, unsettled: false });
-        }
-        match (&collection.policy, collection.plugin) {
-            (Policy::Json, _) => built_in(Chooser::Json),
-            (Policy::Lww | Policy::Strict | Policy::Counter | Policy::Set, _) => built_in(Chooser::Lww),
-            (Policy::Plugin { name, .. }, None) => fall_back(view, format!("plugin {name} is not active yet")),
-            (Policy::Plugin { name, .. }, Some(digest)) => {
-                let component = || self.stored_component(&digest).ok().flatten();
-                let resolver = match self.resolvers.resolver(digest, &component) {
-                    Ok(resolver) => resolver,
-                    Err(reason) => return fall_back(view, format!("plugin {name} {reason}")),
-                };
-                let viewed = view(Chooser::Resolver(&*resolver))?;
-                Ok(EvaluatedView { viewed, plugin: Some(digest), unsettled: false })
+        match self.decider(collection) {
+            Decider::Missing(reason) => fall_back(view, reason),
+            decider => {
+                Ok(EvaluatedView { viewed: view(decider.chooser(key))?, plugin: collection.plugin, unsettled: false })
             }
-        }
-    }
-
-    /// The open conflicts of a merged document under the collection's policy, or in the built-in order if the plugin
-    /// cannot run here now.
-    pub(super) fn open_conflicts(
-        &self,
-        collection: &Collection,
-        document: &dyn MergeDocument,
-    ) -> Result<OpenConflicts, engine::Error> {
-        let resolver = match (&collection.policy, collection.plugin) {
-            (Policy::Plugin { .. }, Some(digest)) => {
-                let component = || self.stored_component(&digest).ok().flatten();
-                self.resolvers.resolver(digest, &component).ok()
-            }
-            _ => None,
-        };
-        match (&resolver, &collection.policy) {
-            (Some(resolver), _) => document.open(Chooser::Resolver(&**resolver)),
-            (None, Policy::Json) => document.open(Chooser::Json),
-            (None, _) => document.open(Chooser::Lww),
         }
     }
 
@@ -226,10 +202,11 @@ impl Replica {
     fn outcome_or_fallback(
         &self,
         collection: &Collection,
+        key: &DocumentKey,
         document: &dyn MergeDocument,
         head: Option<&Head>,
     ) -> EvaluatedView {
-        let refused = match self.outcome(collection, document) {
+        let refused = match self.outcome(collection, key, document) {
             Ok(outcome) => return outcome,
             Err(refused) => refused,
         };
@@ -293,7 +270,7 @@ impl Replica {
             self.live.refresh(place, document);
             return Ok(());
         }
-        let outcome = self.outcome_or_fallback(collection, document.as_ref(), head);
+        let outcome = self.outcome_or_fallback(collection, &place.key, document.as_ref(), head);
         self.recount(was_visible, outcome.viewed.view.is_some());
         self.put_provisional(place, head.map(|head| head.version), document.as_ref(), outcome);
         self.live.refresh(place, document);

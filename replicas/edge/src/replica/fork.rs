@@ -19,18 +19,15 @@ use skerry_channel::change::{Change, Original};
 use skerry_channel::message::{Collection, Refusal, SequenceRuns};
 use skerry_channel::push::sender::{Acknowledged, ForkedChange, Sender};
 use skerry_model::document::View;
-use skerry_model::engine::json::texts;
 use skerry_model::engine::state::Renumbering;
-use skerry_model::engine::{MergeDocument, Repeated, Version, Write, WriteContext};
+use skerry_model::engine::{MergeDocument, Repeated, Version, WriteContext};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Epoch, Incarnation, Nonce, Origin, ShardId, VersionId};
 use skerry_store::Limit;
 
-use super::document::object;
 use super::outbox::PushOutcome;
-use super::restate::{Overlap, may_have_seen};
+use super::restate::{Overlap, Restated, apply_operation, may_have_seen};
 use super::stranded::{COLLECTION_GONE, RESTORED};
-use super::write::candidates;
 use super::{Answer, Error, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
@@ -333,15 +330,13 @@ impl Replica {
         entry: &OutboxEntry,
     ) -> Result<bool, Error> {
         let Some(collection) = self.known.by_id(place.collection) else { return Ok(false) };
-        let shown = self.outcome(collection, document.as_ref()).ok().and_then(|outcome| outcome.viewed.view);
         let Some(engine) = self.engines.get(&place.collection) else { return Ok(false) };
         let mut scratch = document.scratch();
-        let time_ms = entry.change()?.time_ms;
-        let circumstances = (shown.as_ref(), time_ms, None, None);
-        let made = self
-            .restated((engine.as_ref(), Overlap::Decided(collection)), &entry.operation, shown.as_ref(), time_ms)
-            .and_then(|operation| apply_operation(self, scratch.as_mut(), &operation, circumstances));
-        let is_made = matches!(made, Ok(Some(_)));
+        let (author, time_ms) = (self.author(), entry.change()?.time_ms);
+        let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
+        let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
+        let made = present.apply(scratch.as_mut(), entry, Overlap::Decided, &context);
+        let is_made = made.is_ok_and(|made| made.delta.is_some());
         if is_made {
             *document = scratch;
         }
@@ -388,46 +383,42 @@ impl Replica {
             Some(document) => document.scratch(),
             None => self.scratch(place, engine.as_ref())?,
         };
-        let shown = self.outcome(collection, scratch.as_ref()).ok().and_then(|outcome| outcome.viewed.view);
+        let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
         let change = entry.change()?;
         let head = self.head(place)?;
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         let (author, number) = (self.author(), Some(self.next_sequence(shard)));
+        let context = WriteContext { author: &author, time_ms, number, base: None, seen: None };
         let (original, overlap, repeated) = match base {
             ReapplyOn::Present => (None, Overlap::Overwritten, Ok(Repeated::Impossible)),
             ReapplyOn::Seen(earlier) => {
                 let original = change.original.clone().unwrap_or_else(|| self.original(entry, &change));
-                let context = WriteContext { author: &author, time_ms, number, base: None, seen: None };
-                let present = (&**collection, epoch, shown.is_some());
+                let present = (&**collection, epoch, present.view.is_some());
                 let repeated = self.repeat(scratch.as_mut(), present, (entry, &change), &context, earlier);
                 earlier.replaced = repeated.as_ref().err().cloned();
-                (Some(original), Overlap::Decided(collection), repeated)
+                (Some(original), Overlap::Decided, repeated)
             }
         };
         // A change that is repeated on the version that its writer saw does not know of a later delete.
         let is_anew = matches!(repeated, Ok(Repeated::Impossible));
         let recreates = entry.recreates || (is_anew && head.is_some_and(|head| head.view.is_none()));
         let made = repeated.and_then(|repeated| match repeated {
-            Repeated::Made(delta) => Ok((entry.operation.clone(), Some(delta))),
-            Repeated::Moot => Ok((entry.operation.clone(), None)),
-            Repeated::Impossible => {
-                let operation = self.restated((engine.as_ref(), overlap), &entry.operation, shown.as_ref(), time_ms)?;
-                let made =
-                    apply_operation(self, scratch.as_mut(), &operation, (shown.as_ref(), time_ms, number, None))?;
-                Ok((operation, made))
-            }
+            Repeated::Made(delta) => Ok(Restated::unchanged(entry, Some(delta))),
+            Repeated::Moot => Ok(Restated::unchanged(entry, None)),
+            Repeated::Impossible => present.apply(scratch.as_mut(), entry, overlap, &context),
         });
-        let framed = made.and_then(|(operation, delta)| {
+        let framed = made.and_then(|Restated { operation, seen, delta }| {
             let change = delta.map(|delta| self.frame(shard, place, epoch, time_ms, delta, original)).transpose()?;
-            Ok(change.map(|change| (change, operation)))
+            Ok(change.map(|change| (change, operation, seen)))
         });
         Ok(match framed {
-            Ok(Some((change, operation))) => {
+            Ok(Some((change, operation, seen))) => {
                 let incarnation = self.identity.incarnation;
                 let entry = OutboxEntry {
                     incarnation,
                     change,
                     operation,
+                    seen,
                     covered: false,
                     replayed: false,
                     recreates,
@@ -468,57 +459,19 @@ impl Replica {
                 Repeated::Impossible
             });
         };
-        let seen = self.outcome_of(collection, &|chooser| document.view_at(&base, chooser)).ok();
+        let outcome = self.outcome_of(collection, &change.key, &|chooser| document.view_at(&base, chooser)).ok();
         // Earlier changes may have been reapplied to other content than their writer saw.
-        let seen =
-            seen.map(|outcome| outcome.viewed.view).filter(|seen| may_have_seen(&entry.operation, seen.as_ref()));
-        let Some(seen) = seen else { return Ok(Repeated::Impossible) };
-        let circumstances = (seen.as_ref(), context.time_ms, context.number, Some(base));
+        let is_as_seen = |view: &Option<View>| {
+            may_have_seen(&entry.operation, view.as_ref()) && (entry.seen.is_none() || entry.seen == *view)
+        };
+        let Some(outcome) = outcome.filter(|outcome| is_as_seen(&outcome.viewed.view)) else {
+            return Ok(Repeated::Impossible);
+        };
+        let (decider, context) = (self.decider(collection), WriteContext { base: Some(&base), ..*context });
+        let basis = decider.basis(&change.key, outcome.is_decided());
         // Applying fails if the document has too many branches. The caller then writes to the present version, which joins
         // them.
-        let made = apply_operation(self, document, &entry.operation, circumstances);
+        let made = apply_operation(document, &entry.operation, outcome.viewed.view.as_ref(), &context, basis);
         Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))
     }
-}
-
-fn apply_operation(
-    replica: &Replica,
-    document: &mut dyn MergeDocument,
-    operation: &Operation,
-    (shown, time_ms, number, base): (Option<&View>, i64, Option<u64>, Option<Version>),
-) -> Answer<Option<skerry_model::engine::Delta>> {
-    let (write, seen) = match operation {
-        // A writer that saw no document does not remove fields that others have written since.
-        Operation::Put { document, seen } => {
-            let empty = || shown.map(|_| serde_json::Map::new());
-            (Write::Put(document.object()?), object(seen.as_ref())?.or_else(empty))
-        }
-        Operation::Patch { patch, .. } => {
-            let patch = serde_json::from_slice(patch).map_err(skerry_model::document::Error::Syntax)?;
-            (Write::Patch(patch), object(shown)?)
-        }
-        Operation::Delete => (Write::Delete, object(shown)?),
-        Operation::Nothing => return Ok(None),
-        Operation::Operate { operation, texts: seen } => {
-            let operation = serde_json::from_slice(operation).map_err(skerry_model::document::Error::Syntax)?;
-            let shown = object(shown)?;
-            // Positions in a text are only valid while the text is unchanged.
-            if seen.is_some_and(|seen| texts(&operation, shown.as_ref()) != Some(*seen)) {
-                let detail = "the text has changed since: read it, and repeat the edit if it is still wanted";
-                return Err(Problem::new(ProblemKind::Refused, detail));
-            }
-            (Write::Operation(operation), shown)
-        }
-        Operation::Settle { settlement, candidates: seen } => {
-            let settlement = serde_json::from_slice(settlement).map_err(skerry_model::document::Error::Syntax)?;
-            if seen.is_some() && *seen != Some(candidates(&settlement, document)?) {
-                let detail = "the conflict has changed since: read it, and settle it again if it is still open";
-                return Err(Problem::new(ProblemKind::Refused, detail));
-            }
-            (Write::Settle(settlement), object(shown)?)
-        }
-    };
-    let author = replica.author();
-    let context = WriteContext { author: &author, time_ms, number, base: base.as_ref(), seen: seen.as_ref() };
-    Ok(document.apply(&write, &context)?)
 }

@@ -773,7 +773,7 @@ impl Replica {
         for (pending, entry) in pending {
             let is_restated =
                 is_restated(&entry, next) && (brought_back.is_none() || is_restated(&entry, brought_back.as_ref()));
-            let view = |document: &dyn MergeDocument| self.outcome(collection, document).ok()?.viewed.view;
+            let view = |document: &dyn MergeDocument| self.outcome(collection, &place.key, document).ok()?.viewed.view;
             let seen = if is_restated { view(document.as_ref()) } else { None };
             // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
             // document what the writer saw.

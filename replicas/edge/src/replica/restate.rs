@@ -3,45 +3,124 @@
 
 use serde_json::{Map, Value};
 use skerry_channel::message::Collection;
+use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::texts;
 use skerry_model::engine::rebase::{self, LateWrite, named_fields, restated_patch, without_equal_lists};
-use skerry_model::engine::{Engine, Write};
+use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
+use skerry_model::policy::Chooser;
+use skerry_model::problem::{Problem, ProblemKind};
 
-use super::document::object;
-use super::write::json;
+use super::decider::Decider;
+use super::document::{EvaluatedView, object};
+use super::write::{candidates, json};
 use super::{Answer, Replica};
-use crate::keys::outbox::Operation;
+use crate::keys::outbox::{Operation, OutboxEntry};
 
 /// What happens where both the operation and others have written.
-#[derive(Clone, Copy)]
-pub(super) enum Overlap<'a> {
-    /// The policy of this collection decides.
-    Decided(&'a Collection),
-    /// The operation wins, because a person has retried it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Overlap {
+    /// The policy of the collection decides.
+    Decided,
+    /// A person has retried the operation. It wins, unless a resolver decides.
     Overwritten,
 }
 
+/// An operation that was applied again, in the form that the outbox stores.
+pub(super) struct Restated {
+    pub(super) operation: Operation,
+    /// See [`OutboxEntry::seen`].
+    pub(super) seen: Option<View>,
+    /// `None` if the operation changes nothing.
+    pub(super) delta: Option<Delta>,
+}
+
+impl Restated {
+    pub(super) fn unchanged(entry: &OutboxEntry, delta: Option<Delta>) -> Self {
+        Self { operation: entry.operation.clone(), seen: entry.seen.clone(), delta }
+    }
+}
+
+/// The present version of a document.
+pub(super) struct PresentVersion<'a> {
+    key: &'a DocumentKey,
+    engine: &'a dyn Engine,
+    decider: Decider,
+    pub(super) view: Option<View>,
+    is_decided: bool,
+}
+
 impl Replica {
-    /// The operation as if its writer had seen `shown`.
-    pub(super) fn restated(
+    pub(super) fn present<'a>(
         &self,
-        (engine, overlap): (&dyn Engine, Overlap<'_>),
-        operation: &Operation,
-        shown: Option<&View>,
-        time_ms: i64,
-    ) -> Answer<Operation> {
-        let Some(shown) = shown.filter(|shown| !may_have_seen(operation, Some(*shown))) else {
+        collection: &Collection,
+        key: &'a DocumentKey,
+        engine: &'a dyn Engine,
+        document: &dyn MergeDocument,
+    ) -> PresentVersion<'a> {
+        let outcome = self.outcome(collection, key, document).ok();
+        let is_decided = outcome.as_ref().is_some_and(EvaluatedView::is_decided);
+        let view = outcome.and_then(|outcome| outcome.viewed.view);
+        PresentVersion { key, engine, decider: self.decider(collection), view, is_decided }
+    }
+}
+
+impl PresentVersion<'_> {
+    /// Applies the operation of a change whose writer may have seen another version.
+    pub(super) fn apply(
+        &self,
+        document: &mut dyn MergeDocument,
+        entry: &OutboxEntry,
+        overlap: Overlap,
+        context: &WriteContext<'_>,
+    ) -> Answer<Restated> {
+        // A retried sale must not undo the sales since. So it wins only if the resolver cannot decide.
+        if overlap == Overlap::Overwritten
+            && !matches!(self.decider, Decider::BuiltIn(_))
+            && matches!(entry.operation, Operation::Put { .. } | Operation::Patch { .. })
+            && let Ok(decided) = self.apply(document, entry, Overlap::Decided, context)
+        {
+            return Ok(decided);
+        }
+        let basis = self.decider.basis(self.key, self.is_decided);
+        let late = match overlap {
+            Overlap::Decided if basis.may_merge_documents() => whole_write(entry, self.view.as_ref())?,
+            Overlap::Decided | Overlap::Overwritten => None,
+        };
+        let late = late.filter(|(_, seen)| Some(seen) != self.view.as_ref());
+        let operation = match (late, self.decider.chooser(self.key), document.as_json()) {
+            (Some((Write::Settle(_), _)), ..) => return Err(conflict_changed()),
+            (Some((write, seen)), chooser @ Chooser::Document(..), _) => {
+                let (writer, time_ms) = (&context.author.origin, context.time_ms);
+                let late = LateWrite { write: &write, seen: &seen.object()?, writer, time_ms };
+                let merged = late.resolved_with(object(self.view.as_ref())?.as_ref(), self.engine, chooser)?;
+                match rebase::decided(&merged)? {
+                    Some(merged) => Operation::Put { document: View::of(&merged)?, seen: self.view.clone() },
+                    None => Operation::Delete,
+                }
+            }
+            // The resolver is missing here, so the core decides.
+            (Some((write, seen)), _, Some(json)) if self.view.is_some() && write != Write::Delete => {
+                let delta = json.apply_late(&write, &WriteContext { seen: Some(&seen.object()?), ..*context })?;
+                return Ok(Restated::unchanged(entry, delta));
+            }
+            _ => self.restated(&entry.operation, overlap, context)?,
+        };
+        let delta = apply_operation(document, &operation, self.view.as_ref(), context, basis)?;
+        Ok(Restated { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
+    }
+
+    /// The operation as if its writer had seen this version.
+    fn restated(&self, operation: &Operation, overlap: Overlap, context: &WriteContext<'_>) -> Answer<Operation> {
+        let Some(shown) = self.view.as_ref().filter(|shown| !may_have_seen(operation, Some(*shown))) else {
             return Ok(operation.clone());
         };
         let merge = |seen: Map<String, Value>, write: Write, present: &Map<String, Value>| -> Answer<_> {
-            let author = self.author();
-            let late = LateWrite { write: &write, seen: &seen, writer: &author.origin, time_ms };
+            let late =
+                LateWrite { write: &write, seen: &seen, writer: &context.author.origin, time_ms: context.time_ms };
             let merged = match overlap {
-                Overlap::Decided(collection) => {
-                    self.outcome_of(collection, &|chooser| late.merged_with(present, engine, chooser))?.viewed
-                }
-                Overlap::Overwritten => late.forced_on(present, engine)?,
+                Overlap::Decided => late.merged_with(present, self.engine, self.decider.chooser(self.key))?,
+                Overlap::Overwritten => late.forced_on(present, self.engine)?,
             };
             Ok(rebase::decided(&merged)?.unwrap_or_default())
         };
@@ -53,7 +132,7 @@ impl Replica {
             }
             Operation::Patch { patch, seen: Some(seen) } => {
                 let mut patch: Map<_, _> = serde_json::from_slice(patch).map_err(document::Error::Syntax)?;
-                if let Overlap::Decided(_) = overlap {
+                if overlap == Overlap::Decided {
                     // Of the other fields only the names matter: a note of the resolver must not replace a field.
                     let others = fields.keys().filter(|name| !patch.contains_key(*name));
                     let with_others = |named: Map<_, _>| -> Map<_, _> {
@@ -75,6 +154,86 @@ impl Replica {
             other => other.clone(),
         })
     }
+}
+
+/// Applies an operation to the version `context.base`, which readers see as `shown`.
+pub(super) fn apply_operation(
+    document: &mut dyn MergeDocument,
+    operation: &Operation,
+    shown: Option<&View>,
+    context: &WriteContext<'_>,
+    basis: Basis<'_>,
+) -> Answer<Option<Delta>> {
+    let (write, seen) = match operation {
+        // A writer that saw no document does not remove fields that others have written since.
+        Operation::Put { document, seen: None } if shown.is_some() && basis.may_merge_documents() => {
+            let fields = object(shown)?.into_iter().flatten().chain(document.object()?);
+            (Write::Put(fields.collect()), object(shown)?)
+        }
+        Operation::Put { document, seen } => {
+            let empty = || shown.map(|_| Map::new());
+            (Write::Put(document.object()?), object(seen.as_ref())?.or_else(empty))
+        }
+        Operation::Patch { patch, .. } => {
+            let patch = serde_json::from_slice(patch).map_err(document::Error::Syntax)?;
+            (Write::Patch(patch), object(shown)?)
+        }
+        Operation::Delete => (Write::Delete, object(shown)?),
+        Operation::Nothing => return Ok(None),
+        Operation::Operate { operation, texts: seen } => {
+            let operation = serde_json::from_slice(operation).map_err(document::Error::Syntax)?;
+            let shown = object(shown)?;
+            // Positions in a text are only valid while the text is unchanged.
+            if seen.is_some_and(|seen| texts(&operation, shown.as_ref()) != Some(*seen)) {
+                let detail = "the text has changed since: read it, and repeat the edit if it is still wanted";
+                return Err(Problem::new(ProblemKind::Refused, detail));
+            }
+            (Write::Operation(operation), shown)
+        }
+        Operation::Settle { settlement, candidates: seen } => {
+            let settlement = serde_json::from_slice(settlement).map_err(document::Error::Syntax)?;
+            if seen.is_some() && *seen != Some(candidates(&settlement, document)?) {
+                return Err(conflict_changed());
+            }
+            (Write::Settle(settlement), object(shown)?)
+        }
+    };
+    Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
+}
+
+fn conflict_changed() -> Problem {
+    Problem::new(
+        ProblemKind::Refused,
+        "the conflict has changed since: read it, and settle it again if it is still open",
+    )
+}
+
+/// See [`OutboxEntry::seen`].
+pub(super) fn whole_seen(operation: &Operation, seen: Option<&View>, basis: Basis<'_>) -> Option<View> {
+    let lacks_it = matches!(operation, Operation::Patch { .. } | Operation::Delete | Operation::Settle { .. });
+    seen.filter(|_| lacks_it && basis.may_merge_documents()).cloned()
+}
+
+/// The write of a change with the whole document that its writer saw, if that is known. A patch of an earlier release
+/// knows only the fields that it names. The others are taken from the `present` document.
+fn whole_write(entry: &OutboxEntry, present: Option<&View>) -> Result<Option<(Write, View)>, document::Error> {
+    let syntax = document::Error::Syntax;
+    Ok(match (&entry.operation, entry.seen.clone()) {
+        (Operation::Put { document, seen: Some(seen) }, _) => Some((Write::Put(document.object()?), seen.clone())),
+        (Operation::Patch { patch, seen: Some(named) }, whole) => {
+            let (patch, named) = (serde_json::from_slice(patch).map_err(syntax)?, named.object()?);
+            let seen = match (whole, object(present)?) {
+                (None, Some(present)) => Some(View::of(&rebase::with_named_fields(&patch, &named, present))?),
+                (whole, _) => whole,
+            };
+            seen.map(|seen| (Write::Patch(without_equal_lists(&patch, &named).into()), seen))
+        }
+        (Operation::Delete | Operation::Nothing, Some(seen)) => Some((Write::Delete, seen)),
+        (Operation::Settle { settlement, .. }, Some(seen)) => {
+            Some((Write::Settle(serde_json::from_slice(settlement).map_err(syntax)?), seen))
+        }
+        _ => None,
+    })
 }
 
 /// The fields of a document that a merge patch names. `None` if there is no document.

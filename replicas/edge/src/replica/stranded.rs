@@ -179,7 +179,7 @@ impl Replica {
         let place = DocumentId { collection: change.collection, key: change.key };
         match self.reapply(id.shard, &place, (None, ReapplyOn::Present), &entry, self.now_ms())? {
             ReapplyResult::Made(document, made) => {
-                self.outcome(&collection, document.as_ref())?;
+                self.outcome(&collection, &place.key, document.as_ref())?;
                 self.enqueue(id.shard, &place, &made);
                 self.unstrand(id);
                 self.rebuild(&place)?;

@@ -10,18 +10,18 @@ use skerry_channel::change::{self, Change, Original};
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::{Delta, Engine, MergeDocument, Settlement, Version, Write, WriteContext};
+use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Settlement, Version, Write, WriteContext};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, DocumentChange, ETag, OpenConflict, WriteRequest, Written};
-use skerry_model::{Epoch, ShardId};
+use skerry_model::{DocumentKey, Epoch, ShardId};
 
 use super::base::PastVersion;
 use super::document::object;
 use super::known::policy_text;
 use super::read::document_not_found;
-use super::restate::named_view;
+use super::restate::{named_view, whole_seen};
 use super::shown::Shown;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
 use crate::keys::head::Head;
@@ -43,6 +43,8 @@ struct EvaluatedWrite {
     /// `None` when it changes nothing.
     delta: Option<Delta>,
     operation: Operation,
+    /// See [`OutboxEntry::seen`].
+    seen: Option<View>,
     time_ms: i64,
 }
 
@@ -63,13 +65,16 @@ impl Replica {
         let scratch = self.scratch(&target.place, target.engine.as_ref())?;
         let past = request.base.as_ref().filter(|base| Some(*base) != etag.as_ref());
         let base = past.map(|past| self.past_version(&target, scratch.as_ref(), past)).transpose()?;
-        let seen = match &base {
-            Some(base) => base.view.as_ref(),
-            None => shown.as_ref().and_then(|shown| shown.view.as_ref()),
+        let (seen, is_decided) = match (&base, &shown) {
+            (Some(base), _) => (base.view.as_ref(), base.is_decided),
+            (None, Some(shown)) => (shown.view.as_ref(), shown.plugin.is_some() && shown.fallback.is_none()),
+            (None, None) => (None, true),
         };
+        let decider = self.decider(&target.collection);
+        let basis = decider.basis(&at.key, is_decided);
         self.skip_used_numbers(target.shard, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
-        let evaluated = self.evaluate(target.shard, scratch, &request.write, version, seen);
+        let evaluated = self.evaluate(target.shard, scratch, &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
         self.stage_write(&target, shown.as_ref(), evaluated)
     }
@@ -87,7 +92,7 @@ impl Replica {
         if target.collection.policy.engine(target.collection.world) != EngineKind::Json {
             return Err(Problem::new(ProblemKind::Refused, NO_BASE));
         }
-        self.named_base(&target.collection, document, named)
+        self.named_base(&target.collection, &target.place.key, document, named)
     }
 
     pub(super) fn target(&self, at: &Address) -> Answer<WriteTarget> {
@@ -127,6 +132,7 @@ impl Replica {
         write: &Write,
         base: Option<&Version>,
         seen: Option<&View>,
+        basis: Basis<'_>,
     ) -> Answer<EvaluatedWrite> {
         let fields = object(seen)?;
         let operation = operation(write, document.as_ref(), seen, fields.as_ref())?;
@@ -138,8 +144,9 @@ impl Replica {
             base,
             seen: fields.as_ref(),
         };
-        let delta = document.apply(write, &context)?;
-        Ok(EvaluatedWrite { document, delta, operation, time_ms })
+        let delta = document.apply_seen(write, &context, basis)?;
+        let seen = whole_seen(&operation, seen, basis);
+        Ok(EvaluatedWrite { document, delta, operation, seen, time_ms })
     }
 
     /// Stages an evaluated write: the change in the outbox, and the new view.
@@ -150,7 +157,7 @@ impl Replica {
         evaluated: EvaluatedWrite,
     ) -> Result<Written, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
-        let EvaluatedWrite { document, delta, operation, time_ms } = evaluated;
+        let EvaluatedWrite { document, delta, operation, seen, time_ms } = evaluated;
         let Some(delta) = delta else {
             let stamp = shown.and_then(|shown| shown.stamp(&self.known, &target.collection));
             return Ok(Written::new(DocumentChange::Unchanged, stamp));
@@ -159,7 +166,7 @@ impl Replica {
         let present = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         let epoch = self.past_epoch(&target.place)?.unwrap_or(present);
         let change = self.frame(target.shard, &target.place, epoch, time_ms, delta, None)?;
-        let outcome = self.outcome(&target.collection, document.as_ref())?;
+        let outcome = self.outcome(&target.collection, &target.place.key, document.as_ref())?;
         let operation = match (operation, &outcome.viewed.view) {
             // The change will be reapplied, and positions in texts may have changed by then.
             (Operation::Operate { .. }, Some(document)) if epoch != present && !target.engine.delta_is_everything() => {
@@ -169,8 +176,16 @@ impl Replica {
         };
         let recreates = self.recreates(&target.place, head.as_ref(), shown)?;
         let incarnation = self.identity.incarnation;
-        let entry =
-            OutboxEntry { incarnation, change, operation, covered: false, replayed: false, recreates, withdrawn: None };
+        let entry = OutboxEntry {
+            incarnation,
+            change,
+            operation,
+            seen,
+            covered: false,
+            replayed: false,
+            recreates,
+            withdrawn: None,
+        };
         self.enqueue(target.shard, &target.place, &entry);
         let base = head.map(|head| head.version);
         let provisional = self.put_provisional(&target.place, base, document.as_ref(), outcome);
@@ -249,16 +264,20 @@ impl Replica {
             Some(engine) => Some(self.scratch(&place, engine.as_ref())?),
             None => None,
         };
-        Ok(self.describe(collection, &shown, document.as_deref())?)
+        Ok(self.describe(collection, &at.key, &shown, document.as_deref())?)
     }
 
     fn describe(
         &self,
         collection: &Collection,
+        key: &DocumentKey,
         shown: &Shown,
         document: Option<&dyn MergeDocument>,
     ) -> Answer<Conflicts> {
-        let open = document.map(|document| self.open_conflicts(collection, document)).transpose()?.unwrap_or_default();
+        let open = document
+            .map(|document| document.open(self.decider(collection).chooser(key)))
+            .transpose()?
+            .unwrap_or_default();
         let etag = shown.etag(&self.known).ok_or_else(|| {
             Problem::unavailable(Outcome::NotProposed, "the document was deleted while its conflicts were read")
         })?;

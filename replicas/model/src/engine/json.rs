@@ -32,12 +32,14 @@
 //! - A document never contains a change without the changes that it builds on. A delta that would leave such a gap is
 //!   rejected.
 //! - A delete is not an Automerge change. It names the heads that it saw, and the document is deleted while it has no
-//!   others. A concurrent change therefore brings the document back.
+//!   others. A concurrent change therefore brings the document back. Under a resolver, a delete also makes a change
+//!   without content, so that the resolver can decide otherwise.
 //! - Documents with equal versions have equal content.
 //!
 //! | file | |
 //! |---|---|
-//! | json/local.rs, write.rs | local writes: a PUT, patch or settlement becomes an Automerge change |
+//! | json/local.rs, write.rs | local writes: a PUT or patch becomes an Automerge change |
+//! | json/settle.rs | settlements, by a person or by the core |
 //! | json/splice.rs | splices of text fields |
 //! | json/items.rs, difference.rs | which items of a list a writer changed, replaced, added and removed |
 //! | json/merge.rs, chunk.rs | merging changes of other replicas and clients, and checking them first |
@@ -46,6 +48,7 @@
 //! | json/lives.rs | late changes to a document that was deleted and created again |
 //! | json/removed.rs | changes inside fields and items that another writer removed |
 //! | json/walk.rs, choose.rs, ancestor.rs | views and conflicts |
+//! | json/replay/ | what a resolver is asked, so that each write counts once |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/sync.rs | the sync protocol of Automerge clients |
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
@@ -64,6 +67,8 @@ mod marks;
 mod merge;
 mod removed;
 mod renew;
+mod replay;
+mod settle;
 mod splice;
 pub mod sync;
 mod table;
@@ -84,12 +89,15 @@ use serde_json::{Map, Value};
 
 use self::ancestor::Common;
 use self::bytes::{Changes, Corrections, Saved, SeenHeads};
+use self::choose::Detail;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
 use self::merge::{ChangeSource, UntrustedSender, guarded};
+use self::replay::graph::GraphCache;
+pub use self::replay::three_way::merged;
 pub use self::splice::texts;
 use self::walk::Reader;
 use super::{
-    Author, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,
+    Author, Basis, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,
     WriteContext,
 };
 use crate::document::View;
@@ -169,7 +177,7 @@ fn genesis(template: &Map<String, Value>, text: &BTreeSet<String>) -> Arc<Autome
 
 impl Engine for JsonEngine {
     fn empty(&self) -> Box<dyn MergeDocument> {
-        Box::new(self.empty.clone())
+        Box::new(JsonDocument { graph: GraphCache::default(), ..self.empty.clone() })
     }
 
     fn load(&self, saved: &Bytes) -> Result<Box<dyn MergeDocument>, Error> {
@@ -251,7 +259,7 @@ fn seen_after(before: SeenHeads, deltas: &[Delta]) -> Option<SeenHeads> {
 }
 
 #[derive(Debug)]
-struct Settings {
+pub(crate) struct Settings {
     text: BTreeSet<String>,
     /// The change that writes the template; `None` without a template.
     genesis: Option<ChangeHash>,
@@ -292,6 +300,9 @@ pub struct JsonDocument {
     /// The size of the history from which a new epoch is tried, in bytes. 0 until an attempt was in vain.
     renewed_from: usize,
     common: Common,
+    graph: GraphCache,
+    /// Whether the history may have automatic settlements. Without them, `lww` needs no index of it.
+    has_settlements: bool,
 }
 
 /// The names of the limits on a document's history, for error messages.
@@ -330,7 +341,9 @@ impl JsonDocument {
         saved_bytes: usize,
     ) -> Self {
         let (mut actors, mut counter) = (BTreeMap::<ActorId, ActorProgress>::new(), 0);
+        let mut has_settlements = false;
         for change in document.get_changes_meta(&[]) {
+            has_settlements |= marks::is_settlement(&change);
             counter = counter.max(change.max_op);
             actors.insert(change.actor.into_owned(), ActorProgress { sequence: change.seq, counter: change.max_op });
         }
@@ -345,6 +358,8 @@ impl JsonDocument {
             history,
             renewed_from: 0,
             common: Common::default(),
+            graph: GraphCache::default(),
+            has_settlements,
         }
     }
 
@@ -417,7 +432,20 @@ impl MergeDocument for JsonDocument {
     }
 
     fn apply(&mut self, write: &Write, context: &WriteContext<'_>) -> Result<Option<Delta>, Error> {
-        Ok(self.write(write, context)?.map(Changes::encode))
+        self.apply_seen(write, context, Basis::new(Chooser::Lww, true))
+    }
+
+    fn apply_seen(
+        &mut self,
+        write: &Write,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Delta>, Error> {
+        Ok(self.write(write, context, basis)?.map(Changes::encode))
+    }
+
+    fn conclude(&mut self, author: &Author, chooser: Chooser<'_>, settle: bool) -> Result<(Viewed, Vec<Delta>), Error> {
+        self.conclude(author, chooser, settle)
     }
 
     fn merge(&mut self, delta: &Delta) -> Result<bool, Error> {
@@ -526,7 +554,7 @@ impl MergeDocument for JsonDocument {
     }
 
     fn view(&self, chooser: Chooser<'_>) -> Result<Viewed, Error> {
-        if self.exists() { choose::view(self.reader(None), chooser) } else { Ok(NOTHING) }
+        if self.exists() { Ok(self.decide(None, chooser, Detail::View)?.viewed()) } else { Ok(NOTHING) }
     }
 
     fn view_at(&self, version: &Version, chooser: Chooser<'_>) -> Result<Viewed, Error> {
@@ -534,7 +562,7 @@ impl MergeDocument for JsonDocument {
         if seen.deleted || self.is_unwritten(&seen.heads) {
             return Ok(NOTHING);
         }
-        choose::view(self.reader(Some(&seen.heads)), chooser)
+        Ok(self.decide(Some(&seen.heads), chooser, Detail::View)?.viewed())
     }
 
     fn conflicts(&self) -> Result<ConflictSet, Error> {
@@ -542,7 +570,11 @@ impl MergeDocument for JsonDocument {
     }
 
     fn open(&self, chooser: Chooser<'_>) -> Result<OpenConflicts, Error> {
-        if self.exists() { choose::open(self.reader(None), chooser) } else { Ok(OpenConflicts::default()) }
+        if self.exists() {
+            Ok(self.decide(None, chooser, Detail::Conflicts)?.into_open())
+        } else {
+            Ok(OpenConflicts::default())
+        }
     }
 
     fn renewed(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error> {
@@ -566,7 +598,7 @@ impl MergeDocument for JsonDocument {
         let content = self.history.measured + self.history.added;
         let content = content.saturating_sub(changes.saturating_mul(CHANGE_OVERHEAD_BYTES));
         let history = changes.saturating_mul(CHANGE_MEMORY_BYTES) + operations.saturating_mul(OPERATION_MEMORY_BYTES);
-        EMPTY_MEMORY_BYTES + history + content
+        EMPTY_MEMORY_BYTES + history + content + self.graph.last().map_or(0, |graph| graph.memory_bytes)
     }
 
     fn scratch(&self) -> Box<dyn MergeDocument> {

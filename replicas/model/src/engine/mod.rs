@@ -219,6 +219,29 @@ pub struct WriteContext<'a> {
     pub seen: Option<&'a Map<String, Value>>,
 }
 
+/// How the view that a writer saw was decided.
+#[derive(Clone, Copy)]
+pub struct Basis<'a> {
+    /// `None` if the collection has a resolver that this replica cannot run.
+    chooser: Option<Chooser<'a>>,
+    is_decided: bool,
+}
+
+impl<'a> Basis<'a> {
+    /// `chooser` is the collection's. `is_decided` is `false` if the writer saw the built-in order in place of the
+    /// resolver's decision.
+    #[must_use]
+    pub fn new(chooser: Chooser<'a>, is_decided: bool) -> Self {
+        Self { chooser: Some(chooser), is_decided }
+    }
+
+    /// The same for a replica that cannot run the collection's resolver. It may still show a decision of the core.
+    #[must_use]
+    pub fn without_resolver(is_decided: bool) -> Self {
+        Self { chooser: None, is_decided }
+    }
+}
+
 /// A document as a reader sees it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Viewed {
@@ -256,6 +279,30 @@ pub trait MergeDocument: Send {
     /// # Errors
     /// [`Error`]; the document is unchanged.
     fn apply(&mut self, write: &Write, context: &WriteContext<'_>) -> Result<Option<Delta>, Error>;
+
+    /// Like [`Self::apply`]. Under a resolver, the change also says what its writer saw, so that it counts exactly once.
+    ///
+    /// # Errors
+    /// [`Error`]; the document is unchanged.
+    fn apply_seen(
+        &mut self,
+        write: &Write,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Delta>, Error> {
+        let _ = basis;
+        self.apply(write, context)
+    }
+
+    /// The view for a new version at the core, and the changes that `author`, the core, has made for it. With `settle`,
+    /// they end the decided conflicts.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`].
+    fn conclude(&mut self, author: &Author, chooser: Chooser<'_>, settle: bool) -> Result<(Viewed, Vec<Delta>), Error> {
+        let _ = (author, settle);
+        Ok((self.view(chooser)?, Vec::new()))
+    }
 
     /// Merges a delta from a trusted replica. Returns whether it contained anything new.
     ///

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{Author, Engine, Error, MergeDocument, OpenConflicts, Version, Viewed, Write, WriteContext};
+use super::{Author, Basis, Engine, Error, MergeDocument, OpenConflicts, Version, Viewed, Write, WriteContext};
 use crate::document::View;
 use crate::ids::{Origin, Writer};
 use crate::policy::{Chooser, Conflict, ConflictSet};
@@ -38,6 +38,9 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<Viewed, Error> {
+        if let Chooser::Document(..) = chooser {
+            return self.resolved_with(Some(present), engine, chooser);
+        }
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
         let (document, written_twice) = self.concurrent_with(present, engine)?;
         let OpenConflicts { conflicts, notes } = document.open(chooser)?;
@@ -53,6 +56,19 @@ impl LateWrite<'_> {
         Err(refused(&reason))
     }
 
+    /// The view that a resolver of whole documents makes of this write and the `present` document, which may be deleted.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
+    pub fn resolved_with(
+        &self,
+        present: Option<&Map<String, Value>>,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<Viewed, Error> {
+        self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?.0.view(chooser)
+    }
+
     /// The view of the `present` content with this write, which wins wherever both sides have written.
     ///
     /// # Errors
@@ -63,28 +79,47 @@ impl LateWrite<'_> {
 
     /// The temporary document, and the conflicts of those fields that both sides have written. The document has further
     /// conflicts where one side has replaced a value in which the other side has changed something.
-    fn concurrent_with(
+    pub(super) fn concurrent_with(
         &self,
         present: &Map<String, Value>,
         engine: &dyn Engine,
     ) -> Result<(Box<dyn MergeDocument>, ConflictSet), Error> {
-        let core = Writer::from(Origin::core());
-        let author = |origin: &Writer, actor: u8| Author { origin: origin.clone(), incarnation: 1, actor: [actor; 16] };
+        let (mut document, before) = self.beside(&Write::Put(present.clone()), engine, Chooser::Lww)?;
+        let written_twice = document.conflicts()?;
+        document.reconcile(&before, &core(3))?;
+        Ok((document, written_twice))
+    }
+
+    /// A document in which this write and the `other` one are concurrent, and its version without the other one.
+    fn beside(
+        &self,
+        other: &Write,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<(Box<dyn MergeDocument>, Version), Error> {
+        let apply = |document: &mut dyn MergeDocument, write: &Write, author: &Author, time_ms: i64| {
+            let seen = document.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
+            let context = WriteContext { author, time_ms, number: None, base: None, seen: seen.as_ref() };
+            document.apply_seen(write, &context, Basis::new(chooser, true))
+        };
         let earlier_ms = self.time_ms.saturating_sub(1);
         let mut own = engine.empty();
         // The first write keeps fields of the template that the document does not have. The second one removes them.
         for _ in 0..2 {
-            apply(&mut *own, &Write::Put(self.seen.clone()), &author(&core, 0), earlier_ms)?;
+            apply(&mut *own, &Write::Put(self.seen.clone()), &core(0), earlier_ms)?;
         }
         let mut others = own.scratch();
-        apply(&mut *others, &Write::Put(present.clone()), &author(&core, 1), earlier_ms)?;
-        apply(&mut *own, self.write, &author(self.writer, 2), self.time_ms)?;
+        apply(&mut *others, other, &core(1), earlier_ms)?;
+        apply(&mut *own, self.write, &Author { origin: self.writer.clone(), ..core(2) }, self.time_ms)?;
         let before = own.version();
         own.merge(&others.delta(&Version::default())?)?;
-        let written_twice = own.conflicts()?;
-        own.reconcile(&before, &author(&core, 3))?;
-        Ok((own, written_twice))
+        Ok((own, before))
     }
+}
+
+/// An author in the temporary document.
+fn core(actor: u8) -> Author {
+    Author { origin: Origin::core().into(), incarnation: 1, actor: [actor; 16] }
 }
 
 /// The content of a merged view; `None` if the document is deleted.
@@ -102,11 +137,6 @@ fn refused(reason: &str) -> Error {
     Error::Refused { reason: format!("{reason}: read the document, and repeat the edit if it is still wanted") }
 }
 
-fn apply(document: &mut dyn MergeDocument, write: &Write, author: &Author, time_ms: i64) -> Result<(), Error> {
-    let seen = document.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
-    document.apply(write, &WriteContext { author, time_ms, number: None, base: None, seen: seen.as_ref() }).map(drop)
-}
-
 /// The fields of a document that a merge patch names. A patch depends only on them, so they can stand for the whole
 /// document in a [`LateWrite`].
 #[must_use]
@@ -119,6 +149,25 @@ pub fn named_fields(patch: &Map<String, Value>, document: &Map<String, Value>) -
         Some((name.clone(), value))
     };
     patch.iter().filter_map(named).collect()
+}
+
+/// The opposite of [`named_fields`]: a document in which the fields that a patch names are those of `named`.
+#[must_use]
+pub fn with_named_fields(
+    patch: &Map<String, Value>,
+    named: &Map<String, Value>,
+    mut document: Map<String, Value>,
+) -> Map<String, Value> {
+    for (name, wanted) in patch {
+        let value = match (wanted, named.get(name), document.remove(name)) {
+            (Value::Object(wanted), Some(Value::Object(named)), Some(Value::Object(inner))) => {
+                Some(Value::Object(with_named_fields(wanted, named, inner)))
+            }
+            (_, named, _) => named.cloned(),
+        };
+        document.extend(value.map(|value| (name.clone(), value)));
+    }
+    document
 }
 
 /// A merge patch without the lists that it leaves as they were `seen`. It would write them as a whole, over the items that

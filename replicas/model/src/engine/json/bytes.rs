@@ -33,7 +33,7 @@ pub(super) struct SeenHeads {
 
 /// The content of a [`Delta`](engine::Delta).
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Changes {
+pub(crate) struct Changes {
     /// Uncompressed Automerge change chunks. Each comes after the changes that it builds on.
     pub(super) chunks: Vec<Vec<u8>>,
     /// For each delete, the heads that it saw.

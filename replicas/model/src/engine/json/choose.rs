@@ -1,131 +1,292 @@
 //! Computes what readers see of a document: decides its conflicts by a built-in order or with a resolver. If the
 //! resolver fails, the built-in order decides instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use automerge::{ChangeHash, ROOT};
 use serde_json::{Map, Value};
 
+use super::JsonDocument;
 use super::ancestor::Ancestors;
-use super::walk::{ConflictSite, Order, Reader, Walked};
+use super::replay::fields::{Field, History, Replayed, ask};
+use super::replay::graph::Graph;
+use super::replay::three_way::{into_fields, same};
+use super::replay::whole::Whole;
+use super::replay::{Fallback, Undecided};
+use super::walk::{Order, Reader, Walked};
 use crate::document::{self, View};
 use crate::engine::{Error, Open, OpenConflicts, Viewed};
+use crate::ids::PluginDigest;
 use crate::limits::CONFLICTS_MAX;
-use crate::policy::{Choice, Chooser, Conflict, ConflictSet, PluginError, Resolution, Resolver};
+use crate::policy::{Choice, Chooser, Conflict, ConflictSet, Resolver};
 
-/// The conflicts that the resolver decides: from the index in [`Walked::places`] to the index in the resolver's
-/// conflict set.
-type AskedConflicts = BTreeMap<usize, usize>;
+/// What a caller needs of a [`Decision`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    View,
+    /// Also the ancestors of conflicts, and the candidates for the whole document.
+    Conflicts,
+}
 
 /// A document that was read, with the decisions about its conflicts.
-struct Decided<'a> {
-    walked: Walked,
-    wanted: AskedConflicts,
-    /// The resolver's answer; `None` without a resolver, or if it failed.
-    resolution: Option<Resolution>,
-    /// Why the resolver did not decide, and whether that is its own fault.
-    fallback: Option<(String, bool)>,
-    resolver: Option<&'a dyn Resolver>,
+#[derive(Default)]
+pub(super) struct Decision {
+    pub(super) walked: Walked,
+    /// One entry for each of [`Walked::places`]. A place with fewer than two candidates is no conflict, but Automerge
+    /// has an outdated settlement there.
+    pub(super) places: Vec<Open>,
+    /// The indexes of the places that readers see as open conflicts.
+    pub(super) open: Vec<usize>,
+    /// The conflict of the whole document, if the conflicts of fields do not explain the view.
+    pub(super) whole: Option<Open>,
+    pub(super) notes: BTreeMap<String, Value>,
+    /// Notes that outdated settlements have written. The view leaves them out.
+    pub(super) outdated_notes: BTreeSet<String>,
+    /// `None` if the document is deleted.
+    pub(super) view: Option<View>,
+    pub(super) fallback: Option<Fallback>,
+    /// The number of replayed steps that a checkpoint would save.
+    pub(super) blind: usize,
+    /// Whether the resolver needs more than the candidates and one ancestor of each conflict.
+    pub(super) needs_history: bool,
 }
 
-/// The view of a document that exists.
-///
-/// # Errors
-/// [`Error::Document`] when the document is too large or too deep. [`Error::Unavailable`] when the resolver cannot run
-/// at the moment.
-pub(super) fn view(reader: Reader<'_>, chooser: Chooser<'_>) -> Result<Viewed, Error> {
-    decide(reader, chooser)?.view()
-}
-
-/// The first [`CONFLICTS_MAX`] open conflicts of a document that exists, and what the view shows for them.
-///
-/// # Errors
-/// The same as [`view`].
-pub(super) fn open(reader: Reader<'_>, chooser: Chooser<'_>) -> Result<OpenConflicts, Error> {
-    let decided = decide(reader, chooser)?;
-    // If the resolver's answer gives no valid document, the view uses the built-in order, and so does this list.
-    let is_shown = decided.view()?.fallback.is_none();
-    let open: Vec<usize> = decided.open_places().take(CONFLICTS_MAX).collect();
-    let Decided { walked, wanted, resolution, .. } = decided;
-    let resolution = resolution.filter(|_| is_shown);
-    let choice = |at: usize| resolution.as_ref()?.choices.get(*wanted.get(&at)?).cloned();
-    let set = conflict_set(reader, open.iter().map(|&at| &walked.places[at]), true);
-    let conflicts = set.conflicts.into_iter().zip(&open).map(|(conflict, &at)| {
-        let choice = choice(at);
-        Open { conflict, by_plugin: choice.is_some(), shown: walked.chosen(at, choice) }
-    });
-    let mut conflicts: Vec<_> = conflicts.collect();
-    conflicts.sort_by(|one, other| one.conflict.path.cmp(&other.conflict.path));
-    let notes = resolution.map(|resolution| resolution.notes.into_iter().collect()).unwrap_or_default();
-    Ok(OpenConflicts { conflicts, notes })
-}
-
-fn decide<'a>(reader: Reader<'_>, chooser: Chooser<'a>) -> Result<Decided<'a>, Error> {
-    let walked = reader.walk(chooser.into())?;
-    let by_order = |walked, wanted| Decided { walked, wanted, resolution: None, fallback: None, resolver: None };
-    let Chooser::Resolver(resolver) = chooser else { return Ok(by_order(walked, AskedConflicts::new())) };
-    let mut covered: Vec<_> = (0..walked.places.len()).collect();
-    covered.retain(|&at| resolver.wants().covers(&walked.places[at].path));
-    covered.sort_by(|&one, &other| walked.places[one].path.cmp(&walked.places[other].path));
-    let wanted: AskedConflicts = covered.iter().enumerate().map(|(position, &at)| (at, position)).collect();
-    if wanted.is_empty() {
-        return Ok(by_order(walked, wanted));
-    }
-    if wanted.len() > CONFLICTS_MAX {
-        let reason = format!("there are {} conflicts, and a resolver decides at most {CONFLICTS_MAX}", wanted.len());
-        return Ok(Decided { fallback: Some((reason, false)), ..by_order(walked, wanted) });
-    }
-    let conflicts = conflict_set(reader, covered.iter().map(|&at| &walked.places[at]), resolver.wants().ancestor);
-    let (resolution, fallback) = match resolver.resolve(&conflicts) {
-        Ok(resolution) => match fits(&walked, &wanted, &resolution) {
-            Ok(()) => (Some(resolution), None),
-            Err(reason) => (None, Some((fallback(resolver, &reason), true))),
-        },
-        Err(PluginError::Refused { reason }) => (None, Some((fallback(resolver, &reason), false))),
-        Err(PluginError::Plugin { reason, .. }) => (None, Some((fallback(resolver, &reason), true))),
-        Err(error @ PluginError::Host { .. }) => return Err(Error::Unavailable { reason: error.to_string() }),
-    };
-    Ok(Decided { walked, wanted, resolution, fallback, resolver: Some(resolver) })
-}
-
-impl Decided<'_> {
-    /// The view with the resolver's decisions. If they give no valid document, that is the resolver's fault and the
-    /// built-in order decides.
-    fn view(&self) -> Result<Viewed, Error> {
-        let fallback = match (&self.resolution, self.resolver) {
-            (Some(resolution), Some(resolver)) => match self.resolved(resolution) {
-                Ok(view) => return Ok(self.viewed(view, None)),
-                Err(error) => Some((fallback(resolver, &error.to_string()), true)),
-            },
-            _ => self.fallback.clone(),
+impl JsonDocument {
+    /// The index of the history, if this chooser needs it.
+    pub(super) fn graph_for(&self, chooser: Chooser<'_>) -> Option<Arc<Graph>> {
+        let is_needed = match chooser {
+            // Readers see what Automerge clients see.
+            Chooser::Json => false,
+            Chooser::Lww => self.has_settlements,
+            Chooser::Resolver(_) | Chooser::Document(..) => true,
         };
-        Ok(self.viewed(to_view(self.walked.settle(&|_| None))?, fallback))
+        if is_needed { self.graph.of(&self.document) } else { None }
     }
 
-    fn resolved(&self, resolution: &Resolution) -> Result<View, Error> {
-        let choose = |at: usize| resolution.choices.get(*self.wanted.get(&at)?).cloned();
-        let mut fields = self.walked.settle(&choose);
-        for (name, note) in &resolution.notes {
-            if !fields.contains_key(name) {
-                fields.insert(name.clone(), note.clone());
+    /// Reads a document that has been written to, at past or at the current heads.
+    ///
+    /// # Errors
+    /// [`Error::Document`] when the document is too large or too deep. [`Error::Unavailable`] when the resolver cannot
+    /// run at the moment.
+    pub(super) fn decide(
+        &self,
+        heads: Option<&[ChangeHash]>,
+        chooser: Chooser<'_>,
+        detail: Detail,
+    ) -> Result<Decision, Error> {
+        let (reader, graph) = (self.reader(heads), self.graph_for(chooser));
+        let history = graph.as_deref().map(|graph| History::new(reader, graph));
+        let hiding = history.as_ref().map(History::hiding_values).unwrap_or_default();
+        let walked = reader.walk_with(chooser.into(), &hiding)?;
+        let mut decision = Decision::by_order(&walked);
+        match &history {
+            Some(history) if history.is_deleted() => decision.open.clear(),
+            Some(history) => self.replay(&mut decision, &walked, history, chooser, detail)?,
+            None => {
+                let mut ancestors = Ancestors::new(reader);
+                for &at in decision.open.iter().take(CONFLICTS_MAX).filter(|_| detail == Detail::Conflicts) {
+                    decision.places[at].conflict.ancestor = ancestors.of(&walked.places[at]);
+                }
+                decision.view = Some(to_view(walked.settle(&|_| None))?);
             }
         }
-        to_view(fields)
+        Ok(Decision { walked, ..decision })
     }
 
-    fn viewed(&self, view: View, fallback: Option<(String, bool)>) -> Viewed {
-        let (fallback, failed) = fallback.map_or((None, false), |(reason, failed)| (Some(reason), failed));
-        let conflicts = u32::try_from(self.open_places().count()).unwrap_or(u32::MAX);
-        Viewed { view: Some(view), conflicts, fallback, failed }
-    }
-
-    /// The open conflicts. If all candidates are equal, the conflict counts only if the resolver should decide it.
-    fn open_places(&self) -> impl Iterator<Item = usize> {
-        let is_open = |at: &usize| self.wanted.contains_key(at) || !self.walked.places[*at].agrees();
-        (0..self.walked.places.len()).filter(is_open)
+    fn replay<'a>(
+        &'a self,
+        decision: &mut Decision,
+        walked: &'a Walked,
+        history: &'a History<'a>,
+        chooser: Chooser<'a>,
+        detail: Detail,
+    ) -> Result<(), Error> {
+        let resolver_at = |path: &str| match chooser {
+            Chooser::Resolver(resolver) if resolver.wants().covers(path) => Some(resolver),
+            _ => None,
+        };
+        let sites = walked.places.iter().enumerate();
+        let fields: BTreeMap<_, _> =
+            sites.filter_map(|(at, site)| Some((at, Field::new(history, site, resolver_at(&site.path))?))).collect();
+        for (at, field) in &fields {
+            let place = &mut decision.places[*at];
+            place.conflict.candidates = field.candidates(&history.scope)?;
+            place.shown = field.built_in(&history.scope)?.map(|shown| shown.value);
+            decision.outdated_notes.extend(outdated_notes(history, field));
+        }
+        decision.list_open(|place| resolver_at(&place.conflict.path).is_some());
+        let decided = match chooser {
+            Chooser::Lww | Chooser::Json => None,
+            Chooser::Resolver(resolver) => Some(decision.by_fields(walked, history, &fields, resolver)),
+            Chooser::Document(resolver, key) => {
+                let whole = Whole::new(history, &self.settings, resolver, key);
+                let decided = decision.by_document(walked, history, &whole, resolver.version());
+                if let (Some(open), Detail::Conflicts) = (&mut decision.whole, detail) {
+                    open.conflict = whole.conflict();
+                }
+                Some(decided)
+            }
+        };
+        if !matches!(decided, Some(Ok(()))) {
+            decision.fallback = decided.and_then(Result::err).map(Undecided::into_fallback).transpose()?;
+            decision.view = Some(to_view(decision.content(walked, &BTreeMap::new()))?);
+        }
+        for at in decision.open.iter().take(CONFLICTS_MAX).filter(|_| detail == Detail::Conflicts) {
+            decision.places[*at].conflict.ancestor = fields.get(at).and_then(Field::ancestor);
+        }
+        Ok(())
     }
 }
 
-/// The first [`CONFLICTS_MAX`] open conflicts, with their ancestors.
+/// The notes of a field's outdated settlements that nobody has written since.
+fn outdated_notes(history: &History<'_>, field: &Field<'_>) -> Vec<String> {
+    let (reader, mut names) = (history.reader, Vec::new());
+    for settlement in field.outdated_settlements().into_iter().map(|change| &history.pasts.graph.changes[change]) {
+        let is_unchanged = |name: &&String| {
+            let values = reader.all(&ROOT, &name.as_str().into());
+            values.iter().all(|(_, id)| reader.document.hash_for_opid(id) == Some(settlement.hash))
+        };
+        names.extend(settlement.annotation.iter().flat_map(|written| &written.notes).filter(is_unchanged).cloned());
+    }
+    names
+}
+
+fn agrees(place: &Open) -> bool {
+    place.conflict.candidates.windows(2).all(|pair| pair[0].value == pair[1].value)
+}
+
+impl Decision {
+    fn by_order(walked: &Walked) -> Self {
+        let places = walked.places.iter().enumerate().map(|(at, site)| Open {
+            conflict: Conflict { path: site.path.clone(), ancestor: None, candidates: site.candidates.clone() },
+            shown: walked.chosen(at, None),
+            by_plugin: false,
+        });
+        let mut decision = Self { places: places.collect(), ..Self::default() };
+        decision.list_open(|_| false);
+        decision
+    }
+
+    /// If all candidates are equal, the conflict counts only if a resolver decides it.
+    fn list_open(&mut self, is_for_resolver: impl Fn(&Open) -> bool) {
+        let is_open = |place: &Open| place.conflict.candidates.len() > 1 && (is_for_resolver(place) || !agrees(place));
+        self.open = (0..self.places.len()).filter(|at| is_open(&self.places[*at])).collect();
+    }
+
+    /// The document with the shown value of each place, except for those that are `decided` otherwise.
+    fn content(&self, walked: &Walked, decided: &BTreeMap<usize, Option<Value>>) -> Map<String, Value> {
+        let shown = |at: usize| decided.get(&at).unwrap_or(&self.places[at].shown).clone();
+        let mut fields = walked.settle(&|at| Some(shown(at).map_or(Choice::Remove, Choice::Value)));
+        fields.retain(|name, _| !self.outdated_notes.contains(name));
+        fields
+    }
+
+    fn by_fields(
+        &mut self,
+        walked: &Walked,
+        history: &History<'_>,
+        fields: &BTreeMap<usize, Field<'_>>,
+        resolver: &dyn Resolver,
+    ) -> Result<(), Undecided> {
+        let open = self.open.iter().filter_map(|at| Some((&walked.places[*at].path, (*at, fields.get(at)?))));
+        let covered: BTreeMap<_, _> = open.filter(|(path, _)| resolver.wants().covers(path)).collect();
+        for plan in covered.values().map(|(_, field)| field.plan(&history.scope)) {
+            self.blind = self.blind.max(plan.blind);
+            self.needs_history |= plan.blind > 0 || (resolver.wants().ancestor && plan.ancestor.is_none());
+        }
+        if covered.len() > CONFLICTS_MAX {
+            let reason =
+                format!("there are {} conflicts, and a resolver decides at most {CONFLICTS_MAX}", covered.len());
+            return Err(Undecided::Limit(reason));
+        }
+        let (mut decided, mut asked, mut conflicts) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (at, field) in covered.into_values() {
+            match field.replay(&history.scope)? {
+                Replayed::Value(value) => drop(decided.insert(at, value.map(|chosen| chosen.value))),
+                Replayed::Ask(conflict) => {
+                    asked.push(at);
+                    conflicts.push(conflict);
+                }
+            }
+        }
+        let chosen = ask(resolver, conflicts)?;
+        decided.extend(asked.into_iter().zip(chosen.values.into_iter().map(|value| Some(value?.value))));
+        let mut content = self.content(walked, &decided);
+        for (name, note) in &chosen.notes {
+            content.entry(name).or_insert_with(|| note.clone());
+        }
+        self.view = Some(resolved_view(content, resolver.digest())?);
+        self.notes = chosen.notes.into_iter().collect();
+        for (at, shown) in decided {
+            (self.places[at].shown, self.places[at].by_plugin) = (shown, true);
+        }
+        Ok(())
+    }
+
+    fn by_document(
+        &mut self,
+        walked: &Walked,
+        history: &History<'_>,
+        whole: &Whole<'_>,
+        plugin: PluginDigest,
+    ) -> Result<(), Undecided> {
+        let conflict = Conflict { path: String::new(), ancestor: None, candidates: Vec::new() };
+        self.needs_history = true;
+        let replayed = whole.replay(&history.scope).and_then(|merged| {
+            let fields = merged.document.clone().and_then(into_fields);
+            Ok((fields.map(|fields| resolved_view(fields, plugin)).transpose()?, merged))
+        });
+        if replayed.is_err() {
+            self.list_open(|_| true);
+            let shown = Some(Value::Object(self.content(walked, &BTreeMap::new())));
+            self.whole = self.open.is_empty().then(|| Open { conflict: conflict.clone(), shown, by_plugin: false });
+        }
+        let (view, merged) = replayed?;
+        (self.view, self.blind) = (view, merged.blind);
+        let Some(document) = merged.document else {
+            self.open.clear();
+            return Ok(());
+        };
+        for place in &mut self.places {
+            let shown = document.pointer(&place.conflict.path);
+            place.by_plugin = !same(shown, place.shown.as_ref()) || (merged.departs && agrees(place));
+            place.shown = shown.cloned();
+        }
+        self.list_open(|place| merged.was_asked && place.by_plugin);
+        if merged.departs || merged.has_delete {
+            let mut explained = self.content(walked, &BTreeMap::new());
+            let added = document.as_object().into_iter().flatten().filter(|(name, _)| !explained.contains_key(*name));
+            let notes: BTreeMap<_, _> = added.map(|(name, note)| (name.clone(), note.clone())).collect();
+            explained.extend(notes.clone());
+            if merged.has_delete || self.open.is_empty() || !same(Some(&explained.into()), Some(&document)) {
+                self.whole = Some(Open { conflict, shown: Some(document), by_plugin: true });
+            } else {
+                self.notes = notes;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn viewed(&self) -> Viewed {
+        Viewed {
+            view: self.view.clone(),
+            conflicts: u32::try_from(self.open.len() + usize::from(self.whole.is_some())).unwrap_or(u32::MAX),
+            fallback: self.fallback.as_ref().map(|fallback| fallback.reason.clone()),
+            failed: self.fallback.as_ref().is_some_and(|fallback| fallback.failed),
+        }
+    }
+
+    /// The first [`CONFLICTS_MAX`] open conflicts, and what the view shows for them.
+    pub(super) fn into_open(self) -> OpenConflicts {
+        let of_fields = self.open.iter().map(|at| self.places[*at].clone());
+        let mut conflicts: Vec<_> = self.whole.into_iter().chain(of_fields).take(CONFLICTS_MAX).collect();
+        conflicts.sort_by(|one, other| one.conflict.path.cmp(&other.conflict.path));
+        OpenConflicts { conflicts, notes: self.notes }
+    }
+}
+
+/// The first [`CONFLICTS_MAX`] conflicts as Automerge has them, with their ancestors.
 ///
 /// # Errors
 /// [`Error::Document`] when the document is too large or too deep.
@@ -133,39 +294,18 @@ pub(super) fn conflicts(reader: Reader<'_>) -> Result<ConflictSet, Error> {
     let mut places = reader.walk(Order::Lww)?.places;
     places.truncate(CONFLICTS_MAX);
     places.sort_by(|one, other| one.path.cmp(&other.path));
-    Ok(conflict_set(reader, places.iter(), true))
-}
-
-fn conflict_set<'p>(reader: Reader<'_>, places: impl Iterator<Item = &'p ConflictSite>, ancestor: bool) -> ConflictSet {
     let mut ancestors = Ancestors::new(reader);
-    let conflicts = places.map(|place| Conflict {
-        path: place.path.clone(),
-        ancestor: if ancestor { ancestors.of(place) } else { None },
-        candidates: place.candidates.clone(),
+    let conflicts = places.into_iter().map(|place| Conflict {
+        ancestor: ancestors.of(&place),
+        path: place.path,
+        candidates: place.candidates,
     });
-    ConflictSet { conflicts: conflicts.collect() }
+    Ok(ConflictSet { conflicts: conflicts.collect() })
 }
 
-/// The message for readers when a resolver did not decide.
-fn fallback(resolver: &dyn Resolver, reason: &str) -> String {
-    format!("plugin {}: {reason}", resolver.digest())
-}
-
-/// Checks that the resolver made one choice for each conflict and chose only candidates that exist.
-fn fits(walked: &Walked, wanted: &AskedConflicts, resolution: &Resolution) -> Result<(), String> {
-    if resolution.choices.len() != wanted.len() {
-        return Err(format!("it made {} choices for {} conflicts", resolution.choices.len(), wanted.len()));
-    }
-    for (&at, &position) in wanted {
-        let place = &walked.places[at];
-        if let Choice::Candidate(index) = &resolution.choices[position]
-            && *index as usize >= place.candidates.len()
-        {
-            let (path, candidates) = (&place.path, place.candidates.len());
-            return Err(format!("it chose candidate {index} of {candidates} at {path}"));
-        }
-    }
-    Ok(())
+/// If the decisions of a resolver give no valid document, that is its own fault.
+fn resolved_view(fields: Map<String, Value>, plugin: PluginDigest) -> Result<View, Undecided> {
+    to_view(fields).map_err(|error| Undecided::failure(plugin, &error.to_string()))
 }
 
 /// # Errors

@@ -88,6 +88,18 @@ pub(super) const COMMON_MAX: usize = 64;
 pub(super) const REMOVED_STEPS_MAX: usize = 1 << 25;
 /// Total length of all candidates of one document as JSON, and of the paths of their conflicts, in bytes.
 pub(super) const CANDIDATE_BYTES_MAX: usize = HISTORY_BYTES_MAX;
+/// Steps of all replays for one view. With more, the built-in order decides.
+pub(super) const REPLAY_STEPS_MAX: usize = 20_000;
+/// Merges in a row whose results must be computed again, because their writers did not name them.
+pub(super) const REPLAY_DEPTH_MAX: usize = 64;
+/// Blind writes in a replay. With more, the core settles the conflict, so that later replays can start there.
+pub(super) const BLIND_STEPS_MAX: usize = 32;
+/// Whole documents that are listed as the candidates of a conflict.
+pub(super) const WHOLE_CANDIDATES_MAX: usize = 32;
+/// Length of a document that an annotation may repeat as a whole, in bytes.
+pub(super) const ANNOTATED_DOCUMENT_BYTES_MAX: usize = 1 << 10;
+/// A document counts as contended for this many changes after concurrent ones.
+pub(super) const CONTENDED_WITHIN_CHANGES: usize = 32;
 
 const _: () = assert!(CHANGE_OPERATIONS_MAX >= DOCUMENT_BYTES_MAX + 2 * CHARACTERS_REMOVED_MAX);
 const _: () = assert!(COUNTER_GAP_MAX < COUNTER_MAX);

@@ -1,14 +1,15 @@
 //! A document that is deleted and written again starts a new life. Changes must not mix two lives: a change that an
 //! offline edge made in an earlier life, without knowing of the delete, is refused in the new one.
 
-use automerge::Change;
+use automerge::{Change, ChangeMetadata, ReadDoc};
 use serde_json::Map;
 
 use super::JsonDocument;
 use super::bytes::{Changes, SeenHeads};
-use super::marks::ChangeMark;
+use super::marks::{ChangeMark, is_settlement};
+use super::replay::annotation::Annotation;
 use super::walk::milliseconds;
-use super::write::{Task, WriteMode};
+use super::write::Task;
 use crate::engine::{Author, Error, WriteContext};
 
 impl JsonDocument {
@@ -29,8 +30,7 @@ impl JsonDocument {
         let context =
             WriteContext { author, time_ms: milliseconds(first.timestamp()), number: None, base: None, seen: None };
         let (old, nothing, settings) = (self.present(Some(&before.heads)), Map::new(), self.settings.clone());
-        let kind = WriteMode::Replace;
-        let task = Task { kind, seen: &old, wanted: &nothing, text: &settings.text, ends: &[], splices: &[] };
+        let task = Task::replacing(&old, &nothing, &settings.text);
         // Written to the old version, so that everything newer stays.
         self.commit(&task, 0, Some(&before.heads), &context)
     }
@@ -42,12 +42,21 @@ impl JsonDocument {
         if self.is_unwritten(change.deps()) || !change.deps().iter().all(|hash| self.knows(hash)) {
             return None;
         }
+        // A late delete has no effect on a later life.
+        if Annotation::is_delete(change) {
+            return None;
+        }
         let unheard_of = self.document.get_changes_meta(change.deps());
         if unheard_of.iter().any(|change| ChangeMark::Begins.is_in(change.message.as_deref())) {
             return Some("the document was deleted and created again before this change to the old document arrived");
         }
         let begins = ChangeMark::Begins.is_in(change.message());
-        let is_old_alive = begins && !unheard_of.is_empty();
+        let is_old_alive =
+            begins && !unheard_of.iter().all(|unheard| is_settlement(unheard) || self.is_delete(unheard));
         is_old_alive.then_some("the document was changed meanwhile, so this change cannot replace it with a new one")
+    }
+
+    fn is_delete(&self, change: &ChangeMetadata<'_>) -> bool {
+        self.document.get_change_by_hash(&change.hash).is_some_and(|change| Annotation::is_delete(&change))
     }
 }

@@ -1,10 +1,9 @@
 //! Writes of this replica. Each write becomes one Automerge change, or leaves the document unchanged.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 
 use automerge::transaction::{CommitOptions, Transaction};
-use automerge::{ActorId, ChangeHash, PatchLog, Prop, ROOT, ReadDoc};
+use automerge::{ActorId, ChangeHash, PatchLog, ROOT, ReadDoc};
 use serde_json::{Map, Value};
 
 use super::bytes::{Changes, Corrections, SeenHeads};
@@ -12,11 +11,12 @@ use super::limits::{
     ACTOR_SHARE_BYTES_MAX, CHANGE_OPERATIONS_MAX, COUNTER_MAX, OPERATION_BYTES_MAX, PREDECESSOR_BYTES_MAX,
 };
 use super::marks::ChangeMark;
+use super::replay::annotate::Extras;
 use super::walk::{Order, milliseconds, within_json};
-use super::write::{ConflictEnd, Task, WriteMode};
+use super::write::{Task, WriteMode};
 use super::{ActorProgress, JsonDocument, splice, within};
 use crate::document::{self, View};
-use crate::engine::{Author, Error, Settled, Settlement, Write, WriteContext};
+use crate::engine::{Author, Basis, Error, Write, WriteContext};
 use crate::limits::{BRANCHES_MAX, DOCUMENT_BYTES_MAX};
 
 /// Checks that these fields are a valid document. Returns their approximate length as JSON, in bytes.
@@ -46,7 +46,12 @@ impl JsonDocument {
     ///
     /// # Errors
     /// [`Error`]; the document is unchanged.
-    pub(super) fn write(&mut self, write: &Write, context: &WriteContext<'_>) -> Result<Option<Changes>, Error> {
+    pub(super) fn write(
+        &mut self,
+        write: &Write,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
         let now = self.seen();
         let base = match context.base {
             Some(version) => self.at(version)?,
@@ -57,17 +62,16 @@ impl JsonDocument {
         if !current {
             within("the document's branches (a write without a base joins them)", now.heads.len(), BRANCHES_MAX)?;
         }
+        let heads = (!current).then_some(&*base.heads);
         let wanted = match write {
-            // A delete of a past version would not cover the changes since then, so it has no effect.
-            Write::Delete => return Ok(if current { self.delete() } else { None }),
+            Write::Delete => return self.delete_seen(heads, context, basis),
             Write::Put(fields) => Cow::Borrowed(fields),
             Write::Patch(Value::Object(fields)) => Cow::Borrowed(fields),
             Write::Patch(other) => Cow::Owned(document::check(other.clone())?),
-            Write::Settle(settlement) => return self.settle(settlement, context),
-            Write::Operation(operation) => return self.splice(operation, &base, !current, context),
+            Write::Settle(settlement) => return self.settle(settlement, context, basis),
+            Write::Operation(operation) => return self.splice(operation, &base, !current, context, basis),
             Write::Merge { delta, .. } => return self.take_from_client(delta, context.time_ms),
         };
-        let heads = (!current).then_some(&*base.heads);
         let unwritten = self.is_unwritten(&base.heads);
         let seen = context.seen.filter(|_| !base.deleted && !unwritten);
         let patch = matches!(write, Write::Patch(_));
@@ -89,7 +93,7 @@ impl JsonDocument {
         };
         let settings = self.settings.clone();
         let task = Task { kind, seen: &seen, wanted: &wanted, text: &settings.text, ends: &[], splices: &[] };
-        self.commit(&task, length, heads, context)
+        self.commit_edit(&task, length, heads, context, basis)
     }
 
     /// Splices Texts. Positions are those at the version `base`; `past` says that it is not the current one.
@@ -99,6 +103,7 @@ impl JsonDocument {
         base: &SeenHeads,
         past: bool,
         context: &WriteContext<'_>,
+        basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
         let seen = context.seen.filter(|_| !base.deleted);
         let settings = self.settings.clone();
@@ -107,47 +112,32 @@ impl JsonDocument {
         let nothing = Map::new();
         let (seen, text) = (seen.unwrap_or(&nothing), &settings.text);
         let task = Task { kind: WriteMode::Splice, seen, wanted: &wanted, text, ends: &[], splices: &splices };
-        self.commit(&task, length, past.then_some(&*base.heads), context)
+        self.commit_edit(&task, length, past.then_some(&*base.heads), context, basis)
     }
 
-    /// Ends the given conflicts: writes a value over all their candidates.
-    fn settle(&mut self, settlement: &Settlement, context: &WriteContext<'_>) -> Result<Option<Changes>, Error> {
-        let places = self.reader(None).walk(Order::Lww)?.places;
-        let mut length = 0;
-        let mut ends = Vec::with_capacity(settlement.conflicts.len() + settlement.notes.len());
-        for (pointer, settled) in &settlement.conflicts {
-            let open = places.iter().find(|place| place.path == *pointer);
-            let open =
-                open.ok_or_else(|| Error::Refused { reason: format!("there is no open conflict at {pointer}") })?;
-            let path = document::steps(pointer);
-            let value = match settled {
-                Settled::Value(value) => Some(value.clone()),
-                Settled::Removed => None,
-            };
-            ends.push(ConflictEnd { container: open.container.clone(), property: open.property.clone(), path, value });
-        }
-        for (name, note) in &settlement.notes {
-            let (property, path) = (Prop::Map(name.clone()), vec![name.clone()]);
-            ends.push(ConflictEnd { container: ROOT, property, path, value: Some(note.clone()) });
-        }
-        for end in &ends {
-            if let Some(value) = &end.value {
-                document::check_value(value, &mut end.path.iter().map(Cow::from).collect())?;
-                length += serde_json::to_vec(value).map_err(document::Error::Syntax)?.len();
+    /// Deletes the document that the writer saw at `heads`.
+    fn delete_seen(
+        &mut self,
+        heads: Option<&[ChangeHash]>,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        match heads {
+            _ if !self.exists() => Ok(None),
+            Some(_) if basis.may_merge_documents() => self.commit_delete(heads, context, basis),
+            // A delete of a past version would not cover the changes since then, so it has no effect.
+            Some(_) => Ok(None),
+            None if basis.has_resolver() => {
+                // A document with a full history takes no change, but can still be deleted.
+                let mut changes = self.commit_delete(None, context, basis).ok().flatten().unwrap_or_default();
+                changes.add(self.delete().unwrap_or_default());
+                Ok(Some(changes))
             }
+            None => Ok(self.delete()),
         }
-        // Removing an item changes the indices of the items after it, so items are handled from the end of a list.
-        ends.sort_by_key(|end| match end.property {
-            Prop::Map(_) => None,
-            Prop::Seq(at) => Some(Reverse(at)),
-        });
-        let (settings, nothing) = (self.settings.clone(), Map::new());
-        let (seen, wanted) = (&nothing, &nothing);
-        let task = Task { kind: WriteMode::Settle, seen, wanted, text: &settings.text, ends: &ends, splices: &[] };
-        self.commit(&task, length, None, context)
     }
 
-    fn delete(&mut self) -> Option<Changes> {
+    pub(super) fn delete(&mut self) -> Option<Changes> {
         if !self.exists() {
             return None;
         }
@@ -175,18 +165,32 @@ impl JsonDocument {
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
     ) -> Result<Option<Changes>, Error> {
+        self.commit_with(task, &Extras::default(), length, heads, context)
+    }
+
+    pub(super) fn commit_with(
+        &mut self,
+        task: &Task<'_>,
+        extras: &Extras<'_>,
+        length: usize,
+        heads: Option<&[ChangeHash]>,
+        context: &WriteContext<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        let length = length + extras.length();
         let extent = self.extent();
         let actors = self.actors.len();
         let fixed = 2 * length + (actors + self.document.get_heads().len()) * ACTOR_SHARE_BYTES_MAX;
         let each = OPERATION_BYTES_MAX + actors * PREDECESSOR_BYTES_MAX;
         let fits = |operations: usize| extent.plus(operations * each + fixed, operations).check().is_ok();
         let actor = self.actor(context, heads);
-        match self.transact(task, heads, context, &actor, &fits)? {
+        match self.transact(task, extras, heads, context, &actor, &fits)? {
             TransactionOutcome::Nothing => Ok(None),
             TransactionOutcome::Change(hash) => Ok(Some(self.committed(hash, context.time_ms))),
             TransactionOutcome::Perhaps => {
                 let mut copy = self.clone();
-                let TransactionOutcome::Change(hash) = copy.transact(task, heads, context, &actor, &|_| true)? else {
+                let TransactionOutcome::Change(hash) =
+                    copy.transact(task, extras, heads, context, &actor, &|_| true)?
+                else {
                     return Ok(None);
                 };
                 let changes = copy.committed(hash, context.time_ms);
@@ -201,6 +205,7 @@ impl JsonDocument {
     fn transact(
         &mut self,
         task: &Task<'_>,
+        extras: &Extras<'_>,
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
         actor: &ActorId,
@@ -216,13 +221,18 @@ impl JsonDocument {
             _ if self.deleted && heads.is_none() => ChangeMark::Begins,
             _ => ChangeMark::None,
         };
-        let message = mark.message(context.author.origin.as_str());
+        let message = extras.mark.unwrap_or(mark).message(context.author.origin.as_str());
         let options = || CommitOptions::default().with_message(message.clone()).with_time(context.time_ms);
         // The first write creates the document even if it writes no field, for example a PUT of `{}`.
         let must_show = !self.exists() && matches!(task.kind, WriteMode::Begin | WriteMode::Again);
+        let counter = self.counter;
         let mut transaction = self.transaction(actor, heads);
-        task.write(&mut transaction)
+        let has_effect = extras
+            .write(task, &mut transaction, counter)
             .map_err(|error| Error::Malformed { what: "a write", reason: error.to_string() })?;
+        if !has_effect && !must_show {
+            return Ok(TransactionOutcome::Nothing);
+        }
         let operations = automerge::transaction::Transactable::pending_ops(&transaction);
         if operations > CHANGE_OPERATIONS_MAX {
             return Err(Error::Limit { what: "a change's operations", found: operations, max: CHANGE_OPERATIONS_MAX });
@@ -232,9 +242,6 @@ impl JsonDocument {
         }
         if let (Some(hash), _) = transaction.commit_with(options()) {
             return Ok(TransactionOutcome::Change(hash));
-        }
-        if !must_show {
-            return Ok(TransactionOutcome::Nothing);
         }
         self.document_mut().set_actor(actor.clone());
         Ok(TransactionOutcome::Change(self.document_mut().empty_commit(options())))
@@ -281,6 +288,7 @@ impl JsonDocument {
         let last = ActorProgress { sequence: change.seq(), counter: change.max_op() };
         self.actors.insert(change.actor_id().clone(), last);
         self.deleted = false;
+        self.has_settlements |= ChangeMark::Settles.is_in(change.message());
         Changes { chunks: vec![change.raw_bytes().to_vec()], deletes: Vec::new(), corrections }
     }
 
@@ -311,7 +319,7 @@ impl JsonDocument {
 }
 
 /// Applies a merge patch (RFC 7396) to a document.
-fn merged(seen: &Map<String, Value>, patch: &Map<String, Value>) -> Result<Map<String, Value>, Error> {
+pub(super) fn merged(seen: &Map<String, Value>, patch: &Map<String, Value>) -> Result<Map<String, Value>, Error> {
     let patch = Value::Object(patch.clone());
     document::check_value(&patch, &mut Vec::new())?;
     let mut merged = Value::Object(seen.clone());

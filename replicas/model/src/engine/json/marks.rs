@@ -1,22 +1,37 @@
 //! The message of an Automerge change of a replica: the [`Writer`](crate::Writer), followed by a mark if other replicas
 //! must treat the change specially.
 
+use automerge::ChangeMetadata;
+
+use super::REPLICA_ACTOR_BYTES;
+
 /// A kind of change that other replicas must recognise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ChangeMark {
+pub(crate) enum ChangeMark {
     None,
     /// The first write after a delete.
     Begins,
     /// Brings back fields or items that one writer removed while another one changed something inside them.
     BringsBack,
+    /// An automatic settlement by the core.
+    Settles,
 }
 
 impl ChangeMark {
+    /// The mark in a message.
+    pub(super) fn of(message: Option<&str>) -> Self {
+        [Self::Begins, Self::BringsBack, Self::Settles]
+            .into_iter()
+            .find(|mark| mark.is_in(message))
+            .unwrap_or(Self::None)
+    }
+
     fn text(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Begins => " begins anew",
             Self::BringsBack => " brings back",
+            Self::Settles => " settles",
         }
     }
 
@@ -33,6 +48,10 @@ impl ChangeMark {
 
 /// The writer in a message.
 pub(super) fn author(message: &str) -> &str {
-    let marks = [ChangeMark::Begins, ChangeMark::BringsBack];
-    marks.into_iter().find_map(|mark| message.strip_suffix(mark.text())).unwrap_or(message)
+    message.strip_suffix(ChangeMark::of(Some(message)).text()).unwrap_or(message)
+}
+
+/// Whether a change is an automatic settlement. Automerge clients can write anything into their messages.
+pub(super) fn is_settlement(change: &ChangeMetadata<'_>) -> bool {
+    REPLICA_ACTOR_BYTES.contains(&change.actor.to_bytes().len()) && ChangeMark::Settles.is_in(change.message.as_deref())
 }

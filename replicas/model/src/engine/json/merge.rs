@@ -9,6 +9,7 @@ use automerge::{ActorId, Automerge, AutomergeError, Change, ChangeHash, LoadOpti
 use super::bytes::{Changes, Corrections};
 use super::chunk::{self, malformed};
 use super::limits::{BATCH_OPERATIONS_MAX, COUNTER_GAP_MAX, COUNTER_MAX, DEPENDENCIES_MAX, TIME_MAX};
+use super::marks::ChangeMark;
 use super::table::TEXT_ENCODING;
 use super::walk::{Order, milliseconds, within_json};
 use super::{ActorProgress, GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES, marks, within};
@@ -100,9 +101,14 @@ impl JsonDocument {
         Ok((!taken.is_empty()).then_some(taken))
     }
 
-    /// Whether one of the deletes saw the whole document. That is the case if it names all heads.
+    /// Whether one of the deletes saw the whole document. That is the case if it names all heads, or has missed only
+    /// settlements, which are no edits.
     fn covered(&self, deletes: &[Vec<ChangeHash>], heads: &[ChangeHash]) -> bool {
-        !self.is_unwritten(heads) && deletes.iter().any(|saw| heads.iter().all(|head| saw.contains(head)))
+        let covers = |saw: &Vec<ChangeHash>| {
+            heads.iter().all(|head| saw.contains(head))
+                || (self.has_settlements && self.document.get_changes_meta(saw).iter().all(marks::is_settlement))
+        };
+        !self.is_unwritten(heads) && deletes.iter().any(covers)
     }
 
     /// The corrected times that are earlier than the known ones. Of two corrections for a change, all replicas use the
@@ -199,6 +205,7 @@ impl JsonDocument {
         }
         self.actors.extend(admitted.actors.iter().map(|(actor, last)| (actor.clone(), *last)));
         self.counter = admitted.counter;
+        self.has_settlements |= admitted.changes.iter().any(|change| ChangeMark::Settles.is_in(change.message()));
         self.history.added += admitted.changes.iter().map(|change| change.raw_bytes().len()).sum::<usize>();
         // Trusted changes were accepted by another replica, so no limit applies to them here.
         if outside {

@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::legacy::{ObjectId, OpId};
 use automerge::{Change, ChangeHash, ChangeMetadata, ObjId, ObjType, Prop, ROOT, Value as Found, ValueRef};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::bytes::{Changes, SeenHeads};
 use super::items::is_same;
 use super::limits::REMOVED_STEPS_MAX;
 use super::marks::ChangeMark;
+use super::replay::three_way::lookup;
 use super::walk::{Order, Reader, milliseconds};
 use super::write::{ConflictEnd, Task, WriteMode};
 use super::{JsonDocument, within};
@@ -67,9 +68,8 @@ impl JsonDocument {
             return Ok(Changes::default());
         }
         let length = ends.iter().filter_map(|end| end.value.as_ref()).map(|value| value.to_string().len()).sum();
-        let (settings, nothing) = (self.settings.clone(), Map::new());
-        let (seen, wanted) = (&nothing, &nothing);
-        let task = Task { kind: WriteMode::BringBack, seen, wanted, text: &settings.text, ends, splices: &[] };
+        let settings = self.settings.clone();
+        let task = Task { kind: WriteMode::BringBack, ..Task::ending(ends, &settings.text) };
         Ok(self.commit(&task, length, heads, context)?.unwrap_or_default())
     }
 
@@ -193,13 +193,6 @@ impl Objects {
         path.reverse();
         path
     }
-}
-
-fn lookup<'v>(document: &'v Value, path: &[String]) -> Option<&'v Value> {
-    path.iter().try_fold(document, |value, step| match value {
-        Value::Array(items) => items.get(step.parse::<usize>().ok()?),
-        value => value.get(step),
-    })
 }
 
 /// The changes that none of the others builds on.

@@ -4,6 +4,8 @@
 //! The new history has one change with the content, as Automerge has it: counters, times and formatting stay. If there are
 //! open conflicts, a second change writes their ancestors, and each of their values gets a change of its own. So they stay
 //! open, and their candidates keep their types, their writers, their times and their order.
+//!
+//! A replay of several steps needs more than one ancestor, so its result is settled first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +13,17 @@ use std::sync::Arc;
 use automerge::marks::UpdateSpansConfig;
 use automerge::transaction::{CommitOptions, Transactable, Transaction};
 use automerge::{Automerge, AutomergeError, ChangeHash, ObjId, ObjType, Prop, ROOT, ReadDoc, Value as Found};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::ancestor::Ancestors;
 use super::bytes::{Corrections, SeenHeads};
+use super::choose::Detail;
 use super::limits::{CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, HISTORY_OPERATIONS_MAX};
 use super::marks::ChangeMark;
+use super::replay::annotate::{Edit, Extras};
+use super::replay::annotation::WriteKind;
 use super::walk::{ConflictSite, Order, Reader};
-use super::write::{ConflictEnd, Task, WriteMode, put_anew};
+use super::write::{ConflictEnd, Task, put_anew};
 use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, REPLICA_ACTOR_BYTES, marks, table};
 use crate::document;
 use crate::engine::{Author, Delta, Error, MergeDocument as _, WriteContext};
@@ -61,7 +66,7 @@ impl JsonDocument {
         let bytes = self.history_bytes();
         // If this attempt is in vain, the next one is made when there is more history.
         self.renewed_from = bytes + bytes.min(HISTORY_BYTES_MIN);
-        if let Some(mut next) = self.rewritten(context, chooser)?
+        if let Some(mut next) = self.carried_over(context, chooser)?
             && next.history_bytes() < bytes / 2
             && next.extent().check().is_ok()
         {
@@ -76,6 +81,36 @@ impl JsonDocument {
     fn history_bytes(&mut self) -> usize {
         let changes = usize::try_from(self.document.stats().num_changes).unwrap_or(usize::MAX);
         self.extent().bytes.max(changes.saturating_mul(CHANGE_OVERHEAD_BYTES))
+    }
+
+    /// The rewritten document, with the decisions of the resolver.
+    pub(super) fn carried_over(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
+        let decision = self.decide(None, chooser, Detail::View)?;
+        let differs = |at: usize| decision.places[at].conflict.candidates != decision.walked.places[at].candidates;
+        if decision.fallback.is_some() {
+            // A working resolver must still find all writes.
+            let is_lossy = decision.needs_history || (0..decision.places.len()).any(differs);
+            return if is_lossy { Ok(None) } else { self.rewritten(context, chooser) };
+        }
+        let (Some(view), Some(mut next)) = (&decision.view, self.rewritten(context, chooser)?) else { return Ok(None) };
+        if let Chooser::Document(..) = chooser {
+            // The carried candidates are single fields, and no versions of the document that a resolver could merge.
+            let (content, view) = (next.present(None), view.object()?);
+            let edit = Edit { content: content.clone().into(), seen: view.clone().into(), wanted: view.clone().into() };
+            let is_needed = next.graph_for(chooser).is_some();
+            let annotation = is_needed.then(|| edit.annotation(WriteKind::Edit, false));
+            let extras = Extras { annotation, is_needed, ..Extras::default() };
+            next.commit_with(&Task::replacing(&content, &view, &self.settings.text), &extras, 0, None, context)?;
+            return Ok(Some(next));
+        }
+        if next.view(chooser)? == decision.viewed() {
+            return Ok(Some(next));
+        }
+        let is_replayed = |at: &usize| decision.places[*at].by_plugin || differs(*at);
+        let places: Vec<_> = (0..decision.places.len()).filter(is_replayed).collect();
+        let mut settled = self.clone();
+        settled.accept(&decision, &places, context.author, chooser)?;
+        settled.rewritten(context, chooser)
     }
 
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
@@ -101,8 +136,7 @@ impl JsonDocument {
         let (Some(open), Some(ends)) = (self.open_values(&sites), next.ancestors(source.reader, &sites)) else {
             return Ok(None);
         };
-        let (text, nothing) = (&self.settings.text, &Map::new());
-        let task = Task { kind: WriteMode::Settle, seen: nothing, wanted: nothing, text, ends: &ends, splices: &[] };
+        let task = Task::ending(&ends, &self.settings.text);
         let Some(start) = next.change(None, context, |target| task.write(target))? else { return Ok(None) };
         let mut last = BTreeMap::new();
         for OpenValue { site, value: (value, id), operation: (_, actor), author, time_ms } in open {
@@ -193,7 +227,7 @@ impl JsonDocument {
     }
 
     /// A document of the same collection that nobody has written to.
-    fn unwritten(&self) -> Result<Self, Error> {
+    pub(super) fn unwritten(&self) -> Result<Self, Error> {
         let mut document = Automerge::new_with_encoding(table::TEXT_ENCODING);
         let template = self.settings.genesis.and_then(|genesis| self.document.get_change_by_hash(&genesis));
         let applied = document.apply_changes(template);

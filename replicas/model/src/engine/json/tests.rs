@@ -10,6 +10,7 @@ mod merging;
 mod properties;
 mod removed;
 mod renew;
+mod replay;
 mod splices;
 mod writes;
 

@@ -2,6 +2,7 @@
 //! its conflicts. Conflicts inside a candidate are not listed: the given [`Order`] decides them.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use automerge::iter::{Keys, ListRange, MapRange};
 use automerge::{Automerge, ChangeHash, ObjId, ObjType, Prop, ROOT, ReadDoc, Value as Found};
@@ -51,7 +52,7 @@ enum ViewNode {
 
 /// A conflict: a field or list item with more than one value.
 #[derive(Debug)]
-pub(super) struct ConflictSite {
+pub(crate) struct ConflictSite {
     /// The JSON Pointer of the field or item.
     pub(super) path: String,
     /// The map or list that contains it.
@@ -62,6 +63,8 @@ pub(super) struct ConflictSite {
     pub(super) candidates: Vec<Candidate>,
     /// For each candidate, the change that wrote it.
     pub(super) changes: Vec<ChangeHash>,
+    /// For each candidate, the operation that wrote it.
+    pub(super) operations: Vec<ObjId>,
     /// The index of the candidate that the walk's order picks.
     pub(super) winner: usize,
 }
@@ -74,8 +77,8 @@ impl ConflictSite {
 }
 
 /// The result of reading a document.
-#[derive(Debug)]
-pub(super) struct Walked {
+#[derive(Debug, Default)]
+pub(crate) struct Walked {
     fields: Vec<(String, ViewNode)>,
     /// The conflicts, in the order in which they were found.
     pub(super) places: Vec<ConflictSite>,
@@ -132,7 +135,7 @@ pub(super) fn within_json(number: i64) -> i64 {
 
 /// Reads a document at certain heads.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     pub(super) document: &'a Automerge,
     /// `None` for the current heads.
     pub(super) heads: Option<&'a [ChangeHash]>,
@@ -146,8 +149,20 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// [`Error::Document`] when it is too deep or too large.
     pub(super) fn walk(self, order: Order) -> Result<Walked, Error> {
-        let mut walk =
-            Walk { reader: self, order, path: Vec::new(), bytes: 0, candidate_bytes: 0, places: Some(Vec::new()) };
+        self.walk_with(order, &BTreeSet::new())
+    }
+
+    /// The same, but a value that is `hiding` other writes is listed as a conflict even if it is the only one.
+    pub(super) fn walk_with(self, order: Order, hiding: &BTreeSet<ObjId>) -> Result<Walked, Error> {
+        let mut walk = Walk {
+            reader: self,
+            order,
+            hiding,
+            path: Vec::new(),
+            bytes: 0,
+            candidate_bytes: 0,
+            places: Some(Vec::new()),
+        };
         let fields = walk.fields(&ROOT)?;
         Ok(Walked { fields, places: walk.places.unwrap_or_default() })
     }
@@ -157,7 +172,9 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// The same as [`Reader::walk`].
     pub(super) fn value(self, found: &Found<'_>, id: &ObjId, order: Order) -> Result<Value, Error> {
-        let mut walk = Walk { reader: self, order, path: Vec::new(), bytes: 0, candidate_bytes: 0, places: None };
+        let hiding = &BTreeSet::new();
+        let mut walk =
+            Walk { reader: self, order, hiding, path: Vec::new(), bytes: 0, candidate_bytes: 0, places: None };
         walk.candidate(found, id)
     }
 
@@ -217,8 +234,12 @@ impl<'a> Reader<'a> {
     /// The author and the time of the change that wrote a value.
     fn writer(self, id: &ObjId) -> ValueSource {
         let written = self.document.hash_for_opid(id);
-        let change = written.and_then(|hash| self.document.get_change_meta_by_hash(&hash));
-        let change = change.expect("every value that Automerge shows comes from one of its changes");
+        self.source(&written.expect("every value that Automerge shows comes from one of its changes"))
+    }
+
+    /// The author and the time of a change.
+    pub(super) fn source(self, change: &ChangeHash) -> ValueSource {
+        let change = self.document.get_change_meta_by_hash(change).expect("the change is one of this document's");
         let corrected = self.corrections.get(&change.hash).copied();
         ValueSource {
             hash: change.hash,
@@ -237,11 +258,17 @@ impl<'a> Reader<'a> {
 }
 
 /// The change that wrote a value.
-struct ValueSource {
+pub(super) struct ValueSource {
     hash: ChangeHash,
     origin: String,
     sequence: u64,
-    time: i64,
+    pub(super) time: i64,
+}
+
+impl ValueSource {
+    pub(super) fn candidate(self, value: Value) -> Candidate {
+        Candidate { value, origin: self.origin, sequence: self.sequence, time: self.time }
+    }
 }
 
 enum PathStep<'a> {
@@ -252,6 +279,7 @@ enum PathStep<'a> {
 struct Walk<'a> {
     reader: Reader<'a>,
     order: Order,
+    hiding: &'a BTreeSet<ObjId>,
     path: Vec<PathStep<'a>>,
     /// A lower bound for the length of the document as JSON, as far as it was read. Inside a candidate it counts only
     /// the candidate.
@@ -262,6 +290,10 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
+    fn is_hiding(&self, value: &dyn Fn() -> ObjId) -> bool {
+        !self.hiding.is_empty() && self.hiding.contains(&value())
+    }
+
     fn pointer(&self) -> String {
         let steps = self.path.iter().map(|step| match step {
             PathStep::Field(name) => name.to_string(),
@@ -305,7 +337,7 @@ impl<'a> Walk<'a> {
             let name = field.key.to_string();
             self.count(name.len() + 4)?;
             self.enter(PathStep::Field(field.key.clone()))?;
-            let node = if field.conflict {
+            let node = if field.conflict || self.is_hiding(&|| field.id()) {
                 self.several(id, Prop::Map(name.clone()))?
             } else {
                 self.node(&field.value.clone().into_value(), &|| field.id())?
@@ -321,7 +353,7 @@ impl<'a> Walk<'a> {
         for item in self.reader.items(id) {
             self.count(1)?;
             self.enter(PathStep::Item(item.index))?;
-            let node = if item.conflict {
+            let node = if item.conflict || self.is_hiding(&|| item.id()) {
                 self.several(id, Prop::Seq(item.index))?
             } else {
                 self.node(&item.value.clone().into_value(), &|| item.id())?
@@ -366,17 +398,17 @@ impl<'a> Walk<'a> {
         let first = found.len().saturating_sub(CANDIDATES_MAX);
         let listed = |at: &usize| *at >= first || *at == winner;
         let winner = (0..winner).filter(listed).count();
-        let (mut candidates, mut changes) = (Vec::new(), Vec::new());
+        let (mut candidates, mut changes, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         for (_, ((value, id), writer)) in found.iter().zip(writers).enumerate().filter(|(at, _)| listed(at)) {
-            let value = self.candidate(value, id)?;
-            let ValueSource { hash, origin, sequence, time } = writer;
-            candidates.push(Candidate { value, origin, sequence, time });
-            changes.push(hash);
+            changes.push(writer.hash);
+            operations.push(id.clone());
+            candidates.push(writer.candidate(self.candidate(value, id)?));
         }
         // A long name above many conflicts is in the path of each one.
         let path = self.pointer();
         self.count_listed(path.len())?;
-        let place = ConflictSite { path, container: container.clone(), property, candidates, changes, winner };
+        let place =
+            ConflictSite { path, container: container.clone(), property, candidates, changes, operations, winner };
         let places = self.places.get_or_insert_default();
         places.push(place);
         Ok(ViewNode::Open(places.len() - 1))

@@ -5,6 +5,7 @@
 //! but not in Automerge. It is written only if the writer changed it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use automerge::transaction::{Transactable, Transaction};
 use automerge::{AutomergeError, ObjId, ObjType, Prop, ROOT, ReadDoc, ScalarValue, Value as Found};
@@ -50,7 +51,7 @@ pub(super) struct ConflictEnd {
 }
 
 /// A write that is ready to be turned into operations.
-pub(super) struct Task<'a> {
+pub(crate) struct Task<'a> {
     pub(super) kind: WriteMode,
     /// The document that the writer saw. If it saw none, the current content.
     pub(super) seen: &'a Map<String, Value>,
@@ -64,7 +65,20 @@ pub(super) struct Task<'a> {
     pub(super) splices: &'a [TextSplice],
 }
 
-impl Task<'_> {
+impl<'a> Task<'a> {
+    pub(super) fn replacing(
+        seen: &'a Map<String, Value>,
+        wanted: &'a Map<String, Value>,
+        text: &'a BTreeSet<String>,
+    ) -> Self {
+        Self { kind: WriteMode::Replace, seen, wanted, text, ends: &[], splices: &[] }
+    }
+
+    pub(super) fn ending(ends: &'a [ConflictEnd], text: &'a BTreeSet<String>) -> Self {
+        static NOTHING: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
+        Self { kind: WriteMode::Settle, ends, ..Self::replacing(&NOTHING, &NOTHING, text) }
+    }
+
     /// Adds the operations to the transaction. The caller commits it or rolls it back.
     pub(super) fn write(&self, transaction: &mut Transaction<'_>) -> Result<(), AutomergeError> {
         let mut writer = Writer { task: self, transaction, path: Vec::new(), in_lists: 0, items: 0, characters: 0 };
@@ -382,6 +396,9 @@ impl Writer<'_, '_> {
 
     fn replace_item(&mut self, list: &ObjId, at: usize, wanted: &Value) -> Result<(), AutomergeError> {
         if let Some(scalar) = to_scalar(wanted) {
+            if matches!(self.held(list, at)?, FieldContent::Other(Some(last)) if last == scalar) {
+                return put_anew(self.transaction, list, &Prop::Seq(at), scalar);
+            }
             return self.transaction.put(list, at, scalar);
         }
         let value = self.whole(wanted);

@@ -188,9 +188,12 @@ proptest! {
         if one.document.exists()
             && let Some(next) = one.document.rewritten(&context, Chooser::Lww).unwrap()
         {
-            for chooser in [Chooser::Lww, Chooser::Resolver(&resolver)] {
-                prop_assert_eq!(next.view(chooser).unwrap(), one.view(chooser));
-            }
+            prop_assert_eq!(next.view(Chooser::Lww).unwrap(), one.view(Chooser::Lww));
+            // Conflicts without a single ancestor are settled first.
+            let chooser = Chooser::Resolver(&resolver);
+            let resolved = one.document.carried_over(&context, chooser).unwrap().unwrap().view(chooser).unwrap();
+            prop_assert_eq!(&resolved.view, &one.view(chooser).view);
+            prop_assert!(resolved == one.view(chooser) || next.view(chooser).unwrap() != one.view(chooser));
             prop_assert_eq!(renew::open(&next), renew::open(&one.document));
         }
         // New replicas that merge all changes at once, or one by one, have the same content too.

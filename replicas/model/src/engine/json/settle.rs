@@ -1,0 +1,210 @@
+//! Ends conflicts: writes one value over all candidates. Under a resolver, and for the core under `lww`, a settlement
+//! that accepts the shown value is no edit (replay/mod.rs).
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use automerge::{Prop, ROOT};
+use serde_json::Value;
+
+use super::bytes::Changes;
+use super::choose::{Decision, Detail};
+use super::limits::BLIND_STEPS_MAX;
+use super::marks::ChangeMark;
+use super::replay::annotate::{Edit, Extras};
+use super::replay::annotation::{Annotation, FieldBase, WriteKind};
+use super::replay::three_way::{same, set};
+use super::write::{ConflictEnd, Task};
+use super::{JsonDocument, NOTHING, local};
+use crate::document::{self, View};
+use crate::engine::{Author, Basis, Delta, Error, Settled, Settlement, Viewed, Write, WriteContext};
+use crate::limits::CONFLICTS_MAX;
+use crate::policy::{Choice, Chooser};
+
+/// What a settlement writes.
+#[derive(Default)]
+struct Ending {
+    /// The new values of places, by their indexes in the [`Decision`].
+    places: BTreeMap<usize, Option<Value>>,
+    /// A document that a person has chosen instead of the shown one.
+    whole: Option<Value>,
+    notes: BTreeMap<String, Value>,
+    is_automatic: bool,
+}
+
+impl JsonDocument {
+    /// Makes the settlement of a person.
+    pub(super) fn settle(
+        &mut self,
+        settlement: &Settlement,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        let decision = self.decide(None, basis.chooser.unwrap_or(Chooser::Lww), Detail::View)?;
+        let mut ending = Ending { notes: settlement.notes.clone(), ..Ending::default() };
+        for (pointer, settled) in &settlement.conflicts {
+            let value = match settled {
+                Settled::Value(value) => Some(value.clone()),
+                Settled::Removed => None,
+            };
+            match (decision.places.iter().position(|place| place.conflict.path == *pointer), &decision.whole) {
+                (Some(at), _) => drop(ending.places.insert(at, value)),
+                (None, Some(whole)) if pointer.is_empty() => {
+                    if value.as_ref().is_none_or(Value::is_null) {
+                        return self.write(&Write::Delete, context, Basis { is_decided: true, ..basis });
+                    }
+                    ending.whole = value.filter(|value| !same(Some(value), whole.shown.as_ref()));
+                }
+                (None, _) => return Err(Error::Refused { reason: format!("there is no open conflict at {pointer}") }),
+            }
+        }
+        self.end(&decision, ending, context, basis)
+    }
+
+    /// See [`MergeDocument::conclude`](crate::engine::MergeDocument::conclude).
+    pub(super) fn conclude(
+        &mut self,
+        author: &Author,
+        chooser: Chooser<'_>,
+        settle: bool,
+    ) -> Result<(Viewed, Vec<Delta>), Error> {
+        if !self.exists() {
+            return Ok((NOTHING, Vec::new()));
+        }
+        let decision = self.decide(None, chooser, Detail::View)?;
+        let Some(view) = &decision.view else {
+            // Replicas without the resolver must know of the delete too.
+            return Ok((NOTHING, self.delete().map(Changes::encode).into_iter().collect()));
+        };
+        let is_outdated = |at: &usize| decision.places[*at].conflict.candidates.len() < 2;
+        let places = decision.open.iter().copied().chain((0..decision.places.len()).filter(is_outdated));
+        let places: Vec<_> = places.filter(|at| settle || decision.places[*at].by_plugin).take(CONFLICTS_MAX).collect();
+        let differs = || {
+            matches!(chooser, Chooser::Document(..))
+                && View::of(&decision.walked.settle(&|_| None)).is_ok_and(|content| content != *view)
+        };
+        let is_due = decision.blind > BLIND_STEPS_MAX
+            || (settle && (!places.is_empty() || decision.whole.is_some() || differs()));
+        if !is_due || decision.fallback.is_some() {
+            return Ok((decision.viewed(), Vec::new()));
+        }
+        match self.accept(&decision, &places, author, chooser) {
+            Ok(Some(changes)) => Ok((self.decide(None, chooser, Detail::View)?.viewed(), vec![changes.encode()])),
+            // If the history is full, the conflicts stay open.
+            Ok(None) | Err(_) => Ok((decision.viewed(), Vec::new())),
+        }
+    }
+
+    /// Settles places with the values that the view shows.
+    pub(super) fn accept(
+        &mut self,
+        decision: &Decision,
+        places: &[usize],
+        author: &Author,
+        chooser: Chooser<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        // Not the present time: replicas of earlier releases take a settlement for a write, and a write that is still
+        // on its way must not look older to them.
+        let times = places.iter().flat_map(|at| &decision.walked.places[*at].candidates).map(|written| written.time);
+        let of_heads = || self.document.get_heads().iter().map(|head| self.reader(None).source(head).time).max();
+        let time_ms = times.max().or_else(of_heads).unwrap_or_default();
+        let places = places.iter().map(|at| (*at, decision.places[*at].shown.clone())).collect();
+        let ending = Ending { places, whole: None, notes: decision.notes.clone(), is_automatic: true };
+        let context = WriteContext { author, time_ms, number: None, base: None, seen: None };
+        self.end(decision, ending, &context, Basis::new(chooser, true))
+    }
+
+    fn end(
+        &mut self,
+        decision: &Decision,
+        mut ending: Ending,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        let merges_documents = matches!(basis.chooser, Some(Chooser::Document(..)));
+        if merges_documents {
+            // Its notes are fields of the view like all others.
+            ending.notes.clear();
+        }
+        let mut ends = ending.ends(decision);
+        if !merges_documents {
+            let outdated = decision.outdated_notes.iter().filter(|name| !ending.notes.contains_key(*name));
+            ends.extend(outdated.map(|name| note(name, None)));
+        }
+        let mut length = 0;
+        for (path, value) in ends.iter().filter_map(|end| Some((&end.path, end.value.as_ref()?))) {
+            document::check_value(value, &mut path.iter().map(Cow::from).collect())?;
+            length += value.to_string().len();
+        }
+        let edit = ending.edit(decision)?;
+        let annotation = ending.annotation(decision, &edit, basis);
+        let mark = (ending.is_automatic && annotation.is_some()).then_some(ChangeMark::Settles);
+        let (extras, settings) = (Extras { annotation, mark, ..Extras::default() }, self.settings.clone());
+        let task = Task::ending(&ends, &settings.text);
+        if !merges_documents {
+            return self.commit_with(&task, &extras, length, None, context);
+        }
+        let ended = |at| Some(ending.places.get(&at)?.clone().map_or(Choice::Remove, Choice::Value));
+        let (content, wanted) = (decision.walked.settle(&ended), document::check(edit.wanted)?);
+        let rest = Task::replacing(&content, &wanted, &settings.text);
+        let extras = Extras { first: Some(task), is_needed: true, ..extras };
+        self.commit_with(&rest, &extras, length + local::valid(&wanted)?, None, context)
+    }
+}
+
+fn note(name: &str, value: Option<Value>) -> ConflictEnd {
+    ConflictEnd { container: ROOT, property: name.into(), path: vec![name.to_owned()], value }
+}
+
+impl Ending {
+    fn ends(&self, decision: &Decision) -> Vec<ConflictEnd> {
+        let places = self.places.iter().map(|(at, value)| {
+            let site = &decision.walked.places[*at];
+            let (container, property) = (site.container.clone(), site.property.clone());
+            ConflictEnd { container, property, path: document::steps(&site.path), value: value.clone() }
+        });
+        let notes = self.notes.iter().map(|(name, value)| note(name, Some(value.clone())));
+        let mut ends: Vec<_> = places.chain(notes).collect();
+        // Removing an item changes the indices of the items after it, so items are handled from the end of a list.
+        ends.sort_by_key(|end| match end.property {
+            Prop::Map(_) => None,
+            Prop::Seq(at) => Some(Reverse(at)),
+        });
+        ends
+    }
+
+    /// Whether a place gets another value than the view shows.
+    fn changes(&self, decision: &Decision, at: usize) -> bool {
+        !same(self.places[&at].as_ref(), decision.places[at].shown.as_ref())
+    }
+
+    fn edit(&self, decision: &Decision) -> Result<Edit, Error> {
+        let seen = Value::Object(decision.view.as_ref().map(View::object).transpose()?.unwrap_or_default());
+        let mut wanted = self.whole.clone().unwrap_or_else(|| seen.clone());
+        for (at, value) in self.places.iter().rev().filter(|(at, _)| self.changes(decision, **at)) {
+            set(&mut wanted, &document::steps(&decision.places[*at].conflict.path), value.clone());
+        }
+        Ok(Edit { content: decision.walked.settle(&|_| None).into(), seen, wanted })
+    }
+
+    fn annotation(&self, decision: &Decision, edit: &Edit, basis: Basis<'_>) -> Option<Annotation> {
+        let kind = match basis.chooser {
+            Some(Chooser::Lww) if self.is_automatic => {
+                return Some(Annotation { kind: WriteKind::Settlement, ..Annotation::default() });
+            }
+            Some(Chooser::Lww | Chooser::Json) => return None,
+            None => WriteKind::Blind,
+            // The person decides in place of the resolver.
+            Some(_) if decision.fallback.is_some() || self.whole.is_some() => WriteKind::Edit,
+            Some(_) => WriteKind::Settlement,
+        };
+        let edits = self.places.keys().filter(|at| kind != WriteKind::Settlement || self.changes(decision, **at));
+        let base = |at: &usize| {
+            let site = &decision.walked.places[*at];
+            FieldBase::new(&site.operations[site.winner], decision.places[*at].shown.clone())
+        };
+        let (fields, notes) = (edits.filter_map(base).collect(), self.notes.keys().cloned().collect());
+        Some(Annotation { fields, notes, ..edit.annotation(kind, false) })
+    }
+}

@@ -75,6 +75,8 @@ mod sync;
 #[cfg(test)]
 mod text;
 #[cfg(test)]
+mod tills;
+#[cfg(test)]
 mod timeline;
 #[cfg(test)]
 mod transactions;

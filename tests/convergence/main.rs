@@ -12,6 +12,8 @@ mod rejoin;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]
+mod sales;
+#[cfg(test)]
 mod states;
 #[cfg(test)]
 mod world;

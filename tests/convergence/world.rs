@@ -12,6 +12,7 @@ use skerry_model::policy::{self, MergePolicy, Resolver};
 use skerry_runtime::{CompiledPlugin, Plugins, Runtime, RuntimeProfile, standard};
 use skerry_tests::core::Core;
 use skerry_tests::edge::Edge;
+use skerry_tests::tills::RELEASED_STOCK;
 
 /// An exchange between an edge and the core, or a restart of the edge. `who` is the edge.
 #[derive(Debug, Clone)]
@@ -45,8 +46,8 @@ pub(super) fn bundled() -> Arc<Bundled> {
 
 impl Bundled {
     fn compiled(&self, digest: PluginDigest) -> Result<CompiledPlugin, String> {
-        let is_it = |bundled: &&standard::Bundled| PluginDigest::of(bundled.component) == digest;
-        let component = || standard::ALL.iter().find(is_it).map(|bundled| Bytes::from_static(bundled.component));
+        let all = || standard::ALL.iter().map(|bundled| bundled.component).chain([RELEASED_STOCK]);
+        let component = || all().find(|component| PluginDigest::of(component) == digest).map(Bytes::from_static);
         self.0.get(digest, component).map_err(|error| error.to_string())
     }
 }

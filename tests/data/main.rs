@@ -1,4 +1,6 @@
-//! Imports and exports of real data.
+//! Tests with real data.
 
+#[cfg(test)]
+mod retail;
 #[cfg(test)]
 mod subdivisions;

@@ -43,6 +43,8 @@ mod speed;
 #[cfg(test)]
 mod sync;
 #[cfg(test)]
+mod tills;
+#[cfg(test)]
 mod time;
 #[cfg(test)]
 mod tokens;

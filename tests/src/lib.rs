@@ -14,4 +14,5 @@ pub mod edge;
 pub mod liar;
 pub mod processes;
 pub mod simulation;
+pub mod tills;
 pub mod waits;

@@ -189,6 +189,18 @@ pub struct Running {
 /// # Errors
 /// See [`StartError`].
 pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running, StartError> {
+    start_with(options, Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest())?)), stop).await
+}
+
+/// Like [`start`], with compiled plugins that several nodes of one process can share.
+///
+/// # Errors
+/// See [`StartError`].
+pub async fn start_with(
+    options: Options,
+    plugins: Arc<Plugins>,
+    stop: &CancellationToken,
+) -> Result<Running, StartError> {
     let (log, state) = (Arc::clone(&options.log_writer), Arc::clone(&options.state));
     let identities = Identities::new(Arc::clone(&options.log), Arc::clone(&log));
     let (identity, is_restart) = own_identity(&options, &identities).await?;
@@ -223,7 +235,7 @@ pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running
     let listening = options.network.listen(&options.listen).await;
     let listener = listening.map_err(|source| StartError::Listen { address: options.listen.clone(), source })?;
     let wait = if is_restart { ELECTION_TIMEOUT_MAX } else { Duration::ZERO };
-    let plugins = NodePlugins::new(Plugins::new(Runtime::new(RuntimeProfile::newest())?), Arc::clone(&shards[0].state));
+    let plugins = NodePlugins::new(plugins, Arc::clone(&shards[0].state));
     let evaluator = Evaluator::new(Arc::clone(&options.executor), plugins);
     let node = Node::new(node::Parts {
         id: identity.node,

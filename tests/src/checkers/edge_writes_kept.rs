@@ -1,13 +1,13 @@
 //! An edge keeps showing every write that it has stored, through crashes and syncs (read your writes: Terry et al.
 //! 1994). At the end of a world every stored or acknowledged write is shown by all replicas, or listed by its edge as
-//! stranded. No increment counts twice, and no letter is inserted twice.
+//! stranded. No increment or sale counts twice, and no letter is inserted twice.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
 
 use memchr::memmem;
 
-use super::{Added, COUNTER_BASE, Checker, Shown, StoredWrite, View, excerpt};
+use super::{Added, COUNTER_BASE, Checker, FIRST_STOCK, Shown, StoredWrite, View, excerpt};
 
 pub(super) struct EdgeWritesKept;
 
@@ -68,11 +68,19 @@ fn view_of<'a>(shown: &'a Shown, document: &str) -> &'a [u8] {
     shown.get(document).and_then(Option::as_ref).map_or(&[], |(view, _)| view)
 }
 
-/// How often a counter contains an increment. 0 if the view is not that of a counter.
+/// How often a counter contains an increment, or an article a sale. 0 for any other view.
 fn times_counted(view: &[u8], by: u64) -> u64 {
-    let number = view.strip_prefix(b"{\"value\":").and_then(|rest| rest.strip_suffix(b"}"));
-    let value = number.and_then(|number| str::from_utf8(number).ok()?.parse::<u64>().ok());
+    let value = number(view, b"{\"value\":").or_else(|| Some(FIRST_STOCK.wrapping_sub(remaining(view)?)));
     value.map_or(0, |value| value / by % COUNTER_BASE)
+}
+
+/// The stock of an article.
+pub(crate) fn remaining(view: &[u8]) -> Option<u64> {
+    number(view, b"{\"remaining\":")
+}
+
+fn number(view: &[u8], before: &[u8]) -> Option<u64> {
+    str::from_utf8(view.strip_prefix(before)?.strip_suffix(b"}")?).ok()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -130,6 +138,15 @@ mod tests {
     #[test]
     fn an_increment_that_counts_twice_is_found() {
         refuses(EdgeWritesKept, vec![at_rest(r#"{"value":4}"#, vec![], &[]), at_rest(r#"{"value":7}"#, vec![], &[])]);
+    }
+
+    #[test]
+    fn a_sale_that_is_lost_or_counts_twice_is_found() {
+        let sold = |count: u64| {
+            at_rest(&format!(r#"{{"remaining":{}}}"#, FIRST_STOCK - count), vec![write(Added::Increment(9))], &[])
+        };
+        refuses(EdgeWritesKept, vec![sold(9), sold(0)]);
+        refuses(EdgeWritesKept, vec![sold(9), sold(18)]);
     }
 
     #[test]

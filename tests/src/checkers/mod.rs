@@ -150,6 +150,8 @@ pub enum Added {
 }
 
 pub const COUNTER_BASE: u64 = 3;
+/// The stock of an article before its first sale. The sales are the increments of a counter that runs downwards.
+pub const FIRST_STOCK: u64 = COUNTER_BASE.pow(33) - 1;
 
 /// A write that was answered and that no later write undoes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

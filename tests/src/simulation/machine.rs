@@ -19,7 +19,7 @@ use skerry_host::env::uptime::Uptime;
 use skerry_host::links::LinkOptions;
 use skerry_host::node::{Node, Reads};
 use skerry_host::plugins::audit::AuditOptions;
-use skerry_host::server::start::{Options, Running, start};
+use skerry_host::server::start::{Options, Running, start_with};
 use skerry_host::shard::raft::NodeAddress;
 use skerry_model::NodeId;
 use skerry_model::env::{Clock, Random};
@@ -31,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use super::faults::Flaw;
 use super::flawed::{ForgetfulVotes, NeverSynced};
 use super::network::Wires;
+use super::stock::PLUGINS;
 
 /// Where simulated time starts: November 2023, in milliseconds since 1970.
 const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -341,7 +342,7 @@ impl Machine {
 }
 
 async fn run(options: Options, started: Arc<Mutex<Started>>) {
-    let mut running: Running = match start(options, &CancellationToken::new()).await {
+    let mut running: Running = match start_with(options, Arc::clone(&PLUGINS), &CancellationToken::new()).await {
         Ok(running) => running,
         Err(error) => {
             started.lock().ended = Some(error.to_string());

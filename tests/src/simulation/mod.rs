@@ -45,6 +45,7 @@ pub mod machine;
 pub mod network;
 mod restore;
 mod setup;
+mod stock;
 pub mod store;
 mod storm;
 pub mod transactions;
@@ -364,6 +365,10 @@ impl World {
                 let step = step.clone();
                 async move { services.node.change_catalog(step).await.is_ok() }
             })?;
+        }
+        // Linked clusters get the articles from the first one.
+        if !self.edges.is_empty() && self.city.as_ref().is_none_or(|city| city.number == 0) {
+            self.stock_up()?;
         }
         if self.is_archived {
             self.ask_until_done("beginning the archive", |services| async move {

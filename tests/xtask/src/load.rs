@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "dist")]
     profile: String,
     /// Run only the measurements whose names contain this: clusters, failover, fusion, growth,
-    /// idle, speed, time, tokens, transactions or waiting
+    /// idle, speed, tills, time, tokens, transactions or waiting
     #[arg(default_value = "measure")]
     only: String,
 }

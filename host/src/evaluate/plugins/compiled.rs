@@ -14,15 +14,15 @@ use crate::limits::LAW_EFFORT;
 use crate::shard::read;
 
 pub struct NodePlugins {
-    plugins: Plugins,
+    plugins: Arc<Plugins>,
     catalog: Arc<ShardState>,
 }
 
 impl NodePlugins {
     /// `catalog` is this node's replica of shard 0, where the components are stored.
     #[must_use]
-    pub fn new(plugins: Plugins, catalog: Arc<ShardState>) -> Self {
-        Self { plugins, catalog }
+    pub fn new(plugins: impl Into<Arc<Plugins>>, catalog: Arc<ShardState>) -> Self {
+        Self { plugins: plugins.into(), catalog }
     }
 
     /// The compiled plugin with this digest. Compiling may take seconds, so do not call this on a tokio worker.

@@ -10,17 +10,17 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use skerry_channel::subscription::{Entry, Subscription};
-use skerry_edge::replica::{Options, Resolvers};
+use skerry_edge::replica::Options;
 use skerry_edge::{Edge, Parts, RunsOn};
-use skerry_model::policy::{MergePolicy, Resolver};
+use skerry_model::Origin;
 use skerry_model::request::Address;
-use skerry_model::{Origin, PluginDigest};
 use skerry_store::disk::DiskMonitor;
 use skerry_store::simulated::{Disk, SimulatedLog};
 use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row};
 use tokio::runtime::Runtime;
 
 use super::super::machine::{SimulatedClock, SimulatedRandom};
+use super::super::stock::EdgePlugins;
 use super::super::transactions::lists;
 use super::wire::EdgeWire;
 use super::writers::documents;
@@ -28,6 +28,7 @@ use super::writers::documents;
 pub(crate) struct EdgeMachine {
     pub(crate) replica: Origin,
     pub(crate) wire: EdgeWire,
+    pub(crate) plugins: EdgePlugins,
     /// Whether two machines run on copies of the same folder.
     pub(crate) has_twin: bool,
     /// How far the clock is wrong, in milliseconds.
@@ -65,6 +66,7 @@ impl EdgeMachine {
         Self {
             replica: format!("edge-{number}").parse().expect("it is a valid name"),
             wire: EdgeWire::new(seed ^ 0xed6e),
+            plugins: if seed.is_multiple_of(3) { EdgePlugins::None } else { EdgePlugins::Stock },
             has_twin: false,
             skew_ms: Arc::default(),
             now_us: Arc::default(),
@@ -97,7 +99,7 @@ impl EdgeMachine {
                 database: Arc::new(Fused { log: self.disk.log(), disk: self.disk.clone(), fuse: self.fuse.clone() }),
                 clock: Arc::new(SimulatedClock::new(&self.now_us, &self.skew_ms)),
                 random: Arc::new(SimulatedRandom::new(random)),
-                resolvers: Arc::new(NoPlugins),
+                resolvers: Arc::new(self.plugins),
             },
             cores: self.cores.clone(),
             wire: Arc::new(self.wire.clone()),
@@ -211,17 +213,5 @@ impl LogDb for Fused {
         }
         self.disk.crash();
         Err(Error::Crashed { keyspace: "log".to_owned() })
-    }
-}
-
-struct NoPlugins;
-
-impl Resolvers for NoPlugins {
-    fn resolver(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn Resolver>, String> {
-        Err("is not part of a simulation".to_owned())
-    }
-
-    fn merge_policy(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn MergePolicy>, String> {
-        Err("is no merge policy".to_owned())
     }
 }

@@ -29,10 +29,11 @@ use skerry_model::{Origin, ShardId};
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
 pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOAD_BYTES, LOADING, STRICT, TEXT, address};
-use self::writers::{Writers, added, added_letters, documents};
+use self::writers::{Writers, added, added_letters, documents, is_shelf, sold};
 use super::Setup;
 use super::faults::Counts;
 use super::machine::Machine;
+use super::stock::EdgePlugins;
 use super::transactions::lists;
 use crate::checkers::{Added, EdgeView, Shown, StoredWrite};
 
@@ -61,6 +62,10 @@ impl Edges {
             cores,
             stranded: Arc::default(),
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.machines.is_empty()
     }
 
     pub(super) fn start_all(&mut self) {
@@ -172,11 +177,14 @@ impl Edges {
             let running = edge.edge().filter(|_| !edge.has_stopped() && !edge.has_twin)?;
             // A document holds only one load. A second one is shown nowhere until the core has refused it.
             let is_load = |write: &StoredWrite| write.document.starts_with(LOADING);
+            // Without the resolver, the built-in order shows only one of two concurrent sales until the core has decided.
+            let is_undecided = |write: &StoredWrite| edge.plugins == EdgePlugins::None && is_shelf(&write.document);
             let status = running.status();
             // A restored core's text may lack the letters around this one, so it has no place in the text. It is
             // stranded once all documents have been copied from the core, and may be hidden until then.
-            let may_hide =
-                |write: &StoredWrite| is_load(write) || !status.copied && matches!(write.added, Added::Letter(_));
+            let may_hide = |write: &StoredWrite| {
+                is_load(write) || is_undecided(write) || !status.copied && matches!(write.added, Added::Letter(_))
+            };
             let by_this = stored.iter().filter(|write| write.by.as_ref() == Some(&edge.replica) && !may_hide(write));
             Some(EdgeView {
                 replica: edge.replica.clone(),
@@ -234,6 +242,9 @@ impl Edges {
     pub(super) fn stranded(&self) -> Option<Vec<(String, Added)>> {
         let answers = self.stranded.lock();
         let added = answers.values().flatten().flat_map(|change| {
+            if let Some(sale) = sold(change) {
+                return vec![sale];
+            }
             let fields = match &change.operation {
                 Operation::Patch { patch, .. } => patch,
                 Operation::Operate { operation, .. } => operation,
@@ -276,7 +287,7 @@ pub(super) fn shown_by_node(node: &Node) -> Option<Shown> {
         ))?;
         let catalog = shard.state.catalog();
         let Some(collection) = catalog.collection(&at.collection) else {
-            return (at.collection.as_str() == STRICT).then(|| (name(&at), None));
+            return (at.collection.as_str() == STRICT || is_shelf(at.collection.as_str())).then(|| (name(&at), None));
         };
         let newest = read::newest(&shard.state.store(), collection.id, &at.key).ok()?;
         let view = newest.and_then(|(head, seen)| seen.view.map(|view| (view.bytes().clone(), head.conflicts)));

@@ -284,9 +284,9 @@ impl Wire for EdgeWire {
         &'a self,
         url: &'a str,
         _: &'a PluginName,
-        _: &'a PluginDigest,
+        digest: &'a PluginDigest,
     ) -> BoxFuture<'a, Result<Bytes, CoreError>> {
-        // No collection in the simulation uses a plugin.
-        Box::pin(async move { Err(CoreError::Status { url: url.to_owned(), status: 404, detail: String::new() }) })
+        let missing = || CoreError::Status { url: url.to_owned(), status: 404, detail: String::new() };
+        Box::pin(async move { super::super::stock::component(digest).ok_or_else(missing) })
     }
 }

@@ -1,7 +1,7 @@
 //! The writes to collections that merge: edges write locally, and clients of the core write too. Most of these writes
 //! can be found again, because no other write undoes them: growing documents get fields and letters that nobody else
 //! writes, sets get items that nobody else adds, and counters only rise. In the changing collection, writes overwrite
-//! and delete each other.
+//! and delete each other. Sales lower the stock of an article, each by an amount of its own.
 //!
 //! The clients of linked clusters also write to a shared strict collection, and some of them wait for a majority of the
 //! clusters.
@@ -17,14 +17,17 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use skerry_api::documents::Documents;
 use skerry_api::wait::LinkedClusters;
+use skerry_edge::Operation;
+use skerry_edge::replica::StrandedChange;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
-use skerry_model::request::{Address, Consistency, WriteRequest};
+use skerry_model::request::{Address, Conditions, Consistency, Match, WriteRequest};
 use skerry_model::{DocumentKey, Origin};
 
 use super::super::machine::Machine;
+use super::super::stock::SHELVES;
 use super::machine::EdgeMachine;
-use crate::checkers::edge_writes_kept::shows;
+use crate::checkers::edge_writes_kept::{remaining, shows};
 use crate::checkers::{Added, COUNTER_BASE, Shown, StoredWrite};
 
 /// Json documents that only grow: nobody removes a field or a letter.
@@ -52,7 +55,7 @@ const LOADED: f64 = 0.3;
 /// The share of the writes at a linked cluster that wait for a majority.
 const WAITING: f64 = 0.3;
 /// The chance that a writer begins a write in a tick.
-const CHANCE: f64 = 0.006;
+const CHANCE: f64 = 0.009;
 /// Each linked cluster has this many numbers for its writes.
 const WRITES_OF_A_CITY_MAX: u64 = 5_000;
 
@@ -60,7 +63,15 @@ const WRITES_OF_A_CITY_MAX: u64 = 5_000;
 pub(crate) fn documents() -> impl Iterator<Item = Address> {
     let keys = |collection| if collection == COUNTING { COUNTERS } else { KEYS };
     let collections = [GROWING, LOADING, CHANGING, COUNTING, COLLECTING, STRICT];
-    collections.into_iter().flat_map(move |collection| (0..keys(collection)).map(move |key| address(collection, key)))
+    collections
+        .into_iter()
+        .flat_map(move |collection| (0..keys(collection)).map(move |key| address(collection, key)))
+        .chain(SHELVES.map(|(shelf, ..)| address(shelf, 0)))
+}
+
+/// Whether a name is that of an article, or of its collection.
+pub(crate) fn is_shelf(name: &str) -> bool {
+    SHELVES.iter().any(|(shelf, ..)| name.starts_with(shelf))
 }
 
 pub(crate) fn address(collection: &str, key: usize) -> Address {
@@ -77,8 +88,9 @@ pub(crate) struct Writers {
     stored: Arc<Mutex<Vec<StoredWrite>>>,
     /// The writes that a majority of the linked clusters has confirmed since the last loss of a cluster.
     confirmed: Arc<Mutex<BTreeSet<StoredWrite>>>,
-    /// The digits of each counter that no increment has used yet.
-    digits: [Range<u32>; COUNTERS],
+    /// The digits of each counter and each article that no write has used yet.
+    digits: [Range<u32>; COUNTERS + SHELVES.len()],
+    first_shelf: usize,
     is_linked: bool,
     /// Edges that were restarted on another folder. They may hide a write until the core has told apart what each
     /// folder wrote, so their writes are checked only at the end of the world.
@@ -97,6 +109,7 @@ impl Writers {
             stored: Arc::default(),
             confirmed: Arc::default(),
             digits: std::array::from_fn(|_| first * DIGITS_OF_A_CITY..end * DIGITS_OF_A_CITY),
+            first_shelf: (seed % 4) as usize,
             is_linked: city.is_some(),
             anew: BTreeSet::new(),
             busy: Arc::default(),
@@ -188,7 +201,8 @@ impl Writers {
         let (number, key) = (self.number, self.random.random_range(0..KEYS));
         let part = format!("{who}-{number}");
         let based = self.random.random_bool(BASED).then(|| Duration::from_millis(self.random.random_range(0..3_000)));
-        let (at, want, added) = match self.random.random_range(0..12) {
+        let (at, want, added) = match self.random.random_range(0..18) {
+            12.. if let Some((at, count)) = self.sale() => (at, Want::Sale(count), Added::Increment(count)),
             0 | 1 if may_be_strict => {
                 let want = Want::Write(Write::Patch(json!({ &part: number })));
                 return Planned { at: address(STRICT, key), want, based: None, added: Some(Added::Part(part)) };
@@ -226,6 +240,14 @@ impl Writers {
         Some((address(COUNTING, key), COUNTER_BASE.pow(self.digits[key].next()?)))
     }
 
+    /// An article, and an amount that nobody else sells of it. One article is sold after the other, so that sales meet.
+    fn sale(&mut self) -> Option<(Address, u64)> {
+        let mut shelves = (0..SHELVES.len()).map(|turn| (self.first_shelf + turn) % SHELVES.len());
+        shelves.find_map(|shelf| {
+            Some((address(SHELVES[shelf].0, 0), COUNTER_BASE.pow(self.digits[COUNTERS + shelf].next()?)))
+        })
+    }
+
     /// A random write that later writes may undo.
     fn change(&mut self, key: usize, number: u64) -> (Address, Write) {
         if self.random.random_bool(0.2) {
@@ -256,6 +278,7 @@ enum Want {
     Write(Write),
     /// A letter to insert, and a random number that decides its place in the text.
     Letter(char, u32),
+    Sale(u64),
 }
 
 /// Makes a write and records it once it is answered. A write that was refused or not answered may have happened or not.
@@ -270,7 +293,13 @@ async fn carry_out(
         (Want::Write(_), None) => None,
         _ => replica.get(at.clone(), Consistency::Local).await.ok(),
     };
+    let mut conditions = Conditions::default();
     let write = match want {
+        Want::Sale(count) => {
+            let read = read.as_ref()?;
+            conditions.if_match = based.is_none().then(|| Match::Tags(vec![read.stamp.etag.clone()]));
+            Write::Patch(json!({ "remaining": remaining(read.view.bytes())? - count }))
+        }
         Want::Write(write) => write,
         Want::Letter(letter, place) => {
             let view = read.as_ref().and_then(|read| read.view.object().ok()).unwrap_or_default();
@@ -283,7 +312,7 @@ async fn carry_out(
         tokio::time::sleep(pause).await;
     }
     let base = based.and(read).map(|read| read.stamp.etag);
-    replica.write(at.clone(), WriteRequest { base, ..WriteRequest::new(write) }).await.ok()?;
+    replica.write(at.clone(), WriteRequest { write, base, conditions }).await.ok()?;
     let stored = StoredWrite { by, document: super::name(&at), added: added? };
     all.lock().push(stored.clone());
     Some(stored)
@@ -300,6 +329,17 @@ fn object(value: Value) -> serde_json::Map<String, Value> {
         Value::Object(object) => object,
         _ => serde_json::Map::new(),
     }
+}
+
+/// The sale that a stranded change would have made.
+pub(crate) fn sold(change: &StrandedChange) -> Option<(String, Added)> {
+    let (seen, written) = match &change.operation {
+        Operation::Put { document, seen } => (seen.as_ref()?, document.bytes()),
+        Operation::Patch { patch, seen } => (seen.as_ref()?, patch),
+        _ => return None,
+    };
+    let count = remaining(seen.bytes())?.checked_sub(remaining(written)?)?;
+    Some((format!("{}/{}", change.collection.as_ref()?, change.key), Added::Increment(count)))
 }
 
 /// The letters that a stranded PUT would have added to a text.

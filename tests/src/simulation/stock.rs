@@ -1,0 +1,97 @@
+//! The articles that tills sell under the resolver `stock`: with the bundled component and with the released one, each
+//! with and without `settle`. All worlds share the compiled components, since a node would compile them at each start.
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use serde_json::json;
+use skerry_api::documents::Documents as _;
+use skerry_edge::replica::Resolvers;
+use skerry_host::shard::catalog::{CatalogStep, PluginVersion};
+use skerry_host::shard::format::Format;
+use skerry_host::shard::record::{Effect, Record};
+use skerry_model::engine::Write;
+use skerry_model::policy::{self, MergePolicy, Resolver};
+use skerry_model::{PluginDigest, Scn};
+use skerry_runtime::{Plugins, Runtime, RuntimeProfile, standard};
+
+use super::World;
+use super::edges::address;
+use crate::checkers::FIRST_STOCK;
+use crate::tills::RELEASED_STOCK;
+
+/// Name, plugin and `settle` of each collection. It has one article.
+pub(super) const SHELVES: [(&str, &str, bool); 4] = [
+    ("shelf-a", "stock", false),
+    ("shelf-b", "stock", true),
+    ("shelf-c", "released-stock", false),
+    ("shelf-d", "released-stock", true),
+];
+const COMPONENTS: [(&str, &[u8]); 2] = [("stock", standard::STOCK.component), ("released-stock", RELEASED_STOCK)];
+
+pub(super) static PLUGINS: LazyLock<Arc<Plugins>> =
+    LazyLock::new(|| Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest()).expect("the runtime starts"))));
+
+pub(super) fn component(digest: &PluginDigest) -> Option<Bytes> {
+    COMPONENTS.into_iter().map(|(_, bytes)| Bytes::from_static(bytes)).find(|bytes| PluginDigest::of(bytes) == *digest)
+}
+
+/// The plugins of an edge.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EdgePlugins {
+    Stock,
+    None,
+}
+
+impl Resolvers for EdgePlugins {
+    fn resolver(&self, digest: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn Resolver>, String> {
+        match self {
+            Self::Stock => PLUGINS.get(digest, || component(&digest)).map_err(|error| error.to_string())?.resolver(),
+            Self::None => Err("does not run at this edge".to_owned()),
+        }
+    }
+
+    fn merge_policy(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn MergePolicy>, String> {
+        Err("is no merge policy".to_owned())
+    }
+}
+
+impl World {
+    /// Stores the components without a law check, which takes longer than a world lives. Then creates the articles.
+    pub(super) fn stock_up(&mut self) -> Result<(), String> {
+        for (name, component) in COMPONENTS {
+            let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
+            // The first world must find the same cache as later ones.
+            EdgePlugins::Stock.resolver(digest, &|| None)?;
+            self.ask_until_done("deploying a plugin", move |services| async move {
+                let chunk = Effect::PluginChunk { digest, chunk: 0, chunks: 1, bytes: Bytes::from_static(component) };
+                let record = Record::new(Format::OLDEST, Scn::ZERO, chunk).encode();
+                let version = PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false };
+                let name = name.parse().expect("it is a valid name");
+                let step = CatalogStep::ActivatePlugin { name, world: policy::World::Resolver, version };
+                services.node.shards()[0].raft.client_write(record).await.is_ok()
+                    && services.node.change_catalog(step).await.is_ok()
+            })?;
+        }
+        for (shelf, plugin, settle) in SHELVES {
+            self.ask_until_done("stocking up", move |services| async move {
+                let (at, text) = (address(shelf, 0), Vec::new());
+                let (name, policy) =
+                    (at.collection.clone(), format!("plugin:{plugin}").parse().expect("it is a policy"));
+                let step = CatalogStep::CreateCollection {
+                    name,
+                    policy,
+                    template: None,
+                    text,
+                    settle,
+                    inbox: None,
+                    local: false,
+                };
+                let first = Write::Patch(json!({ "remaining": FIRST_STOCK }));
+                services.node.change_catalog(step).await.is_ok()
+                    && services.documents.write(at, first.into()).await.is_ok()
+            })?;
+        }
+        Ok(())
+    }
+}

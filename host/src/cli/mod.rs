@@ -188,7 +188,7 @@ fn command_line() -> clap::Command {
     all = all.mut_subcommand("cluster", |command| {
         command.mut_subcommand("cert", |command| without_options(command, &of_requests))
     });
-    ["new", "build", "test", "try", "check"].into_iter().fold(all, |all, author| {
+    ["new", "build", "test", "try", "simulate", "check"].into_iter().fold(all, |all, author| {
         all.mut_subcommand("plugin", |command| {
             command.mut_subcommand(author, |command| without_options(command, &of_requests))
         })

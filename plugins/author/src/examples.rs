@@ -1,17 +1,29 @@
-//! Example files: conflicts or operations, with the expected result.
+//! Example files: documents, conflicts of fields or operations, with the expected result.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value, json};
 use skerry_guest::laws::{Decision, decision};
 use skerry_model::Writer;
-use skerry_model::policy::{self, ConflictSet, MergePolicy as _, OperationContext, PluginError, Resolver as _};
+use skerry_model::engine::json::merged;
+use skerry_model::policy::{
+    self, ConflictSet, DocumentConflict, FieldWrite, MergePolicy as _, OperationContext, PluginError, Resolver as _,
+    Side,
+};
 use skerry_runtime::{CompiledPlugin, CompiledPolicy, CompiledResolver, handed, model_conflicts};
 
-use crate::project;
+use crate::{Language, Project, javascript, project};
+
+/// The key of a document whose file names none.
+pub(crate) const KEY: &str = "example";
+/// The writers and times of sides whose file names none. `incoming` is the later one.
+const CURRENT: (&str, i64) = ("edge-1", 1_000);
+const INCOMING: (&str, i64) = ("edge-2", 2_000);
+
+type Document = Option<Map<String, Value>>;
 
 /// Why an example could not be run, or that its result is not the expected one.
 #[derive(Debug, thiserror::Error)]
@@ -42,14 +54,34 @@ struct Example {
     /// state.
     #[serde(default)]
     state: Option<String>,
-    #[serde(default)]
+    /// For a document resolver, like the next four fields: see [`DocumentConflict`].
+    key: Option<String>,
+    base: Document,
+    current: Option<ExampleSide>,
+    incoming: Option<ExampleSide>,
+    #[serde(default, deserialize_with = "present")]
+    merged: Option<Document>,
+    /// Null expects that a document resolver deletes the document.
+    #[serde(default, deserialize_with = "present")]
     expect: Option<Value>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExampleSide {
+    /// Required, so that a forgotten value is not taken as a delete.
+    #[serde(deserialize_with = "Option::deserialize")]
+    value: Document,
+    origin: Option<String>,
+    time: Option<i64>,
+    #[serde(default)]
+    fields: Vec<FieldWrite>,
 }
 
 /// The result of an example.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ExampleResult {
-    /// A resolver's decision with its notes, or the view of a merge policy's merged document.
+    /// A resolver's decision with its notes, or the merged document of a document resolver or a merge policy.
     pub result: Value,
     /// For a merge policy: the view at each replica before the replicas sync.
     #[serde(skip_serializing_if = "Map::is_empty")]
@@ -67,12 +99,17 @@ pub struct ExampleResult {
 /// # Errors
 /// [`Error`].
 pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Error> {
-    let text = project::read(path)?;
+    let (example, document) = read(path)?;
     let form = |reason: String| Error::Form { path: path.to_owned(), reason };
-    let example: Example = serde_json::from_slice(&text).map_err(|error| form(error.to_string()))?;
     let (fuel_before, began) = (plugin.calls().fuel(), Instant::now());
     let failed = |source| Error::Plugin { path: path.to_owned(), source };
     let (result, apart) = match plugin {
+        CompiledPlugin::Resolver(resolver) if let (Some(whole), Some(conflict)) = (resolver.documents(), &document) => {
+            (whole.merge(conflict).map_err(failed)?.into(), Map::new())
+        }
+        CompiledPlugin::Resolver(resolver) if resolver.documents().is_some() && example.conflicts.is_empty() => {
+            return Err(form("the file has no `current` and `incoming` for the document resolver to merge".to_owned()));
+        }
         CompiledPlugin::Resolver(_) if example.conflicts.is_empty() => {
             return Err(form("the file has no `conflicts` for the resolver to decide".to_owned()));
         }
@@ -102,12 +139,68 @@ pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Err
 /// # Errors
 /// [`Error`].
 pub fn conflicts(paths: &[PathBuf]) -> Result<Vec<ConflictSet>, Error> {
-    let read = |path: &PathBuf| {
-        let form = |error: serde_json::Error| Error::Form { path: path.clone(), reason: error.to_string() };
-        let example: Example = serde_json::from_slice(&project::read(path)?).map_err(form)?;
-        Ok(ConflictSet { conflicts: example.conflicts })
+    paths.iter().map(|path| Ok(ConflictSet { conflicts: read(path)?.0.conflicts })).collect()
+}
+
+/// The concurrent documents of example files, for the law check.
+///
+/// # Errors
+/// [`Error`].
+pub fn documents(paths: &[PathBuf]) -> Result<Vec<DocumentConflict>, Error> {
+    paths.iter().filter_map(|path| read(path).map(|(_, document)| document).transpose()).collect()
+}
+
+/// What a plugin in JavaScript writes to `console` for an example file. A component has no output, so Node runs the
+/// sources from which `plugin` was built. Empty for a plugin in Rust.
+///
+/// # Errors
+/// [`Error`].
+pub fn log(project: &Project, plugin: &CompiledPlugin, path: &Path) -> Result<String, Error> {
+    if project.language() != Language::JavaScript {
+        return Ok(String::new());
+    }
+    let (Example { conflicts, operations, state, .. }, document) = read(path)?;
+    let input = match plugin {
+        CompiledPlugin::Resolver(_) if document.is_some() => json!({ "document": document }),
+        CompiledPlugin::Resolver(resolver) => {
+            json!(model_conflicts(&handed(resolver.wants(), &ConflictSet { conflicts })))
+        }
+        CompiledPlugin::MergePolicy(_) => json!({ "operations": operations, "state": state }),
     };
-    paths.iter().map(read).collect()
+    Ok(javascript::log(project.folder(), &input)?)
+}
+
+/// Reads a file. If it is for a document resolver, also returns its conflict with the omitted parts filled in.
+fn read(path: &Path) -> Result<(Example, Option<DocumentConflict>), Error> {
+    let form = |reason: String| Error::Form { path: path.to_owned(), reason };
+    let text = project::read_text(path)?;
+    let mut example: Example = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
+    let side = |side: ExampleSide, (origin, time): (&str, i64)| Side {
+        value: side.value,
+        origin: side.origin.unwrap_or_else(|| origin.to_owned()),
+        time: side.time.unwrap_or(time),
+        fields: side.fields,
+    };
+    let (current, incoming) = match (example.current.take(), example.incoming.take()) {
+        (Some(current), Some(incoming)) => (side(current, CURRENT), side(incoming, INCOMING)),
+        (None, None) => {
+            // Other plugins cannot delete, so null expects nothing of them.
+            example.expect.take_if(|expected| expected.is_null());
+            return Ok((example, None));
+        }
+        _ => return Err(form("the file needs both `current` and `incoming`".to_owned())),
+    };
+    let (key, base) = (example.key.take().unwrap_or_else(|| KEY.to_owned()), example.base.take());
+    let merged = match example.merged.take() {
+        Some(given) => given,
+        None => merged(base.as_ref(), &current, &incoming).map_err(|error| form(error.to_string()))?,
+    };
+    Ok((example, Some(DocumentConflict { key, base, current, incoming, merged })))
+}
+
+/// Reads a field that is present as `Some`, even if it is null.
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 fn resolve(resolver: &CompiledResolver, example: &Example) -> Result<Result<Value, String>, PluginError> {
@@ -137,4 +230,45 @@ fn merge(policy: &CompiledPolicy, example: &Example) -> Result<(Value, Map<Strin
 
 fn microseconds(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use skerry_runtime::{Runtime, RuntimeProfile, standard};
+
+    use super::*;
+
+    fn file(content: &Value) -> tempfile::TempPath {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        std::fs::write(&path, format!("\u{feff}{content}")).unwrap();
+        path
+    }
+
+    #[test]
+    fn omitted_parts_of_a_conflict_are_filled_in() {
+        let mut example = json!({
+            "base": { "a": 0, "b": 0 },
+            "current": { "value": { "a": 1, "b": 1 } },
+            "incoming": { "value": { "a": 2, "b": 0 } },
+        });
+        let conflict = |example: &Value| read(&file(example)).unwrap().1.unwrap();
+        assert_eq!(json!(conflict(&example).merged), json!({ "a": 2, "b": 1 }));
+        example["current"]["time"] = json!(9_000);
+        assert_eq!(json!(conflict(&example).merged), json!({ "a": 1, "b": 1 }));
+        example["merged"] = Value::Null;
+        let whole = conflict(&example);
+        assert_eq!(whole.merged, None);
+        assert_eq!(conflict(&json!(whole)), whole);
+        example["current"] = json!({});
+        assert!(read(&file(&example)).unwrap_err().to_string().contains("missing field `value`"));
+    }
+
+    #[test]
+    fn an_expected_delete_is_checked() {
+        let stock = Runtime::new(RuntimeProfile::newest()).unwrap().compile(standard::STOCK.component).unwrap();
+        let sold = json!({ "value": { "remaining": 4 } });
+        let example = json!({ "base": { "remaining": 5 }, "current": sold, "incoming": sold, "expect": null });
+        let error = try_on(&stock, &file(&example)).unwrap_err().to_string();
+        assert!(error.ends_with(r#"expected null, got {"remaining":3}"#), "{error}");
+    }
 }

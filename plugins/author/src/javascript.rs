@@ -1,10 +1,12 @@
 //! Builds components from JavaScript, with jco and its QuickJS engine.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use skerry_toolchain::program::{execute, search_path};
+use serde_json::Value;
+use skerry_toolchain::program::{self, execute, search_path};
 
 use crate::project::{Error, PluginKind, read};
 
@@ -22,6 +24,7 @@ pub(crate) fn build(folder: &Path, kind: PluginKind) -> Result<Vec<u8>, Error> {
     }
     let (adapter, world) = match kind {
         PluginKind::Resolver => (".skerry/resolver.js", "resolver"),
+        PluginKind::DocumentResolver => (".skerry/document-resolver.js", "document-resolver"),
         PluginKind::MergePolicy => (".skerry/merge-policy.js", "merge-policy-with-delta"),
     };
     let built = folder.join("node_modules/.skerry-plugin.wasm");
@@ -40,4 +43,17 @@ pub(crate) fn build(folder: &Path, kind: PluginKind) -> Result<Vec<u8>, Error> {
 /// Runs the author's tests in Node.
 pub(crate) fn test(folder: &Path) -> Result<(), Error> {
     Ok(execute(Command::new("npm").args(["test", "--silent"]).current_dir(folder))?)
+}
+
+/// Repeats the calls of an example in Node, and returns what the plugin writes to `console`.
+pub(crate) fn log(folder: &Path, input: &Value) -> Result<String, Error> {
+    let mut node = Command::new("node");
+    node.arg(".skerry/log.js").current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let ended = node.spawn().and_then(|mut child| {
+        // If Node ends before it has read its input, it says why on stderr. That must not fail the example.
+        let _ = child.stdin.take().expect("stdin is piped").write_all(input.to_string().as_bytes());
+        child.wait_with_output()
+    });
+    let ended = ended.map_err(|source| program::Error::Run { program: "node".to_owned(), source })?;
+    Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
 }

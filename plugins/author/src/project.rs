@@ -1,10 +1,11 @@
 //! The folder of one plugin.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use include_dir::{Dir, DirEntry, include_dir};
 use skerry_model::PluginName;
 use skerry_toolchain::program::{self, execute};
@@ -31,7 +32,10 @@ pub enum Error {
         .0.display()
     )]
     NoPlugin(PathBuf),
-    #[error("{} names no kind of plugin: set `skerry.world` to resolver or merge-policy", .0.display())]
+    /// The folder has the manifest of some other project.
+    #[error("there is no plugin in {}: {reason}; skerry plugin new creates a plugin", folder.display())]
+    OtherProject { folder: PathBuf, reason: &'static str },
+    #[error("{} names no kind of plugin: set `skerry.world` to document-resolver, resolver or merge-policy", .0.display())]
     NoWorld(PathBuf),
     #[error("{} does not name a package", .0.display())]
     NoPackage(PathBuf),
@@ -60,6 +64,8 @@ pub enum PluginKind {
     Resolver,
     /// Defines a kind of document.
     MergePolicy,
+    /// Merges concurrent writes as whole documents.
+    DocumentResolver,
 }
 
 /// The folder of one plugin.
@@ -82,6 +88,8 @@ pub fn new(folder: &Path, name: &PluginName, language: Language, kind: PluginKin
         (Language::Rust, PluginKind::MergePolicy) => "rust-merge-policy",
         (Language::JavaScript, PluginKind::Resolver) => "js-resolver",
         (Language::JavaScript, PluginKind::MergePolicy) => "js-merge-policy",
+        (Language::Rust, PluginKind::DocumentResolver) => "rust-document-resolver",
+        (Language::JavaScript, PluginKind::DocumentResolver) => "js-document-resolver",
     };
     copy(template_folder(template), folder, Some(name))?;
     let project = Project { folder: folder.to_owned(), language };
@@ -93,17 +101,33 @@ impl Project {
     /// Finds the plugin in a folder.
     ///
     /// # Errors
-    /// [`Error::NoPlugin`].
+    /// [`Error::NoPlugin`] or [`Error::OtherProject`].
     pub fn open(folder: &Path) -> Result<Self, Error> {
         let canonical = folder.canonicalize().map_err(|source| Error::Read { path: folder.to_owned(), source })?;
-        let language = if canonical.join("Cargo.toml").is_file() {
-            Language::Rust
-        } else if canonical.join("package.json").is_file() {
-            Language::JavaScript
-        } else {
-            return Err(Error::NoPlugin(folder.to_owned()));
+        let manifest = |name| Some(canonical.join(name)).filter(|path| path.is_file()).map(|path| read_text(&path));
+        let other = |reason| Error::OtherProject { folder: folder.to_owned(), reason };
+        // The manifests are only searched, so that cargo and npm can report mistakes in their syntax.
+        let is_guest =
+            |text: &str| text.contains("cdylib") && (text.contains("skerry") || text.contains("wit-bindgen"));
+        let language = match (manifest("Cargo.toml").transpose()?, manifest("package.json").transpose()?) {
+            (Some(cargo), _) if is_guest(&cargo) => Language::Rust,
+            (_, Some(npm)) if npm.contains("\"skerry\"") && canonical.join("plugin.js").is_file() => {
+                Language::JavaScript
+            }
+            (Some(_), _) => return Err(other("its Cargo.toml describes no cdylib that depends on skerry-guest")),
+            (None, Some(_)) => return Err(other("it needs a plugin.js, and `skerry.world` in its package.json")),
+            (None, None) => return Err(Error::NoPlugin(folder.to_owned())),
         };
         Ok(Self { folder: canonical, language })
+    }
+
+    /// Finds the plugin in a folder or in one of its parents.
+    ///
+    /// # Errors
+    /// Why `folder` itself is no plugin.
+    pub fn around(folder: &Path) -> Result<Self, Error> {
+        let in_parent = || folder.ancestors().skip(1).find_map(|parent| Self::open(parent).ok());
+        Self::open(folder).or_else(|error| in_parent().ok_or(error))
     }
 
     #[must_use]
@@ -192,14 +216,19 @@ impl Project {
 
     fn write_sdk(&self) -> Result<(), Error> {
         let sdk = self.folder.join(SDK);
-        copy(&WIT, &sdk.join("plugins/wit"), None)?;
         match self.language {
-            Language::JavaScript => copy(template_folder("js-sdk"), &sdk, None),
+            Language::JavaScript => copy(template_folder("js-sdk"), &sdk, None)?,
             Language::Rust => {
+                // Like the standard plugins, a crate can take the SDK from another place.
+                let manifest = read_text(&self.folder.join("Cargo.toml"))?;
+                if manifest.contains("skerry-guest") && !manifest.contains(SDK) && !sdk.exists() {
+                    return Ok(());
+                }
                 copy(&GUEST_SDK, &sdk.join("guest-sdk/src"), None)?;
-                copy(template_folder("rust-sdk"), &sdk.join("guest-sdk"), None)
+                copy(template_folder("rust-sdk"), &sdk.join("guest-sdk"), None)?;
             }
         }
+        copy(&WIT, &sdk.join("plugins/wit"), None)
     }
 
     /// The name of the package that cargo builds.
@@ -222,6 +251,7 @@ impl Project {
         let package: serde_json::Value = serde_json::from_slice(&read(&manifest)?).unwrap_or_default();
         match package["skerry"]["world"].as_str() {
             Some("resolver") => Ok(PluginKind::Resolver),
+            Some("document-resolver") => Ok(PluginKind::DocumentResolver),
             Some("merge-policy") => Ok(PluginKind::MergePolicy),
             _ => Err(Error::NoWorld(manifest)),
         }
@@ -269,15 +299,24 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     fs::read(path).map_err(|source| Error::Read { path: path.to_owned(), source })
 }
 
+/// Reads UTF-8, or UTF-16 with a byte order mark, as Windows writes it.
+pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
+    let (bytes, mut text) = (read(path)?, String::new());
+    let mut decoder = DecodeReaderBytesBuilder::new().strip_bom(true).utf8_passthru(true).build(&bytes[..]);
+    decoder.read_to_string(&mut text).map_err(|source| Error::Read { path: path.to_owned(), source })?;
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::simulation::{self, Simulation};
 
     #[test]
     fn every_template_becomes_a_plugin_of_its_language() {
         let scratch = tempfile::tempdir().unwrap();
         for language in [Language::Rust, Language::JavaScript] {
-            for kind in [PluginKind::Resolver, PluginKind::MergePolicy] {
+            for kind in [PluginKind::Resolver, PluginKind::DocumentResolver, PluginKind::MergePolicy] {
                 let folder = scratch.path().join(format!("{language:?}-{kind:?}"));
                 let name = PluginName::new("my-stock").unwrap();
                 new(&folder, &name, language, kind).unwrap();
@@ -288,6 +327,7 @@ mod tests {
                 assert!(all.contains("my-stock") && !all.contains("{{"), "{all}");
                 assert!(folder.join(".skerry/plugins/wit/world.wit").is_file());
                 assert!(!project.example_files().unwrap().is_empty());
+                Simulation::read(&folder.join(simulation::FILE)).unwrap();
                 assert!(matches!(new(&folder, &name, language, kind), Err(Error::Exists(_))));
             }
         }

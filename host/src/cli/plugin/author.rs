@@ -8,13 +8,14 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 use skerry_api::cli::{Output, Table};
 use skerry_author::examples::{self, ExampleResult};
+use skerry_author::simulation::{self, Simulation, SimulationReport};
 use skerry_author::{Language, PluginKind, Project};
 use skerry_guest::laws::Effort;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::{PluginDigest, PluginName};
 use skerry_runtime::{CheckedPlugin, CompiledPlugin, LawChecker, Runtime, RuntimeProfile, Samples};
 
-use super::{Error, component, show};
+use super::{Error, component, show, simulate};
 use crate::limits::LAW_CASES_MIN;
 
 /// Time between two checks for changed files in `try --watch`.
@@ -22,6 +23,8 @@ const WATCH_PAUSE: Duration = Duration::from_millis(300);
 const LAWS_TIME_MAX: Duration = Duration::from_secs(300);
 /// Default number of cases of the law check.
 const CASES: u32 = 500;
+/// Rounds of the short simulation in `test`.
+const TEST_ROUNDS: u32 = 20;
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Lang {
@@ -33,7 +36,9 @@ enum Lang {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Made {
-    /// Decides what readers see after a conflict between concurrent writes
+    /// Merges concurrent writes as whole documents
+    DocumentResolver,
+    /// Decides the fields that several writers have changed concurrently
     Resolver,
     /// Defines a type of document by a function that merges two states
     MergePolicy,
@@ -63,6 +68,7 @@ impl New {
             Lang::Js => Language::JavaScript,
         };
         let kind = match self.kind {
+            Made::DocumentResolver => PluginKind::DocumentResolver,
             Made::Resolver => PluginKind::Resolver,
             Made::MergePolicy => PluginKind::MergePolicy,
         };
@@ -122,6 +128,8 @@ pub(in crate::cli) struct Test {
 #[derive(Serialize)]
 struct Tested {
     examples: usize,
+    /// `None` if the plugin has no simulation file.
+    simulation: Option<SimulationReport>,
     #[serde(flatten)]
     checked: CheckedPlugin,
 }
@@ -136,15 +144,32 @@ impl Test {
         let plugin = runtime()?.compile(&component)?;
         let files = project.example_files()?;
         for file in &files {
+            show_log(&project, &plugin, file, output)?;
             examples::try_on(&plugin, file)?;
         }
         output.note("checking the laws");
-        let samples = Samples { conflicts: examples::conflicts(&files)?, ..Samples::default() };
+        let samples = Samples {
+            conflicts: examples::conflicts(&files)?,
+            documents: examples::documents(&files)?,
+            ..Samples::default()
+        };
         let checked = LawChecker::new(&RuntimeProfile::newest())?.check(&component, &samples, effort(self.cases))?;
-        let tested = Tested { examples: files.len(), checked };
+        let file = self.folder.join(simulation::FILE);
+        let simulation = if file.exists() {
+            output.note(&format!("playing the edits of {}", simulation::FILE));
+            Some(Simulation::read(&file)?.run(&plugin, simulate::SEED, TEST_ROUNDS)?)
+        } else {
+            None
+        };
+        let tested = Tested { examples: files.len(), simulation, checked };
         let text = |tested: &Tested| {
             let mut table = checked_table(&tested.checked);
             table.row([&"examples", &format!("{} files give the expected result", tested.examples)]);
+            if let Some(report) = &tested.simulation {
+                simulate::add_rows(&mut table, report);
+            } else {
+                table.row([&"simulation", &simulate::HINT]);
+            }
             table.to_string()
         };
         Ok(output.show(&tested, text)?)
@@ -191,7 +216,7 @@ fn checked_table(checked: &CheckedPlugin) -> Table {
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct Try {
-    /// JSON file with conflicts for a resolver, or with operations for a merge policy
+    /// JSON file with documents or conflicts for a resolver, or with operations for a merge policy
     file: PathBuf,
     /// File with the component, or folder of the plugin, which is built first
     #[arg(long, default_value = ".")]
@@ -223,6 +248,9 @@ impl Try {
     fn once(&self, output: Output) -> Result<(), Error> {
         let component = component(&self.plugin)?;
         let plugin: CompiledPlugin = runtime()?.compile(&component)?;
+        if self.plugin.is_dir() {
+            show_log(&Project::open(&self.plugin)?, &plugin, &self.file, output)?;
+        }
         // The first call includes one-time setup, so the second one is measured.
         examples::try_on(&plugin, &self.file)?;
         let tried = examples::try_on(&plugin, &self.file)?;
@@ -239,6 +267,13 @@ impl Try {
     }
 }
 
+/// Prints what the plugin writes to `console` for an example.
+fn show_log(project: &Project, plugin: &CompiledPlugin, file: &Path, output: Output) -> Result<(), Error> {
+    let name = file.file_name().unwrap_or_default().display();
+    examples::log(project, plugin, file)?.lines().for_each(|line| output.warn(&format!("{name}: {line}")));
+    Ok(())
+}
+
 fn tried_text(tried: &ExampleResult) -> String {
     let mut text = String::new();
     let value = |value: &serde_json::Value| serde_json::to_string_pretty(value).expect("a value has a JSON form");
@@ -251,7 +286,7 @@ fn tried_text(tried: &ExampleResult) -> String {
     text
 }
 
-fn runtime() -> Result<Runtime, Error> {
+pub(super) fn runtime() -> Result<Runtime, Error> {
     Ok(Runtime::new(RuntimeProfile::newest())?)
 }
 

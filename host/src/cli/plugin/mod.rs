@@ -2,6 +2,7 @@
 
 mod author;
 mod show;
+mod simulate;
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use skerry_api::client;
 use skerry_author::Project;
 use skerry_model::PluginName;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
+use skerry_runtime::standard::{self, Bundled};
 
 use super::DEFAULT_URLS;
 use super::digest::{self, Digits};
@@ -25,12 +27,15 @@ pub(super) enum Plugin {
     /// Build the WebAssembly component of a plugin
     #[command(after_help = "Example:\n  skerry plugin build my-stock")]
     Build(author::Build),
-    /// Test a plugin: runs its own tests, then its examples and the law check on the component
+    /// Test a plugin: runs its own tests, then its examples, the law check and a short simulation on the component
     #[command(after_help = "Example:\n  skerry plugin test my-stock")]
     Test(author::Test),
     /// Run a plugin on the example in a file and print the result
     #[command(after_help = "Example:\n  skerry plugin try conflicts/two-sales.json --watch")]
     Try(author::Try),
+    /// Play your edits on several replicas with random syncs, and print the shortest history that breaks an invariant
+    #[command(after_help = "Example:\n  skerry plugin simulate --rounds 1000")]
+    Simulate(simulate::Simulate),
     /// Check a component without a cluster, as a deployment does: its exports and the laws
     #[command(after_help = "Example:\n  skerry plugin check my-stock.wasm")]
     Check(author::Check),
@@ -40,9 +45,9 @@ pub(super) enum Plugin {
         /// Name of the plugin
         #[arg(add = complete::plugins())]
         name: PluginName,
-        /// File with the component, or folder of the plugin, which is built first
-        #[arg(default_value = ".")]
-        from: PathBuf,
+        /// File with the component, or folder of the plugin, which is built first [default: the plugin in the current
+        /// folder, or else the standard plugin NAME]
+        from: Option<PathBuf>,
         /// Deploy nothing, only show which documents would change
         #[arg(long)]
         dry_run: bool,
@@ -84,6 +89,10 @@ pub(super) enum Error {
     #[error(transparent)]
     Example(#[from] skerry_author::examples::Error),
     #[error(transparent)]
+    Simulation(#[from] skerry_author::simulation::Error),
+    #[error("{reason}. To deploy a standard plugin, use its name: {}", standard::ALL.map(|plugin| plugin.name).join(", "))]
+    NothingToDeploy { reason: skerry_author::Error },
+    #[error(transparent)]
     Runtime(#[from] skerry_runtime::Error),
     #[error("the plugin cannot be deployed: {0}")]
     Unfit(#[from] skerry_runtime::Refused),
@@ -108,14 +117,15 @@ impl Plugin {
             Self::Build(build) => build.run(output),
             Self::Test(test) => test.run(output),
             Self::Try(tried) => tried.run(output),
+            Self::Simulate(simulate) => simulate.run(output),
             Self::Check(check) => check.run(output),
             Self::Deploy { name, from, dry_run: true } => {
-                let component = component(from)?;
+                let component = to_deploy(name, from.as_deref(), output)?;
                 let found = patiently("trying", client()?.try_deploy(name, component.into())).await?;
                 Ok(output.show(&found, show::dry_run)?)
             }
             Self::Deploy { name, from, dry_run: false } => {
-                let component = component(from)?;
+                let component = to_deploy(name, from.as_deref(), output)?;
                 let deployed = patiently("deploying", client()?.deploy(name, component.into())).await?;
                 Ok(output.show(&deployed, show::deployed)?)
             }
@@ -140,10 +150,36 @@ impl Plugin {
     }
 }
 
-/// Reads a component from a file, or builds the plugin in a folder.
+/// Without `from`, takes the plugin whose folder the user is in, or else the standard plugin `name`, and says which.
+fn to_deploy(name: &PluginName, from: Option<&Path>, output: Output) -> Result<Vec<u8>, Error> {
+    if let Some(from) = from {
+        return component(from);
+    }
+    let here = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("."));
+    match (Project::around(&here), bundled(Path::new(name.as_str()))) {
+        (Ok(project), _) => {
+            output.note(&format!("using the plugin in {}", project.folder().display()));
+            Ok(project.build()?)
+        }
+        (Err(_), Some(plugin)) => {
+            output.note(&format!("using the standard plugin {name}"));
+            Ok(plugin.component.to_vec())
+        }
+        (Err(reason), None) => Err(Error::NothingToDeploy { reason }),
+    }
+}
+
+/// Reads a component from a file, or builds the plugin in a folder. If neither exists, `from` can name a standard plugin.
 fn component(from: &Path) -> Result<Vec<u8>, Error> {
     if from.is_dir() {
         return Ok(Project::open(from)?.build()?);
     }
-    Ok(Source::File(from.to_owned()).read(PLUGIN_BYTES_MAX)?)
+    match bundled(from) {
+        Some(plugin) if !from.exists() => Ok(plugin.component.to_vec()),
+        _ => Ok(Source::File(from.to_owned()).read(PLUGIN_BYTES_MAX)?),
+    }
+}
+
+fn bundled(name: &Path) -> Option<Bundled> {
+    standard::ALL.into_iter().find(|plugin| name.as_os_str() == plugin.name)
 }

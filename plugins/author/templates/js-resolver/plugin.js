@@ -14,9 +14,7 @@ export function resolve(conflicts) {
   const notes = {};
   const choices = conflicts.map(({ path, ancestor, candidates }) => {
     if (ancestor === undefined) {
-      throw new Error(
-        `${path} has no one count to subtract sales from: several writers created it, or they met before unsettled (collection create --settle)`,
-      );
+      throw new Error(`${path} has no one count to subtract sales from: several writers created it`);
     }
     const before = count(path, ancestor);
     const sold = candidates.map(({ value }) => before - count(path, value));

@@ -6,7 +6,7 @@
  * @returns {never}
  */
 function refuse(what) {
-  throw new Error(`a plugin has no ${what}: equal arguments must give equal results`);
+  throw new TypeError(`a plugin has no ${what}: equal arguments must give equal results`);
 }
 
 Math.random = () => refuse('randomness');
@@ -17,6 +17,5 @@ globalThis.Date = new Proxy(Date, {
   construct: (date, args, by) => (args.length === 0 ? refuse('clock') : Reflect.construct(date, args, by)),
 });
 
-// `console` works in tests. In a component it does nothing.
-const levels = ['debug', 'error', 'info', 'log', 'trace', 'warn'];
-globalThis.console ??= /** @type {any} */ (Object.fromEntries(levels.map((level) => [level, () => {}])));
+// In a component, every function of `console` does nothing. log.js shows the output to the author.
+globalThis.console ??= /** @type {any} */ (new Proxy({}, { get: () => () => {} }));

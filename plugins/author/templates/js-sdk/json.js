@@ -66,5 +66,5 @@ function sorted(value) {
     }
   }
   const what = typeof value === 'object' ? (value.constructor?.name ?? 'class') : typeof value;
-  throw new Error(`${what === 'number' || what === 'undefined' ? value : `a ${what}`} is no JSON value`);
+  throw new TypeError(`${what === 'number' || what === 'undefined' ? value : `a ${what}`} is no JSON value`);
 }

@@ -48,7 +48,7 @@ function candidate({ value, origin, sequence, time }) {
 function resolution(decided) {
   const { choices, notes = {} } = decided ?? {};
   const isResolution = Array.isArray(choices) && !Array.isArray(notes);
-  if (!isResolution) throw new Error('`resolve` must return { choices: [], notes: {} }');
+  if (!isResolution) throw new TypeError('`resolve` must return { choices: [], notes: {} }');
   return {
     choices: choices.map(choice),
     notes: Object.entries(notes).map(([name, value]) => ({ name, value: toText(value) })),
@@ -67,5 +67,5 @@ function choice(chosen, at) {
     if (kind === 'value' && value !== undefined) return { tag: 'value', val: toText(value) };
     if (kind === 'remove' && value === true) return { tag: 'remove' };
   }
-  throw new Error(`choices[${at}] must be { candidate: 0 }, { value: … } or { remove: true }`);
+  throw new TypeError(`choices[${at}] must be { candidate: 0 }, { value: … } or { remove: true }`);
 }

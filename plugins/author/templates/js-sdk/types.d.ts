@@ -3,6 +3,44 @@
 /** A JSON value. Integers are between -(2^53 - 1) and 2^53 - 1. Arrays and objects nest at most 64 levels deep. */
 export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
 
+/** A whole JSON document, or null if it is deleted or missing. */
+export type Document = { [key: string]: any } | null;
+
+/** The exports of plugin.js for a document resolver, which merges concurrent writes as whole documents. */
+export interface DocumentResolver {
+  /**
+   * Returns the document with both sides, or null to delete it. Equal conflicts must give equal results. If you cannot
+   * decide, throw an Error with one sentence for the readers of the document. They then see the result of the built-in
+   * order (the latest time wins). A TypeError or a missing `return` counts as a failure of the plugin.
+   */
+  merge(conflict: DocumentConflict): Document;
+}
+
+/** Concurrent writes to one document. With more than two writes, the result of one call is `current` in the next. */
+export interface DocumentConflict {
+  /** The document's key. */
+  key: string;
+  /** The document that the writer of `incoming` saw. */
+  base: Document;
+  /** The result of the writes that were merged so far. */
+  current: Side;
+  /** The write to merge. It can be older than `current`. */
+  incoming: Side;
+  /** What the policy `lww` would make of the three. */
+  merged: Document;
+}
+
+/** One side of a conflict between documents. It can be the result of several writes. */
+export interface Side {
+  value: Document;
+  /** The writer of this side's latest write. */
+  origin: string;
+  /** The time of that write, in milliseconds since 1970. */
+  time: number;
+  /** The fields in which this side differs from the base, as JSON Pointers, each with its own writer and time. */
+  fields: { path: string; origin: string; time: number }[];
+}
+
 /** The exports of plugin.js for a resolver, which decides what readers see when concurrent writes conflict. */
 export interface Resolver {
   /** Which conflicts the resolver decides, and whether it needs ancestors. */
@@ -19,7 +57,7 @@ export interface Resolver {
 export interface Wants {
   /**
    * JSON Pointers (RFC 6901) of the fields that the resolver decides, each with everything below it; at most 64.
-   * Without `paths` it decides every field. The built-in order decides conflicts in other fields.
+   * `*` matches any one step. Without `paths` it decides every field. The built-in order decides the other fields.
    */
   paths?: string[];
   /** Whether conflicts should have their `ancestor`. */

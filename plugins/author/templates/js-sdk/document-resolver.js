@@ -1,0 +1,50 @@
+// Connects the exports of plugin.js to the world `document-resolver`, and converts between JSON text and documents.
+// Skerry writes this file again with each build, so your changes here would be lost.
+
+import './globals.js';
+import * as plugin from '../plugin.js';
+import { toText } from './json.js';
+import { sentence } from './sentence.js';
+
+/** @import { Document, DocumentResolver, Side } from './types.d.ts' */
+
+const { merge } = /** @type {DocumentResolver} */ (/** @type {unknown} */ (plugin));
+// This error appears when the component is built.
+if (typeof merge !== 'function') throw new Error('plugin.js must export the function `merge`');
+
+/** @param {any} handed */
+export function resolveDocument({ key, base, current, incoming, merged }) {
+  try {
+    const sides = { current: side(current), incoming: side(incoming) };
+    return answer(merge({ key, base: parsed(base), ...sides, merged: parsed(merged) }));
+  } catch (thrown) {
+    throw sentence(thrown);
+  }
+}
+
+/**
+ * @param {string | null | undefined} text
+ * @returns {Document}
+ */
+function parsed(text) {
+  return typeof text === 'string' ? JSON.parse(text) : null;
+}
+
+/**
+ * @param {any} handed
+ * @returns {Side}
+ */
+function side({ value, origin, time, fields }) {
+  return { value: parsed(value), origin, time, fields };
+}
+
+/**
+ * Only null deletes, so that a forgotten `return` loses no document.
+ * @param {unknown} result
+ */
+function answer(result) {
+  if (result === null) return undefined;
+  if (typeof result === 'object' && !Array.isArray(result)) return toText(result);
+  const found = result === undefined ? 'nothing' : `a ${Array.isArray(result) ? 'list' : typeof result}`;
+  throw new TypeError(`\`merge\` returned ${found}: return the document, or null to delete it`);
+}

@@ -40,11 +40,11 @@ fn unpacked(prefixes: &[&str]) -> Vec<TempDir> {
         }
         let folder = tempfile::tempdir().unwrap();
         if name.ends_with(".gz") {
-            tar(&["-x", "-z"], &entry.path(), folder.path());
+            tar(&["-x", "-m", "-z"], &entry.path(), folder.path());
         } else {
             let plain = tempfile::NamedTempFile::new().unwrap();
             zstd::stream::copy_decode(File::open(entry.path()).unwrap(), plain.as_file()).unwrap();
-            tar(&["-x"], plain.path(), folder.path());
+            tar(&["-x", "-m"], plain.path(), folder.path());
         }
         folders.push(folder);
     }

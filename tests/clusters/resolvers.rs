@@ -113,6 +113,18 @@ fn a_refusal_is_a_fallback_too() {
     );
     assert_eq!(read(&url, "items", "rope"), Some(json!({ "remaining": "many" })));
     assert_eq!(fallbacks(&cluster), 1.0);
+
+    // No field is in conflict here. The console must offer the shown document, which is none of the candidates.
+    concurrently(
+        &url,
+        &edge,
+        "tent",
+        &json!({ "remaining": 3 }),
+        [json!({ "remaining": 2 }), json!({ "oversold": "no" })],
+    );
+    assert_eq!(read(&url, "items", "tent"), Some(json!({ "remaining": 2, "oversold": "no" })));
+    let console = page(&format!("{url}/console/page?page=document&collection=items&key=tent")).unwrap();
+    assert!(console.contains("The whole document") && console.contains(r#"value="shown" checked"#), "{console}");
 }
 
 #[test]

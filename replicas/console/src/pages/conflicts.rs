@@ -106,7 +106,11 @@ impl Explanation<'_> {
             Policy::Json => (0..candidates.len()).rev().collect(),
             _ => latest_first(&open.conflict),
         };
-        let candidate = |&index: &usize| self.candidate(number, open, index, order[0]);
+        // Without its plugin, a document is merged field by field, and later writes change it. Then no candidate has won.
+        let is_shown =
+            |&first: &usize| self.open.fallback.is_none() || open.shown.as_ref() == Some(&candidates[first].value);
+        let winner = order.first().copied().filter(|first| !open.by_plugin && is_shown(first));
+        let candidate = |&index: &usize| self.candidate(number, open, index, winner);
         let (unfolded, folded) = order.split_at(order.len().min(CANDIDATES_UNFOLDED));
         html! {
             fieldset data-key=(path[..path.floor_char_boundary(INLINE_CHARS_MAX)]) {
@@ -129,7 +133,7 @@ impl Explanation<'_> {
                         summary { (count(folded.len(), "more value")) } @for index in folded { (candidate(index)) }
                     }
                 }
-                @if open.by_plugin {
+                @if winner.is_none() {
                     (self.hint(number, "A plugin counted both sales, with the same result on every node and edge."))
                     (self.decision(number, open))
                 }
@@ -147,20 +151,22 @@ impl Explanation<'_> {
         }
     }
 
-    /// `first` is the index of the candidate that the built-in order chooses.
-    fn candidate(&self, number: usize, open: &OpenConflict, index: usize, first: usize) -> Markup {
-        let (candidate, winner) = (&open.conflict.candidates[index], &open.conflict.candidates[first]);
-        let has_won = !open.by_plugin && index == first;
-        let reason = match self.policy {
-            _ if open.by_plugin => "The plugin took it into account.".to_owned(),
-            Policy::Json if has_won => "Comes last in the order of Automerge, which ignores clocks.".to_owned(),
-            Policy::Json => "Comes earlier in the order of Automerge.".to_owned(),
-            Policy::Plugin { .. } if has_won => "The latest write wins where the plugin does not decide.".to_owned(),
+    /// `winner` is the index of the candidate that the built-in order shows.
+    fn candidate(&self, number: usize, open: &OpenConflict, index: usize, winner: Option<usize>) -> Markup {
+        let (candidate, has_won) = (&open.conflict.candidates[index], winner == Some(index));
+        let reason = match (self.policy, winner.map(|winner| &open.conflict.candidates[winner])) {
+            (_, None) if open.by_plugin => "The plugin took it into account.".to_owned(),
+            (_, None) => "The plugin has not merged it.".to_owned(),
+            (Policy::Json, _) if has_won => "Comes last in the order of Automerge, which ignores clocks.".to_owned(),
+            (Policy::Json, _) => "Comes earlier in the order of Automerge.".to_owned(),
+            (Policy::Plugin { .. }, _) if has_won => {
+                "The latest write wins where the plugin does not decide.".to_owned()
+            }
             _ if has_won => "The latest write wins.".to_owned(),
-            _ if candidate.time == winner.time => {
+            (_, Some(winner)) if candidate.time == winner.time => {
                 "Written at the same time, but earlier in the order of Automerge.".to_owned()
             }
-            _ => format!("Written {} earlier.", duration(winner.time.abs_diff(candidate.time))),
+            (_, Some(winner)) => format!("Written {} earlier.", duration(winner.time.abs_diff(candidate.time))),
         };
         html! {
             label.choice.shown[has_won] data-key={ (candidate.origin) " " (candidate.sequence) " " (candidate.time) } {
@@ -189,7 +195,13 @@ impl Explanation<'_> {
                 (self.radio(number, "shown", true))
                 span class="value" { (shown.unwrap_or_else(|| values::optional(None))) }
                 span {
-                    strong { "Decision of the plugin" @if let Policy::Plugin { name, .. } = self.policy { " " (name) } }
+                    strong {
+                        @match self.policy {
+                            _ if !open.by_plugin => "The latest write to each field",
+                            Policy::Plugin { name, .. } => { "Decision of the plugin " (name) }
+                            _ => "Decision of the plugin",
+                        }
+                    }
                     small {
                         span class="badge good" { "shown" }
                         @if !self.open.notes.is_empty() && !open.conflict.path.is_empty() {

@@ -145,6 +145,7 @@ impl VersionList {
         match self.before(index) {
             _ if version.deleted => "Deleted".to_owned(),
             None if matches!(self.older, Older::Deleted) => "Oldest kept version".to_owned(),
+            Some(before) if before.deleted && version.conflicts > 0 => "Kept against a delete".to_owned(),
             None | Some(PastVersion { deleted: true, .. }) => "Created".to_owned(),
             Some(before) if before.conflicts < version.conflicts => {
                 format!("Opened {}", count(version.conflicts - before.conflicts, "conflict"))

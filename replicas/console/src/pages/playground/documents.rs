@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use skerry_api::bodies::{DocumentTrial, DocumentTrialResult, LastMerge};
 use skerry_model::document::pointer;
-use skerry_model::policy::DocumentConflict;
+use skerry_model::policy::{DocumentConflict, Side};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 
@@ -22,31 +22,23 @@ type Document = Option<Map<String, Value>>;
 /// The last input of a document's resolver as JSON. `None` if there is none, or if it is too large to edit.
 pub(super) fn last_merge(api: &Api, at: &Address) -> Result<Option<String>, Problem> {
     let LastMerge { document } = api.get(&(document_path(at) + "/last-merge"))?;
-    Ok(document.map(|conflict| text(&json!(conflict))).filter(|text| text.len() <= PLAYGROUND_BYTES_MAX))
+    Ok(document.as_ref().map(text).filter(|text| text.len() <= PLAYGROUND_BYTES_MAX))
 }
 
 pub(super) fn example() -> String {
-    let side = |remaining, origin, time| json!({ "value": { "remaining": remaining }, "origin": origin, "time": time });
-    text(&json!({
-        "key": "rope",
-        "base": { "remaining": 5 },
-        "current": side(4, "shop-1", 1_000),
-        "incoming": side(3, "shop-2", 2_000),
-        "merged": { "remaining": 3 },
-    }))
+    let stock = |remaining: u32| Some(Map::from_iter([("remaining".to_owned(), remaining.into())]));
+    let side = |remaining, origin: &str, time| Side {
+        value: stock(remaining),
+        origin: origin.to_owned(),
+        time,
+        fields: Vec::new(),
+    };
+    let (current, incoming) = (side(4, "shop-1", 1_000), side(3, "shop-2", 2_000));
+    text(&DocumentConflict { key: "rope".to_owned(), base: stock(5), current, incoming, merged: stock(3) })
 }
 
-/// JSON with one line for each document, so that all four can be compared without scrolling.
-fn text(conflict: &Value) -> String {
-    let part = |name: &str| match name {
-        "current" | "incoming" => {
-            let line = |field| Some(format!("    \"{field}\": {}", conflict[name].get(field)?));
-            let lines: Vec<_> = ["value", "origin", "time", "fields"].into_iter().filter_map(line).collect();
-            format!("  \"{name}\": {{\n{}\n  }}", lines.join(",\n"))
-        }
-        _ => format!("  \"{name}\": {}", conflict[name]),
-    };
-    format!("{{\n{}\n}}", ["key", "base", "current", "incoming", "merged"].map(part).join(",\n"))
+fn text(conflict: &DocumentConflict) -> String {
+    serde_json::to_string_pretty(conflict).expect("plain data serializes")
 }
 
 pub(super) fn legend() -> Markup {

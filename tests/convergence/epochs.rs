@@ -165,10 +165,7 @@ fn the_resolver_counts_late_sales() {
     };
     assert_eq!(after(35), (json!({"remaining": 31}), vec![]));
     assert_eq!(after(3), (json!({"remaining": 0, "oversold": 1}), vec![]));
-    // The first sale has made the note a field, so the resolver cannot report the second one.
-    let (document, stranded) = after(1);
-    assert_eq!(document, json!({"remaining": 0, "oversold": 2}));
-    assert!(stranded.len() == 1 && stranded[0].contains("its note oversold"), "{stranded:?}");
+    assert_eq!(after(1), (json!({"remaining": 0, "oversold": 3}), vec![]));
 }
 
 #[test]

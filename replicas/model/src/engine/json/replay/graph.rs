@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::annotation::{Annotation, WriteKind};
-use super::plan::{Link, Role};
+use super::plan::{ChangeSet, Link, Role};
 use crate::engine::json::marks::ChangeMark;
 use crate::engine::json::walk::milliseconds;
 use crate::engine::json::{GENESIS_ACTOR, REPLICA_ACTOR_BYTES};
@@ -119,15 +119,15 @@ pub(crate) struct Register {
     pub(crate) writes: Vec<RegisterWrite>,
     /// The changes of the writes that no operation replaces.
     tips: Vec<usize>,
-    hidden: Vec<Hidden>,
 }
 
-/// A `write` that the change `by` has deleted in favour of the write `kept`, without making an edit.
+/// Writes to a register that a change has deleted in favour of another value, without making an edit. The next write
+/// replaces them, although its operation does not name them.
 #[derive(Debug, Clone)]
 struct Hidden {
-    write: usize,
-    kept: usize,
-    by: usize,
+    writes: Vec<usize>,
+    /// That change and all that build on it.
+    known_to: ChangeSet,
 }
 
 #[derive(Debug, Clone)]
@@ -167,6 +167,7 @@ pub(crate) struct Graph {
     texts: BTreeSet<ObjId>,
     /// The registers with a settlement or a blind write. They can be contested although Automerge has one value.
     irregular: BTreeSet<usize>,
+    hidden: BTreeMap<usize, Vec<Hidden>>,
     pub(crate) memory_bytes: usize,
 }
 
@@ -238,6 +239,11 @@ impl Graph {
         if let Some(link) = self.document_link(&node, change.is_empty()) {
             node.depth += usize::from(link.role.is_edit());
             self.writes.insert(number, link);
+        }
+        for Hidden { known_to, .. } in self.hidden.values_mut().flatten() {
+            if node.parents.iter().any(|parent| known_to.contains(*parent)) {
+                known_to.grow_and_insert(number);
+            }
         }
         self.numbers.insert(node.hash, number);
         self.changes.push(node);
@@ -347,19 +353,18 @@ impl Graph {
             value.is_none() && self.changes[change].is_of_client() && self.registers[register].writes.len() > 1;
         if may_keep
             && let Some(kept) = visible(document, &container, &slot, self.changes[change].hash)
-            && let Some(&(_, kept)) = self.operations.get(&kept).filter(|(_, by)| *by != change)
+            && self.operations.get(&kept).is_some_and(|(_, by)| *by != change)
         {
-            self.registers[register].hidden.extend(replaced.into_iter().map(|write| Hidden {
-                write,
-                kept,
-                by: change,
-            }));
+            let hidden = Hidden { writes: replaced, known_to: ChangeSet::from_iter([change]) };
+            self.hidden.entry(register).or_default().push(hidden);
             self.irregular.insert(register);
             return None;
         }
-        let hidden = self.registers[register].hidden.iter().filter(|hidden| replaced.contains(&hidden.kept));
-        let hidden: Vec<_> = hidden.filter(|hidden| self.builds_on(&[change], hidden.by)).collect();
-        replaced.extend(hidden.into_iter().map(|hidden| hidden.write));
+        let is_next = |Hidden { known_to, .. }: &&Hidden| {
+            known_to.contains(change) && !replaced.is_empty() && !replaced.iter().any(|write| known_to.contains(*write))
+        };
+        let hidden: Vec<_> = self.hidden.get(&register).into_iter().flatten().filter(is_next).collect();
+        replaced.extend(hidden.into_iter().flat_map(|hidden| &hidden.writes));
         let writes = &mut self.registers[register].writes;
         replaced.extend(writes.pop_if(|write| write.link.change == change).into_iter().flat_map(|own| own.replaced));
         // Most registers have one write for ever.

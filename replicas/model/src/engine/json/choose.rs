@@ -46,7 +46,7 @@ pub(super) struct Decision {
     /// `None` if the document is deleted.
     pub(super) view: Option<View>,
     pub(super) fallback: Option<Fallback>,
-    /// The number of replayed steps that a checkpoint would save.
+    /// The number of blind writes or computed bases in the replay. A settlement saves later views this work.
     pub(super) blind: usize,
     /// Whether the resolver needs more than the candidates and one ancestor of each conflict.
     pub(super) needs_history: bool,
@@ -128,6 +128,7 @@ impl JsonDocument {
                 Some(decided)
             }
         };
+        decision.blind = decision.blind.max(history.budget.computed.get());
         if !matches!(decided, Some(Ok(()))) {
             decision.fallback = decided.and_then(Result::err).map(Undecided::into_fallback).transpose()?;
             decision.view = Some(to_view(decision.content(walked, &BTreeMap::new()))?);

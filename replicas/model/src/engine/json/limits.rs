@@ -92,7 +92,7 @@ pub(super) const CANDIDATE_BYTES_MAX: usize = HISTORY_BYTES_MAX;
 pub(super) const REPLAY_STEPS_MAX: usize = 20_000;
 /// Merges in a row whose results must be computed again, because their writers did not name them.
 pub(super) const REPLAY_DEPTH_MAX: usize = 64;
-/// Blind writes in a replay. With more, the core settles the conflict, so that later replays can start there.
+/// Blind writes or computed bases in a replay. With more, the core settles the conflict, so that later replays can start there.
 pub(super) const BLIND_STEPS_MAX: usize = 32;
 /// Whole documents that are listed as the candidates of a conflict.
 pub(super) const WHOLE_CANDIDATES_MAX: usize = 32;
@@ -100,6 +100,9 @@ pub(super) const WHOLE_CANDIDATES_MAX: usize = 32;
 pub(super) const ANNOTATED_DOCUMENT_BYTES_MAX: usize = 1 << 10;
 /// A document counts as contended for this many changes after concurrent ones.
 pub(super) const CONTENDED_WITHIN_CHANGES: usize = 32;
+/// Writes to a contended document under a resolver, after which it begins a new epoch. Each merge takes time for the whole
+/// history, so a sale would otherwise get slower and slower.
+pub(super) const CONTENDED_WRITES_MAX: usize = 512;
 
 const _: () = assert!(CHANGE_OPERATIONS_MAX >= DOCUMENT_BYTES_MAX + 2 * CHARACTERS_REMOVED_MAX);
 const _: () = assert!(COUNTER_GAP_MAX < COUNTER_MAX);

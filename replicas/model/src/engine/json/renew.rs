@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::ancestor::Ancestors;
 use super::bytes::{Corrections, SeenHeads};
 use super::choose::Detail;
-use super::limits::{CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, HISTORY_OPERATIONS_MAX};
+use super::limits::{CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, CONTENDED_WRITES_MAX, HISTORY_OPERATIONS_MAX};
 use super::marks::ChangeMark;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::WriteKind;
@@ -47,6 +47,8 @@ impl JsonDocument {
     /// of the document as JSON, `least` the size of a history that is never too long, both in bytes.
     pub fn is_overgrown(&mut self, content: usize, least: usize) -> bool {
         let bytes = self.history_bytes();
+        let is_contended = self.graph.last().is_some_and(|graph| graph.contended_writes() > CONTENDED_WRITES_MAX);
+        let least = if is_contended { 0 } else { least };
         // Each character of a Text is an operation, so a long text reaches that limit first.
         let is_long = bytes > least.saturating_add(HISTORY_GROWTH * content)
             || self.extent().operations > HISTORY_OPERATIONS_MAX / 2;

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::annotation::{Annotation, WriteKind};
 use super::plan::{ChangeSet, Link, Role};
+use crate::engine::json::limits::CONTENDED_WITHIN_CHANGES;
 use crate::engine::json::marks::ChangeMark;
 use crate::engine::json::walk::milliseconds;
 use crate::engine::json::{GENESIS_ACTOR, REPLICA_ACTOR_BYTES};
@@ -213,6 +214,22 @@ impl Graph {
 
     pub(crate) fn irregular(&self) -> impl Iterator<Item = &Register> {
         self.irregular.iter().map(|register| &self.registers[*register])
+    }
+
+    /// The number of edits under a resolver that were made soon after concurrent ones. 0 if Automerge clients write too,
+    /// since a new epoch makes them open another URL.
+    pub(crate) fn contended_writes(&self) -> usize {
+        let (mut count, mut until) = (0, 0);
+        for (number, node) in self.changes.iter().enumerate() {
+            if node.is_of_client() {
+                return 0;
+            }
+            if node.parents.len() > 1 {
+                until = number + CONTENDED_WITHIN_CHANGES;
+            }
+            count += usize::from(number < until && node.annotation.is_some() && node.kind() != WriteKind::Settlement);
+        }
+        count
     }
 
     fn add(&mut self, change: &Change, document: &Automerge) {

@@ -92,6 +92,8 @@ impl Undecided {
 pub(crate) struct Budget {
     steps: Cell<usize>,
     depth: Cell<usize>,
+    /// The number of bases that had to be computed.
+    pub(super) computed: Cell<usize>,
 }
 
 impl Budget {
@@ -110,6 +112,7 @@ impl Budget {
             let reason = format!("over {depth} merges in a row do not name their bases: upgrade the edges, and settle");
             return Err(Undecided::Limit(reason));
         }
+        self.computed.set(self.computed.get() + 1);
         self.depth.set(depth + 1);
         let base = base();
         self.depth.set(depth);

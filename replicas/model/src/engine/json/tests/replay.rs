@@ -391,3 +391,37 @@ fn the_core_bounds_the_replay_of_clients_without_settle() {
         assert_eq!(core.read_by(chooser), json!({"n": 880}));
     });
 }
+
+#[test]
+fn tills_of_an_earlier_release_reach_no_limit() {
+    with_both_kinds(|chooser| {
+        let [mut core, mut one, mut two] = replicas(json!({"n": 1_000}));
+        for _ in 0..limits::REPLAY_DEPTH_MAX + 6 {
+            for till in [&mut one, &mut two] {
+                till.pull(&core);
+                till.try_write(&till.sale(1, chooser), chooser).unwrap();
+            }
+            core.accept(&one, chooser, false);
+            core.accept(&two, chooser, false);
+        }
+        assert_eq!((core.read_by(chooser), core.view(chooser).fallback), (json!({"n": 860}), None));
+    });
+}
+
+/// Later releases must read these bytes in stored changes.
+#[test]
+fn an_annotation_has_golden_bytes() {
+    use super::super::replay::annotation::{Annotation, Difference, FieldBase, WriteKind};
+    let operation = automerge::ObjId::Id(7, ActorId::from([9]), 0);
+    let annotation = Annotation {
+        kind: WriteKind::Blind,
+        deletes: true,
+        fields: FieldBase::new(&operation, Some(Value::Null)).into_iter().collect(),
+        seen: Some(object(json!({"n": 1}))),
+        differences: vec![Difference { path: vec!["n".to_owned()], before: None, after: Some(json!(2)) }],
+        notes: vec!["o".to_owned()],
+    };
+    let golden = "a6616b65426c696e646178f5616681a2616f820741096162f66173a1616e01616481a2617081616e616102616e81616f";
+    assert_eq!(hex::encode(annotation.encode()), golden);
+    assert_eq!(ciborium::from_reader::<Annotation, _>(&hex::decode(golden).unwrap()[..]).unwrap(), annotation);
+}

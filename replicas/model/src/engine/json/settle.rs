@@ -184,6 +184,10 @@ impl Ending {
         let mut wanted = self.whole.clone().unwrap_or_else(|| seen.clone());
         for (at, value) in self.places.iter().rev().filter(|(at, _)| self.changes(decision, **at)) {
             set(&mut wanted, &document::steps(&decision.places[*at].conflict.path), value.clone());
+            // The notes belong to the decision that the person overrules.
+            for name in decision.notes.keys().filter(|_| decision.places[*at].by_plugin) {
+                set(&mut wanted, std::slice::from_ref(name), None);
+            }
         }
         Ok(Edit { content: decision.walked.settle(&|_| None).into(), seen, wanted })
     }

@@ -325,6 +325,19 @@ fn a_person_who_chooses_another_value_makes_an_edit() {
 }
 
 #[test]
+fn overruling_a_document_resolver_removes_its_notes() {
+    let resolver = OfDocuments(|_: &DocumentConflict| Ok(Some(object(json!({"n": 0, "oversold": 1})))));
+    let chooser = Chooser::Document(&resolver, "key");
+    let [mut one, mut two] = replicas(json!({"n": 1}));
+    one.sell(1, chooser);
+    two.sell(1, chooser);
+    one.pull(&two);
+    let conflicts = [("/n".to_owned(), Some(json!(5)).into())].into();
+    one.write_seen(&Write::Settle(Settlement { conflicts, ..Settlement::default() }), chooser);
+    assert_eq!(one.read_by(chooser), json!({"n": 5}));
+}
+
+#[test]
 fn a_resolver_decides_a_delete_against_an_edit() {
     let resolver = OfDocuments(delete_wins);
     let chooser = Chooser::Document(&resolver, "key");

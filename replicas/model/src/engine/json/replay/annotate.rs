@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::annotation::{Annotation, Difference, FieldBase, WriteKind};
 use super::fields::History;
 use super::graph::Graph;
-use super::three_way::{differing, lookup, same};
+use super::three_way::{are_aligned, differing, lookup, same, without_resized_lists};
 use crate::document;
 use crate::engine::json::bytes::Changes;
 use crate::engine::json::limits::{ANNOTATED_DOCUMENT_BYTES_MAX, CONTENDED_WITHIN_CHANGES};
@@ -17,7 +17,7 @@ use crate::engine::json::write::{ConflictEnd, Task, WriteMode};
 use crate::engine::json::{JsonDocument, JsonEngine, local};
 use crate::engine::rebase::{self, LateWrite};
 use crate::engine::{Basis, Delta, Error, Write, WriteContext};
-use crate::policy::Chooser;
+use crate::policy::{Chooser, Resolver};
 
 /// What a change contains besides the operations of its [`Task`].
 #[derive(Default)]
@@ -90,15 +90,6 @@ fn locate(transaction: &Transaction<'_>, path: &[String]) -> Option<(ObjId, Prop
     property(&container, last).map(|property| (container, property))
 }
 
-/// Whether all values are objects, or lists of one length, so that a step into them means the same in each.
-fn are_aligned(values: &[Option<&Value>]) -> bool {
-    values.windows(2).all(|pair| match pair {
-        [Some(Value::Object(_)), Some(Value::Object(_))] => true,
-        [Some(Value::Array(one)), Some(Value::Array(other))] => one.len() == other.len(),
-        _ => false,
-    })
-}
-
 /// A write as its writer saw it, beside Automerge's content in the built-in order.
 pub(crate) struct Edit {
     pub(crate) content: Value,
@@ -129,8 +120,13 @@ impl Edit {
     }
 
     /// The bases of the contested fields that the write changes or a patch names. Also the fields that must be written
-    /// as a whole, because Automerge has another value there than the writer saw.
-    fn contested(&self, walked: &Walked, patch: Option<&Value>) -> (Vec<FieldBase>, Vec<Rewrite>) {
+    /// as a whole: the resolver has decided them, or Automerge has another value there than the writer saw.
+    fn contested(
+        &self,
+        walked: &Walked,
+        patch: Option<&Value>,
+        resolver: Option<&dyn Resolver>,
+    ) -> (Vec<FieldBase>, Vec<Rewrite>) {
         let (mut bases, mut rewrites) = (Vec::new(), Vec::new());
         for site in &walked.places {
             let path = document::steps(&site.path);
@@ -140,7 +136,8 @@ impl Edit {
                 continue;
             }
             bases.extend(FieldBase::new(&site.operations[site.winner], seen.cloned()));
-            if !same(content, seen) && !same(seen, wanted) && self.has_path(&self.wanted, &path) {
+            let is_whole = !same(content, seen) || resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
+            if is_whole && !same(seen, wanted) && self.has_path(&self.wanted, &path) {
                 rewrites.extend(wanted.map(|value| Rewrite { path, value: value.clone(), late_base: None }));
             }
         }
@@ -185,17 +182,22 @@ impl JsonDocument {
             let extras = Extras { is_needed: annotation.is_some(), annotation, mark, ..Extras::default() };
             return self.commit_with(task, &extras, length, heads, context);
         }
+        let resolver = if let Some(Chooser::Resolver(resolver)) = basis.chooser { Some(resolver) } else { None };
         let patch = (task.kind == WriteMode::Patch).then(|| Value::Object(task.wanted.clone()));
         let wanted = if patch.is_some() { local::merged(task.seen, task.wanted)? } else { task.wanted.clone() };
-        let walked = self.walk_contested(heads, Some(&graph))?;
-        let content = walked.settle(&|_| None);
-        let edit = Edit { content: content.clone().into(), seen: task.seen.clone().into(), wanted: wanted.into() };
-        let (fields, rewrites) = edit.contested(&walked, patch.as_ref());
+        let Ok(walked) = self.walk_contested(heads, Some(&graph), resolver.is_some()) else {
+            // A merge has made the document too large to read, and this write may repair it.
+            return self.commit(task, length, heads, context);
+        };
+        let edit =
+            Edit { content: walked.settle(&|_| None).into(), seen: task.seen.clone().into(), wanted: wanted.into() };
+        let (fields, rewrites) = edit.contested(&walked, patch.as_ref(), resolver);
         let annotation = || Annotation { fields, ..edit.annotation(basis.kind(), self.is_contended(&graph)) };
         // The decision of a resolver for whole documents can differ from Automerge's content anywhere.
-        let decision = Task { kind: WriteMode::Replace, seen: &content, wanted: task.seen, ..*task };
+        let content = matches!(basis.chooser, Some(Chooser::Document(..)))
+            .then(|| without_resized_lists(edit.content.clone(), &edit.seen));
         let extras = Extras {
-            first: matches!(basis.chooser, Some(Chooser::Document(..))).then_some(decision),
+            first: content.as_ref().map(|content| Task::replacing(content, task.seen, task.text)),
             rewrites,
             annotation: basis.has_resolver().then(annotation),
             mark: None,
@@ -228,7 +230,7 @@ impl JsonDocument {
         let seen = context.seen.ok_or(Error::UnknownBase)?;
         let late = LateWrite { write, seen, writer: &context.author.origin, time_ms: context.time_ms };
         let engine = JsonEngine { empty: self.unwritten()? };
-        let walked = self.walk_contested(None, self.graph.of(&self.document).as_deref())?;
+        let walked = self.walk_contested(None, self.graph.of(&self.document).as_deref(), false)?;
         let content = walked.settle(&|_| None);
         let merged_with = |present: &Map<String, Value>| {
             rebase::decided(&late.merged_with(present, &engine, Chooser::Lww)?).map(Option::unwrap_or_default)
@@ -241,7 +243,7 @@ impl JsonDocument {
             Some(Rewrite { path: document::steps(&conflict.path), value, late_base: Some(conflict.ancestor) })
         });
         let annotation =
-            Annotation { fields: edit.contested(&walked, None).0, ..edit.annotation(WriteKind::Late, true) };
+            Annotation { fields: edit.contested(&walked, None, None).0, ..edit.annotation(WriteKind::Late, true) };
         let is_needed = !same(Some(&edit.seen), Some(&edit.wanted));
         let extras =
             Extras { rewrites: rewrites.collect(), annotation: Some(annotation), is_needed, ..Extras::default() };
@@ -250,10 +252,18 @@ impl JsonDocument {
         Ok(self.commit_with(&task, &extras, local::valid(&merged)?, None, context)?.map(Changes::encode))
     }
 
-    fn walk_contested(&self, heads: Option<&[ChangeHash]>, graph: Option<&Graph>) -> Result<Walked, Error> {
+    /// Reads the document for a write. With `settled`, objects that the core has settled count as contested. An edit
+    /// inside one of them is then the same write as it would be without `settle`.
+    fn walk_contested(
+        &self,
+        heads: Option<&[ChangeHash]>,
+        graph: Option<&Graph>,
+        settled: bool,
+    ) -> Result<Walked, Error> {
         let reader = self.reader(heads);
-        reader
-            .walk_with(Order::Lww, &graph.map(|graph| History::new(reader, graph).hiding_values()).unwrap_or_default())
+        let mut hiding = graph.map(|graph| History::new(reader, graph).hiding_values()).unwrap_or_default();
+        hiding.extend(graph.filter(|_| settled).into_iter().flat_map(Graph::settled_objects));
+        reader.walk_with(Order::Lww, &hiding)
     }
 
     /// Whether writes were concurrent lately, so that the next one will probably be replayed too.

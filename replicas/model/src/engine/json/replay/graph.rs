@@ -216,6 +216,14 @@ impl Graph {
         self.irregular.iter().map(|register| &self.registers[*register])
     }
 
+    /// The objects that automatic settlements have written.
+    pub(crate) fn settled_objects(&self) -> impl Iterator<Item = ObjId> {
+        let writes = self.irregular().flat_map(|register| &register.writes);
+        let objects = writes.filter(|write| write.value.as_ref().is_some_and(Found::is_object));
+        let settled = objects.filter(|write| self.changes[write.link.change].mark == ChangeMark::Settles);
+        settled.map(|write| write.operation.clone())
+    }
+
     /// The number of edits under a resolver that were made soon after concurrent ones. 0 if Automerge clients write too,
     /// since a new epoch makes them open another URL.
     pub(crate) fn contended_writes(&self) -> usize {

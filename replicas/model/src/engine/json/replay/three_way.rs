@@ -38,6 +38,15 @@ pub(crate) fn into_fields(document: Value) -> Option<Map<String, Value>> {
     if let Value::Object(fields) = document { Some(fields) } else { None }
 }
 
+/// Whether all values are objects, or lists of one length, so that a step into them means the same in each.
+pub(crate) fn are_aligned(values: &[Option<&Value>]) -> bool {
+    values.windows(2).all(|pair| match pair {
+        [Some(Value::Object(_)), Some(Value::Object(_))] => true,
+        [Some(Value::Array(one)), Some(Value::Array(other))] => one.len() == other.len(),
+        _ => false,
+    })
+}
+
 /// Decides whether two different objects or lists at a path are compared by their parts.
 pub(crate) type Descends<'a> = &'a dyn Fn(&[String], [Option<&Value>; 2]) -> bool;
 
@@ -89,23 +98,22 @@ pub fn merged(
     current: &Side,
     incoming: &Side,
 ) -> Result<Option<Map<String, Value>>, Error> {
-    merged_sides(&BTreeSet::new(), base.cloned().unwrap_or_default(), current, incoming)
+    merged_sides(&BTreeSet::new(), &base.cloned().unwrap_or_default().into(), [current, incoming], &|| None)
 }
 
 pub(crate) fn merged_sides(
     text: &BTreeSet<String>,
-    base: Map<String, Value>,
-    current: &Side,
-    incoming: &Side,
+    base: &Value,
+    [current, incoming]: [&Side; 2],
+    by_automerge: ByAutomerge<'_, '_>,
 ) -> Result<Option<Map<String, Value>>, Error> {
     let incoming_wins = |path: &[String]| {
         let path = document::pointer(path);
         written(incoming, &path) >= written(current, &path)
     };
-    let [base, current, incoming] =
-        [Some(base), current.value.clone(), incoming.value.clone()].map(|fields| fields.map(Value::Object));
-    let merge = ThreeWay { text, incoming_wins: &incoming_wins };
-    Ok(merge.at(&mut Vec::new(), [base.as_ref(), current.as_ref(), incoming.as_ref()])?.and_then(into_fields))
+    let [current, incoming] = [current, incoming].map(|side| side.value.clone().map(Value::Object));
+    let merge = ThreeWay { text, incoming_wins: &incoming_wins, by_automerge };
+    Ok(merge.at(&mut Vec::new(), [Some(base), current.as_ref(), incoming.as_ref()])?.and_then(into_fields))
 }
 
 /// The time and the writer of a side's latest write at or below a path.
@@ -115,14 +123,18 @@ fn written<'s>(side: &'s Side, path: &str) -> (i64, &'s str) {
     below.map(|field| (field.time, field.origin.as_str())).max().unwrap_or((side.time, &side.origin))
 }
 
-pub(crate) struct ThreeWay<'a> {
+/// Reads Automerge's content of the current side, of the incoming side, and of their merge.
+pub(crate) type ByAutomerge<'a, 'v> = &'a dyn Fn() -> Option<&'v [Value; 3]>;
+
+pub(crate) struct ThreeWay<'a, 'v> {
     /// JSON Pointers of the text fields.
     pub(crate) text: &'a BTreeSet<String>,
     /// Decides a field that both sides have written.
     pub(crate) incoming_wins: &'a dyn Fn(&[String]) -> bool,
+    pub(crate) by_automerge: ByAutomerge<'a, 'v>,
 }
 
-impl ThreeWay<'_> {
+impl ThreeWay<'_, '_> {
     /// Merges the base, the current and the incoming value.
     pub(crate) fn at(&self, path: &mut Vec<String>, values: [Option<&Value>; 3]) -> Result<Option<Value>, Error> {
         let [base, current, incoming] = values;
@@ -144,14 +156,40 @@ impl ThreeWay<'_> {
         }
         let (earlier, later) = if (self.incoming_wins)(path) { (current, incoming) } else { (incoming, current) };
         let is_sequence = all(Value::is_array) || (all(Value::is_string) && table::is_text_field(self.text, path));
-        match base {
-            Some(base) if is_sequence => merged_sequence(base, earlier, later),
-            _ => Ok(Some(later.clone())),
-        }
+        let Some(base) = base.filter(|_| is_sequence) else { return Ok(Some(later.clone())) };
+        // Automerge knows which items each writer has meant, unless a resolver has changed one of the sides.
+        let known = (self.by_automerge)().and_then(|contents| {
+            let [one, other, merged] = contents.each_ref().map(|content| lookup(content, path));
+            // If a side has replaced the whole list, Automerge shows only one of the two.
+            let has_both = !same(merged, one) && !same(merged, other);
+            merged.filter(|_| has_both && same(one, Some(current)) && same(other, Some(incoming)))
+        });
+        let by_content = merged_sequence(base, earlier, later)?;
+        Ok(known.filter(|known| !by_content.iter().any(|other| lacks_records(known, other))).cloned().or(by_content))
     }
 }
 
-/// Lets Automerge merge two edits of a list or a text.
+/// Automerge alone drops an item that one writer has removed while another one has changed something inside it.
+fn lacks_records(list: &Value, other: &Value) -> bool {
+    let records = |list: &Value| -> BTreeSet<_> {
+        let items = list.as_array().into_iter().flatten();
+        items.filter(|item| item.is_object() || item.is_array()).map(Value::to_string).collect()
+    };
+    !records(other).is_subset(&records(list))
+}
+
+/// The content from which a change writes a resolver's decision. Lists that get another length are left out, and so are
+/// written as a whole: several replicas may write the same decision, and each would insert the items.
+pub(crate) fn without_resized_lists(mut content: Value, decided: &Value) -> Map<String, Value> {
+    for path in differing([Some(&content), Some(decided)], &|_, values| are_aligned(&values)) {
+        if [&content, decided].iter().all(|document| lookup(document, &path).is_some_and(Value::is_array)) {
+            set(&mut content, &path, Some(Value::Null));
+        }
+    }
+    into_fields(content).unwrap_or_default()
+}
+
+/// Merges two versions of a list or a text by their differences to the base.
 fn merged_sequence(base: &Value, earlier: &Value, later: &Value) -> Result<Option<Value>, Error> {
     let document = |value: &Value| Map::from_iter([("v".to_owned(), value.clone())]);
     let engine = JsonEngine::new(JsonSettings { template: None, text: vec!["/v".to_owned()] })?;

@@ -1,17 +1,17 @@
 //! The replay of a whole document, for a [`DocumentResolver`].
 
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::{ChangeHash, ROOT};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::Undecided;
 use super::annotation::{Annotation, Difference};
 use super::fields::History;
 use super::graph::Slot;
-use super::plan::{Base, ChangeSet, Lineage, Link};
-use super::three_way::{ThreeWay, differing, into_fields, lookup, merged_sides, same, set};
+use super::plan::{Base, ChangeSet, Lineage, Link, Plan, ReplayStep};
+use super::three_way::{ByAutomerge, ThreeWay, differing, into_fields, lookup, merged_sides, same, set};
 use crate::document;
 use crate::engine::Error;
 use crate::engine::json::Settings;
@@ -31,7 +31,7 @@ pub(crate) struct Merged {
     pub(crate) departs: bool,
     /// Whether a delete has met an edit.
     pub(crate) has_delete: bool,
-    /// See [`Plan::blind`](super::plan::Plan::blind).
+    /// See [`Plan::blind`].
     pub(crate) blind: usize,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Whole<'a> {
         if let Some(last) = self.lineage.conclusive(scope) {
             return Ok(Merged { document: self.value(last)?, ..Merged::default() });
         }
-        let (plan, pasts) = (self.lineage.plan(scope), &self.history.pasts);
+        let (plan, pasts) = (self.plan(scope), &self.history.pasts);
         self.history.budget.spend(plan.steps.len())?;
         let document = plan.start.map(|start| self.value(start)).transpose()?.flatten();
         let mut merged = Merged { document, blind: plan.blind, ..Merged::default() };
@@ -95,7 +95,10 @@ impl<'a> Whole<'a> {
             } else if !same(base.as_ref(), incoming.as_ref()) && (incoming.is_some() || merged.document.is_some()) {
                 let current = self.side(base.as_ref(), merged.document.take(), &included, latest.unwrap_or(step.last));
                 let incoming = self.side(base.as_ref(), incoming, &past, step.last);
-                self.ask(&mut merged, base, current, incoming)?;
+                let by_automerge = LazyCell::new(|| self.contents(&included, step.last));
+                let lww = self.lww(base.as_ref(), [&current, &incoming], &|| by_automerge.as_ref())?;
+                let (key, base) = (self.key.to_owned(), base.and_then(into_fields));
+                self.ask(&mut merged, DocumentConflict { key, base, current, incoming, merged: lww })?;
             }
             included.union_with(&past);
             latest = latest.into_iter().chain([step.last]).max_by_key(|change| self.writer(*change).time);
@@ -103,14 +106,45 @@ impl<'a> Whole<'a> {
         Ok(merged)
     }
 
-    fn ask(&self, result: &mut Merged, base: Option<Value>, current: Side, incoming: Side) -> Result<(), Undecided> {
-        let base = base.and_then(into_fields);
-        let common = match &base {
-            Some(base) => base.clone(),
-            None => self.walk(self.settings.genesis.as_slice(), Order::Lww)?.settle(&|_| None),
-        };
-        let merged = merged_sides(&self.settings.text, common, &current, &incoming)?;
-        let conflict = DocumentConflict { key: self.key.to_owned(), base, current, incoming, merged };
+    /// Deletes come last, each as a step of its own. So a delete that loses does not take back the edits before it.
+    fn plan(&self, scope: &ChangeSet) -> Plan {
+        let (pasts, graph) = (&self.history.pasts, self.history.pasts.graph);
+        let deletes = |change: &usize| graph.changes[*change].deletes();
+        let (deleted, standing): (Vec<_>, Vec<_>) = self.lineage.candidates(scope).into_iter().partition(deletes);
+        let edits = Lineage::new(pasts, graph.writes.values().copied().filter(|link| !deletes(&link.change)));
+        let (mut scope, mut last, alive) = (scope.clone(), Vec::new(), pasts.of_all(&standing));
+        for delete in deleted {
+            if edits.latest_edits(&(&*pasts.of(delete) & &alive)).is_empty() {
+                // The others have created their document without knowing of the deleted one.
+                scope.difference_with(&pasts.of(delete));
+            } else {
+                last.push(ReplayStep { base: Base::Before(delete), last: delete });
+            }
+        }
+        let mut plan = edits.plan(&scope);
+        plan.steps.extend(last);
+        plan
+    }
+
+    /// Automerge's content for the two sides of a step, and for both together.
+    fn contents(&self, included: &ChangeSet, last: usize) -> Option<[Value; 3]> {
+        let pasts = &self.history.pasts;
+        let content = |heads: &[usize]| self.content(&pasts.graph.hashes(heads), Order::Lww).ok();
+        let heads = pasts.latest(included.clone());
+        Some([content(&heads)?, content(&[last])?, content(&[&heads[..], &[last]].concat())?])
+    }
+
+    fn lww(
+        &self,
+        base: Option<&Value>,
+        sides: [&Side; 2],
+        by_automerge: ByAutomerge<'_, '_>,
+    ) -> Result<Option<Map<String, Value>>, Error> {
+        let base = base.cloned().map_or_else(|| self.content(self.settings.genesis.as_slice(), Order::Lww), Ok)?;
+        merged_sides(&self.settings.text, &base, sides, by_automerge)
+    }
+
+    fn ask(&self, result: &mut Merged, conflict: DocumentConflict) -> Result<(), Undecided> {
         let decided = self.resolver.merge(&conflict).map_err(|error| Undecided::of(self.resolver.version(), error))?;
         result.document = decided.map(Value::Object);
         result.was_asked = true;
@@ -254,7 +288,7 @@ impl<'a> Whole<'a> {
         let first = std::iter::successors(Some(change), earlier).last().unwrap_or(change);
         let before = self.walk(&graph.hashes(&graph.changes[first].parents), Order::Lww)?;
         let (content, seen) = (Value::Object(before.settle(&|_| None)), self.base(Base::Before(first))?);
-        let merge = ThreeWay { text: &self.settings.text, incoming_wins: &|_| true };
+        let merge = ThreeWay { text: &self.settings.text, incoming_wins: &|_| true, by_automerge: &|| None };
         let value = merge.at(&mut Vec::new(), [Some(&content), seen.as_ref().or(Some(&content)), Some(&written)])?;
         let Some(mut value) = value else { return Ok(None) };
         // A write can end a conflict with the value that the built-in order has shown before.

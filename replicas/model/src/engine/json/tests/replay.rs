@@ -438,3 +438,103 @@ fn an_annotation_has_golden_bytes() {
     assert_eq!(hex::encode(annotation.encode()), golden);
     assert_eq!(ciborium::from_reader::<Annotation, _>(&hex::decode(golden).unwrap()[..]).unwrap(), annotation);
 }
+
+fn as_lww(conflict: &DocumentConflict) -> Merged {
+    if conflict.current.value.is_some() && conflict.incoming.value.is_some() {
+        add_up(conflict)
+    } else {
+        Ok(conflict.merged.clone())
+    }
+}
+
+#[test]
+fn a_delete_that_loses_keeps_the_sales_before_it() {
+    let chooser = Chooser::Document(&OfDocuments(as_lww), "key");
+    let [mut one, mut two, mut three] = replicas(json!({"n": 100}));
+    one.sell(1, chooser);
+    one.write_seen(&Write::Delete, chooser);
+    two.sell(2, chooser);
+    three.sell(4, chooser);
+    one.pull(&two);
+    assert_eq!(one.read_by(chooser), json!({"n": 97}));
+    three.pull(&two);
+    one.sell(8, chooser);
+    (0..3).for_each(|_| three.sell(10, chooser));
+    one.pull(&three);
+    assert_eq!(one.read_by(chooser), json!({"n": 55}));
+}
+
+#[test]
+fn a_deleted_document_is_not_merged_with_an_independent_one() {
+    let chooser = Chooser::Document(&OfDocuments(delete_wins), "key");
+    let [mut core] = replicas(json!({"old": 1}));
+    core.write_seen(&Write::Delete, chooser);
+    let mut other = Replica::new(&engine(JsonSettings::default()), "other");
+    other.put(json!({"new": 1}));
+    core.accept(&other, chooser, false);
+    assert_eq!(core.read_by(chooser), json!({"new": 1}));
+}
+
+#[test]
+fn lists_and_texts_that_the_resolver_leaves_alone_merge_as_under_lww() {
+    let chooser = Chooser::Document(&OfDocuments(add_up), "key");
+    for seed in seeds() {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut all = ["one", "two", "three"].map(|name| Replica::new(&templated(), name));
+        all[0].put(json!({"n": 0}));
+        let [first, others @ ..] = &mut all;
+        others.iter_mut().for_each(|other| assert!(other.pull(first)));
+        // The tokens that each replica has heard of, and whether they were removed.
+        let mut ledgers = vec![BTreeSet::<(String, bool)>::new(); 3];
+        for step in 0..40 {
+            let who = random.random_range(0..3_usize);
+            let other = (who + random.random_range(1..3)) % 3;
+            let [replica, source] = all.get_disjoint_mut([who, other]).unwrap();
+            let (mut document, token) = (replica.read_by(chooser), format!("t{step}"));
+            match (random.random_range(0..5), document["tags"].as_array_mut().unwrap()) {
+                (0 | 1, tags) => {
+                    tags.push(json!(token));
+                    document["body"] = json!(format!("{}{token} ", document["body"].as_str().unwrap()));
+                    ledgers[who].insert((token, false));
+                }
+                (2, tags) => ledgers[who].extend(tags.pop().map(|tag| (tag.as_str().unwrap().to_owned(), true))),
+                _ => {
+                    replica.accept(source, chooser, who == 0 && seed % 2 == 1);
+                    let received = ledgers[other].clone();
+                    ledgers[who].extend(received);
+                    document = replica.read_by(chooser);
+                }
+            }
+            replica.write_seen(&Write::Put(object(document.clone())), chooser);
+            assert_eq!(replica.read(), document, "seed {seed}, step {step}");
+            let mut tags: Vec<String> = serde_json::from_value(document["tags"].take()).unwrap();
+            tags.sort();
+            let kept = ledgers[who]
+                .iter()
+                .map(|(tag, _)| tag.clone())
+                .filter(|tag| !ledgers[who].contains(&(tag.clone(), true)));
+            assert_eq!(tags, kept.collect::<Vec<_>>(), "seed {seed}, step {step}");
+        }
+    }
+}
+
+#[test]
+fn an_edit_inside_a_settled_object_has_its_own_writer_and_time() {
+    let earliest = |set: &ConflictSet| {
+        let first = set.conflicts[0].candidates.iter().min_by_key(|candidate| candidate.time).unwrap();
+        Ok(Resolution { choices: vec![Choice::Value(first.value.clone())], notes: Vec::new() })
+    };
+    let resolver = Test { wants: Wants::default(), resolve: earliest };
+    let chooser = Chooser::Resolver(&resolver);
+    for settle in [false, true] {
+        let [mut ann, mut bo, mut cy, mut core] = replicas(json!({}));
+        for (replica, name) in [(&mut ann, "ann"), (&mut bo, "bo"), (&mut cy, "cy")] {
+            replica.write_seen(&Write::Patch(json!({"slot": {"by": name}})), chooser);
+        }
+        core.accept(&ann, chooser, settle);
+        core.accept(&bo, chooser, settle);
+        core.write_seen(&Write::Patch(json!({"slot": {"by": "di"}})), chooser);
+        core.accept(&cy, chooser, settle);
+        assert_eq!(core.read_by(chooser), json!({"slot": {"by": "cy"}}), "settle: {settle}");
+    }
+}

@@ -209,6 +209,9 @@ fn show(conflicts: &request::Conflicts) -> String {
         table.row([&"  shown", &"", &value(open.shown.as_ref())]);
         add(table.to_string());
     }
+    for (name, note) in &conflicts.notes {
+        add(format!("\nthe plugin adds {}: {note}", plain(name)));
+    }
     text
 }
 

@@ -22,6 +22,7 @@ pub trait DocumentResolver {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DocumentConflict {
     /// The document's key.
+    #[serde(default)]
     pub key: String,
     /// The document that the writer of `incoming` saw; `None` if it saw none.
     pub base: Option<Document>,
@@ -39,8 +40,10 @@ pub struct Side {
     /// The whole document; `None` if it is deleted.
     pub value: Option<Document>,
     /// The writer of this side's latest write: the name of a replica, or an Automerge client's actor in hexadecimal.
+    #[serde(default)]
     pub origin: String,
     /// The time of that write, in milliseconds since 1970. Both sides may have the same time.
+    #[serde(default)]
     pub time: i64,
     /// The fields in which this side differs from the base, ordered by path, at most 1,000. A list counts as one field.
     /// An object is listed by its fields.

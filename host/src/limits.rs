@@ -252,7 +252,7 @@ pub const AUDIT_INPUTS_MAX: usize = 16;
 pub const RECORDED_CALLS_MAX: usize = 4;
 /// How many cases the law check tries before a plugin is deployed, and how long it may take.
 pub const LAW_EFFORT: Effort = Effort { cases: 100, time: Duration::from_secs(20), cases_min: LAW_CASES_MIN };
-/// A plugin that completes fewer cases than this in that time is too slow to be checked.
+/// A plugin that completes fewer cases than this with the fuel of the check is too slow to be checked.
 pub const LAW_CASES_MIN: u32 = 20;
 /// Documents of the cluster from which the law check makes cases.
 pub const LAW_SAMPLES_MAX: usize = 64;

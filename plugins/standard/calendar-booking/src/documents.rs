@@ -54,7 +54,7 @@ fn merge_slot(name: &str, base: Option<&Value>, sides: [&Side; 2]) -> Option<Val
     let entries = |slot: Option<&Value>, side: &Side| {
         let Some(slot) = slot else { return Vec::new() };
         decided_entries(slot).unwrap_or_else(|| {
-            // A booking that somebody has picked from a contest keeps its time.
+            // A booking that somebody has picked from the contest in the base keeps its time.
             let picked = seen.iter().find(|entry| entry.booking == *slot).cloned();
             let (origin, time) = side.written(&pointer(name));
             vec![picked.unwrap_or_else(|| Entry { booking: slot.clone(), origin: origin.to_owned(), time })]
@@ -67,6 +67,9 @@ fn merge_slot(name: &str, base: Option<&Value>, sides: [&Side; 2]) -> Option<Val
         is_new || written.iter().all(is_in)
     };
     let decided = contest(written.iter().flatten().filter(stays).cloned().collect());
+    // If two people have ended a contest for different bookings, these compete again.
+    let is_booked = |entries: &Vec<Entry>| entries.iter().any(|entry| !entry.booking.is_null());
+    let decided = decided.or_else(|| contest(written.concat()).filter(|_| written.iter().all(is_booked)));
     match (current, incoming) {
         (Some(_), Some(_)) => Some(json!(decided)),
         // Against a removal there is no contest, so a plain booking stays plain.
@@ -135,6 +138,12 @@ mod tests {
         assert_eq!(merge(by("ann"), free(), free()), free());
         assert_eq!(merge(two.clone(), free(), by("bo")), free());
         assert_eq!(merge(two, by("bo"), three), ranked(&[("bo", 2), ("cy", 3)]));
+    }
+
+    #[test]
+    fn bookings_that_two_people_have_picked_compete_again() {
+        let contest = ranked(&[("bo", 1), ("ann", 2), ("cy", 3)]);
+        assert_eq!(merge(contest, by("ann"), by("bo")), ranked(&[("bo", 1), ("ann", 2)]));
     }
 
     #[test]

@@ -371,8 +371,7 @@ impl SyncService {
         loop {
             let reserved = self.answers.reserve(bytes).await?;
             let read = self.batches_aside(pull).await?;
-            let documents = read.0.iter().flat_map(|batch| &batch.documents);
-            let found = documents.map(message::Document::content_bytes).sum::<usize>();
+            let found = message::content_bytes(&read.0);
             if found <= bytes {
                 return Ok((Some(reserved), read));
             }
@@ -417,8 +416,7 @@ impl SyncService {
                 continue;
             }
             folds.extend(feed.into_folds().into_iter().map(|(place, fold)| (Arc::clone(shard), place, fold)));
-            let documents = batch.iter().flat_map(|batch| &batch.documents);
-            bytes += documents.map(message::Document::content_bytes).sum::<usize>();
+            bytes += message::content_bytes(&batch);
             batches.extend(batch);
             if bytes >= pull.bytes_target() {
                 break;

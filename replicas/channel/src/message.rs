@@ -514,6 +514,11 @@ pub struct Document {
     pub withheld: Option<String>,
 }
 
+/// The sum of [`Document::content_bytes`] over the batches of an answer.
+pub fn content_bytes<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> usize {
+    batches.into_iter().flat_map(|batch| &batch.documents).map(Document::content_bytes).sum()
+}
+
 impl Document {
     /// The size of deltas, saved document and view, in bytes.
     #[must_use]

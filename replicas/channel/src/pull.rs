@@ -34,7 +34,7 @@
 use serde::{Deserialize, Serialize};
 use skerry_model::{CollectionId, DocumentKey, ShardId, Timeline, VersionId};
 
-use crate::message::{Batch, Document, Pull, Pulled};
+use crate::message::{Batch, Pull, Pulled, content_bytes};
 use crate::subscription::Digest;
 
 /// How far an edge has come in one shard's feed. Valid for one timeline and one subscription.
@@ -96,9 +96,8 @@ pub fn cursors_after(pull: &Pull, pulled: &Pulled) -> Option<Vec<Cursor>> {
 /// Where the feeds of all shards ended when the core gave this answer. `None` if the answer may lack changes.
 #[must_use]
 pub fn feed_ends(pull: &Pull, pulled: &Pulled) -> Option<Vec<Cursor>> {
-    let documents = pulled.batches.iter().flat_map(|batch| &batch.documents);
     // Once an answer is full, the core does not read the remaining shards.
-    let is_full = documents.map(Document::content_bytes).sum::<usize>() >= pull.bytes_target();
+    let is_full = content_bytes(&pulled.batches) >= pull.bytes_target();
     let is_copying = pull.cursors.iter().any(|cursor| !matches!(cursor.position, Position::Feed { .. }));
     let has_more = pulled.batches.iter().any(|batch| batch.more);
     cursors_after(pull, pulled).filter(|_| !is_full && !is_copying && !has_more)

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    Answer, Catalog, Document, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome,
+    Answer, Catalog, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome, content_bytes,
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
@@ -326,8 +326,7 @@ impl Exchange {
         let began = Instant::now();
         match self.core.exchange(&Request::Pull(pull.clone()), waiting).await {
             Ok(Answer::Pulled(pulled)) => {
-                let documents = pulled.batches.iter().flat_map(|batch| &batch.documents);
-                let bytes = documents.map(Document::content_bytes).sum();
+                let bytes = content_bytes(&pulled.batches);
                 // If the core waited for news, the time says nothing about the connection.
                 if waiting.is_zero() {
                     self.line.down.went(pace, bytes, began.elapsed());

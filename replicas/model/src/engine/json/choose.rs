@@ -234,12 +234,12 @@ impl Decision {
     ) -> Result<(), Undecided> {
         let conflict = Conflict { path: String::new(), ancestor: None, candidates: Vec::new() };
         self.needs_history = true;
+        self.list_open(|_| true);
         let replayed = whole.replay(&history.scope).and_then(|merged| {
             let fields = merged.document.clone().and_then(into_fields);
             Ok((fields.map(|fields| resolved_view(fields, plugin)).transpose()?, merged))
         });
         if replayed.is_err() {
-            self.list_open(|_| true);
             let shown = Some(Value::Object(self.content(walked, &BTreeMap::new())));
             self.whole = self.open.is_empty().then(|| Open { conflict: conflict.clone(), shown, by_plugin: false });
         }
@@ -254,7 +254,6 @@ impl Decision {
             place.by_plugin = !same(shown, place.shown.as_ref()) || (merged.departs && agrees(place));
             place.shown = shown.cloned();
         }
-        self.list_open(|place| merged.was_asked && place.by_plugin);
         if merged.departs || merged.has_delete {
             let mut explained = self.content(walked, &BTreeMap::new());
             let added = document.as_object().into_iter().flatten().filter(|(name, _)| !explained.contains_key(*name));

@@ -22,6 +22,7 @@ use super::limits::{CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, CONTENDED_WRI
 use super::marks::ChangeMark;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::WriteKind;
+use super::replay::three_way::before_decision;
 use super::walk::{ConflictSite, Order, Reader};
 use super::write::{ConflictEnd, Task, put_anew};
 use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, REPLICA_ACTOR_BYTES, marks, table};
@@ -98,7 +99,9 @@ impl JsonDocument {
         if let Chooser::Document(..) = chooser {
             // The carried candidates are single fields, and no versions of the document that a resolver could merge.
             let (content, view) = (next.present(None), view.object()?);
-            let edit = Edit { content: content.clone().into(), seen: view.clone().into(), wanted: view.clone().into() };
+            let edit = Edit { content: content.into(), seen: view.clone().into(), wanted: view.clone().into() };
+            let content =
+                before_decision(edit.content.clone(), &edit.seen, &next.reader(None).walk(Order::Lww)?.places);
             let is_needed = next.graph_for(chooser).is_some();
             let annotation = is_needed.then(|| edit.annotation(WriteKind::Edit, false));
             let extras = Extras { annotation, is_needed, ..Extras::default() };

@@ -14,7 +14,7 @@ use super::limits::BLIND_STEPS_MAX;
 use super::marks::ChangeMark;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, FieldBase, WriteKind};
-use super::replay::three_way::{same, set, without_resized_lists};
+use super::replay::three_way::{before_decision, same, set};
 use super::write::{ConflictEnd, Task};
 use super::{JsonDocument, NOTHING, local};
 use crate::document::{self, View};
@@ -146,7 +146,9 @@ impl JsonDocument {
             return self.commit_with(&task, &extras, length, None, context);
         }
         let ended = |at| Some(ending.places.get(&at)?.clone().map_or(Choice::Remove, Choice::Value));
-        let content = without_resized_lists(decision.walked.settle(&ended).into(), &edit.wanted);
+        let sites = decision.walked.places.iter().enumerate();
+        let open = sites.filter(|(at, _)| ending.whole.is_none() && !ending.places.contains_key(at));
+        let content = before_decision(decision.walked.settle(&ended).into(), &edit.wanted, open.map(|(_, site)| site));
         let wanted = document::check(edit.wanted)?;
         let rest = Task::replacing(&content, &wanted, &settings.text);
         let extras = Extras { first: Some(task), is_needed: true, ..extras };

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::annotation::{Annotation, Difference, FieldBase, WriteKind};
 use super::fields::History;
 use super::graph::Graph;
-use super::three_way::{are_aligned, differing, lookup, same, without_resized_lists};
+use super::three_way::{are_aligned, before_decision, differing, lookup, same, share_path};
 use crate::document;
 use crate::engine::json::bytes::Changes;
 use crate::engine::json::limits::{ANNOTATED_DOCUMENT_BYTES_MAX, CONTENDED_WITHIN_CHANGES};
@@ -114,11 +114,6 @@ impl Edit {
         Annotation { kind, seen: whole.cloned(), differences, ..Annotation::default() }
     }
 
-    /// Whether a path in Automerge's content leads to the same field in another document.
-    fn has_path(&self, other: &Value, path: &[String]) -> bool {
-        (0..path.len()).all(|end| are_aligned(&[&self.content, other].map(|document| lookup(document, &path[..end]))))
-    }
-
     /// The bases of the contested fields that the write changes or a patch names. Also the fields that must be written
     /// as a whole: the resolver has decided them, or Automerge has another value there than the writer saw.
     fn contested(
@@ -132,12 +127,12 @@ impl Edit {
             let path = document::steps(&site.path);
             let [content, seen, wanted] = [&self.content, &self.seen, &self.wanted].map(|whole| lookup(whole, &path));
             let is_written = !same(seen, wanted) || patch.is_some_and(|patch| lookup(patch, &path).is_some());
-            if !is_written || !self.has_path(&self.seen, &path) {
+            if !is_written || !share_path([&self.content, &self.seen], &path) {
                 continue;
             }
             bases.extend(FieldBase::new(&site.operations[site.winner], seen.cloned()));
             let is_whole = !same(content, seen) || resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
-            if is_whole && !same(seen, wanted) && self.has_path(&self.wanted, &path) {
+            if is_whole && !same(seen, wanted) && share_path([&self.content, &self.wanted], &path) {
                 rewrites.extend(wanted.map(|value| Rewrite { path, value: value.clone(), late_base: None }));
             }
         }
@@ -195,7 +190,7 @@ impl JsonDocument {
         let annotation = || Annotation { fields, ..edit.annotation(basis.kind(), self.is_contended(&graph)) };
         // The decision of a resolver for whole documents can differ from Automerge's content anywhere.
         let content = matches!(basis.chooser, Some(Chooser::Document(..)))
-            .then(|| without_resized_lists(edit.content.clone(), &edit.seen));
+            .then(|| before_decision(edit.content.clone(), &edit.seen, &walked.places));
         let extras = Extras {
             first: content.as_ref().map(|content| Task::replacing(content, task.seen, task.text)),
             rewrites,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use crate::document;
+use crate::engine::json::walk::ConflictSite;
 use crate::engine::json::{JsonEngine, JsonSettings, table};
 use crate::engine::rebase::{self, LateWrite};
 use crate::engine::{Error, Write};
@@ -178,9 +179,24 @@ fn lacks_records(list: &Value, other: &Value) -> bool {
     !records(other).is_subset(&records(list))
 }
 
-/// The content from which a change writes a resolver's decision. Lists that get another length are left out, and so are
-/// written as a whole: several replicas may write the same decision, and each would insert the items.
-pub(crate) fn without_resized_lists(mut content: Value, decided: &Value) -> Map<String, Value> {
+/// Whether a path leads to the same field in two documents.
+pub(crate) fn share_path(documents: [&Value; 2], path: &[String]) -> bool {
+    (0..path.len()).all(|end| are_aligned(&documents.map(|document| lookup(document, &path[..end]))))
+}
+
+/// The content from which a change writes a resolver's decision. The conflicts that stay `open` count as written already.
+/// Lists that get another length are left out, and so are written as a whole: several replicas may write the same
+/// decision, and each would insert the items.
+pub(crate) fn before_decision<'a>(
+    mut content: Value,
+    decided: &Value,
+    open: impl IntoIterator<Item = &'a ConflictSite>,
+) -> Map<String, Value> {
+    for path in open.into_iter().map(|site| document::steps(&site.path)) {
+        if let Some(shown) = lookup(decided, &path).filter(|_| share_path([&content, decided], &path)) {
+            set(&mut content, &path, Some(shown.clone()));
+        }
+    }
     for path in differing([Some(&content), Some(decided)], &|_, values| are_aligned(&values)) {
         if [&content, decided].iter().all(|document| lookup(document, &path).is_some_and(Value::is_array)) {
             set(&mut content, &path, Some(Value::Null));

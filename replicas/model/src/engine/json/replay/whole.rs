@@ -26,7 +26,6 @@ use crate::policy::{Candidate, Conflict, DocumentConflict, DocumentResolver, Fie
 pub(crate) struct Merged {
     /// `None` if the document is deleted.
     pub(crate) document: Option<Value>,
-    pub(crate) was_asked: bool,
     /// Whether the resolver has decided anything else than `lww` would.
     pub(crate) departs: bool,
     /// Whether a delete has met an edit.
@@ -147,7 +146,6 @@ impl<'a> Whole<'a> {
     fn ask(&self, result: &mut Merged, conflict: DocumentConflict) -> Result<(), Undecided> {
         let decided = self.resolver.merge(&conflict).map_err(|error| Undecided::of(self.resolver.version(), error))?;
         result.document = decided.map(Value::Object);
-        result.was_asked = true;
         result.has_delete |= conflict.current.value.is_none() || conflict.incoming.value.is_none();
         result.departs |= !same(result.document.as_ref(), conflict.merged.map(Value::Object).as_ref());
         Ok(())

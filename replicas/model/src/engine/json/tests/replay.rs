@@ -538,3 +538,17 @@ fn an_edit_inside_a_settled_object_has_its_own_writer_and_time() {
         assert_eq!(core.read_by(chooser), json!({"slot": {"by": "cy"}}), "settle: {settle}");
     }
 }
+
+#[test]
+fn a_write_to_another_field_leaves_a_conflict_open() {
+    with_both_kinds(|chooser| {
+        let [mut one, mut two] = replicas(json!({"n": 100}));
+        one.sell(1, chooser);
+        two.sell(1, chooser);
+        one.pull(&two);
+        one.write_seen(&Write::Patch(json!({"name": "rope"})), chooser);
+        assert_eq!((one.read_by(chooser), one.view(chooser).conflicts), (json!({"n": 98, "name": "rope"}), 1));
+        one.sell(-1, chooser);
+        assert_eq!((one.read_by(chooser), one.view(chooser).conflicts), (json!({"n": 99, "name": "rope"}), 0));
+    });
+}

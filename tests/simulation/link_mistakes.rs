@@ -62,7 +62,12 @@ fn shared_documents_must_keep_their_tombstones() {
 
 #[test]
 fn only_the_home_may_settle() {
-    find_in(Scenario::Conflict, &[Mistake::AllSettle]);
+    find_in(Scenario::ConflictAwayFromHome, &[Mistake::AllSettle]);
+}
+
+#[test]
+fn a_conflict_between_clusters_is_settled_once() {
+    find_in(Scenario::Conflict, &[]);
 }
 
 #[test]

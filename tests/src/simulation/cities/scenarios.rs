@@ -47,6 +47,8 @@ pub enum Scenario {
     DeletedLongAgo,
     /// A conflict between two clusters is settled once.
     Conflict,
+    /// A conflict stays open until the home has it.
+    ConflictAwayFromHome,
 }
 
 impl Scenario {
@@ -72,6 +74,7 @@ impl Scenario {
                 Self::StrictAfterRestore => cities.strict_after_restore(),
                 Self::DeletedLongAgo => cities.deleted_long_ago(),
                 Self::Conflict => cities.conflict(),
+                Self::ConflictAwayFromHome => cities.conflict_away_from_home(),
             }?;
             cities.world.rest()?;
             cities.world.check_version_vectors()
@@ -183,6 +186,26 @@ impl Cities {
         }
         // One version is Berlin's write. The other one has Munich's write and the settlement.
         check(versions.len() == 2, &format!("Berlin has made {} versions", versions.len()))
+    }
+
+    fn conflict_away_from_home(&mut self) -> Result<(), String> {
+        let at = address(CHANGING, 0);
+        self.patch(MUNICH, &at, json!({ "left": "first" }))?;
+        self.at_rest(&at)?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.edges.write(at.clone(), Write::Patch(json!({ "left": "edge" })));
+        self.patch(MUNICH, &at, json!({ "left": "core" }))?;
+        self.world.pass(A_WHILE)?;
+        check(self.open_conflicts(&at) == Some(1), "Munich has settled a conflict")?;
+        self.lines.mend();
+        self.at_rest(&at)?;
+        check(self.open_conflicts(&at) == Some(0), "Berlin has not settled the conflict")
+    }
+
+    /// At the cluster in front.
+    fn open_conflicts(&self, at: &Address) -> Option<u32> {
+        let (_, mut shown) = self.world.shown_by_voters().pop()?;
+        shown.remove(&at.to_string())?.map(|(_, conflicts)| conflicts)
     }
 
     /// Waits until all replicas show the same, and returns a document. It is empty if it does not exist.

@@ -7,7 +7,7 @@ use skerry_api::client::Client;
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey};
 
-use crate::limits::{HISTORY_LIMIT_DEFAULT, HISTORY_LIMIT_MAX};
+use crate::api::limits::{HISTORY_LIMIT_DEFAULT, HISTORY_LIMIT_MAX};
 
 /// List the versions of a document, newest first
 #[derive(Debug, Clone, Args)]

@@ -29,7 +29,7 @@ use skerry_api::cli::{
 };
 use skerry_model::problem::Problem;
 
-use crate::limits::STOP_TIMEOUT;
+use crate::server::limits::STOP_TIMEOUT;
 
 /// The nodes that a command talks to without `--url`: the first one that answers. `skerry serve` listens on port 7400,
 /// and the nodes of `skerry dev` on the others.

@@ -16,16 +16,18 @@ use skerry_tls::CertificateFiles;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::encryption::{self, Key};
+use crate::cache::limits::{CACHE_BYTES, CACHE_BYTES_MIN};
 use crate::cache::{self, CacheOptions};
+use crate::documents::limits::{HISTORY, REJOIN_WINDOW};
 use crate::documents::sweep::Retention;
 use crate::env::tls::TlsFiles;
 use crate::evaluate::RenewalRule;
-use crate::limits::{
-    CACHE_BYTES, CACHE_BYTES_MIN, CLUSTER_SIZES, HISTORY, NODE_PORT_OFFSET, REJOIN_WINDOW, SHARDS_MAX,
-};
 use crate::node::Reads;
 use crate::plugins::audit::AuditOptions;
+use crate::server::limits::CLUSTER_SIZES;
+use crate::server::limits::NODE_PORT_OFFSET;
 use crate::server::{self, ServeOptions};
+use crate::shard::limits::SHARDS_MAX;
 use crate::shard::raft::NodeAddress;
 use crate::telemetry::logs;
 

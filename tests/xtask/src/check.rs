@@ -25,7 +25,8 @@ pub(crate) enum Error {
     #[error("files that need tidying:\n  {}", .0.join("\n  "))]
     Untidy(Vec<String>),
     #[error(
-        "these dependencies are compiled twice, because their features differ; see replicas/edge/Cargo.toml:\n  {}",
+        "these dependencies are compiled twice, because their features differ; see replicas/edge/Cargo.toml \
+         and tests/features:\n  {}",
         .0.join("\n  ")
     )]
     CompiledTwice(Vec<String>),
@@ -62,7 +63,7 @@ fn cargo(what: &'static str, arguments: &[&str], variable: Option<(&str, &str)>)
     if status.success() { Ok(()) } else { Err(Error::Failed { what }) }
 }
 
-/// Checks all files that git tracks: no marks of unfinished work, no file that is too long, and no import in host/src
+/// Checks all files that git tracks: no marks of unfinished work, no file that is too long, and no import in host/
 /// from a folder above.
 fn tidy() -> Result<(), Error> {
     let listed = Command::new("git")
@@ -77,7 +78,7 @@ fn tidy() -> Result<(), Error> {
                 untidy.push(format!("{name}:{}: {marker}", number + 1));
             }
         }
-        if let Some(file) = name.strip_prefix("host/src/") {
+        if let Some(file) = rooms::within_crate(name) {
             let upward = rooms::upward_imports(file, &text);
             untidy.extend(upward.into_iter().map(|(line, wrong)| format!("{name}:{line}: {wrong}")));
         }

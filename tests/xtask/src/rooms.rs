@@ -1,8 +1,8 @@
-//! Checks the imports between the folders of host/src. A folder may import only from folders below it (ARCHITECTURE.md,
-//! "Map").
+//! Checks the imports between the folders of the crates in host/. A folder may import only from folders below it
+//! (ARCHITECTURE.md, "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 21] = [
+const ROOMS: [&str; 22] = [
     "cli",
     "cache",
     "server",
@@ -11,25 +11,29 @@ const ROOMS: [&str; 21] = [
     "links",
     "sync",
     "plugins",
-    "membership",
     "access",
     "archive",
     "transactions",
     "documents",
+    "evaluator",
+    "membership",
     "lost_quorum",
     "node",
-    "evaluate",
     "consensus",
+    "env",
+    "evaluate",
+    "messages",
     "shard",
     "fusion",
-    "env",
-    "limits",
 ];
 
-/// This folder and all below it know nothing of HTTP.
-const NO_HTTP_FROM: &str = "node";
+/// The path of a file within its crate, if that is a crate of the host with several folders.
+pub(crate) fn within_crate(path: &str) -> Option<&str> {
+    let (package, file) = path.split_once("/src/")?;
+    (package.starts_with("host") && package != "host/fusion").then_some(file)
+}
 
-/// Finds the wrong imports in a file of `host/src`: those from a higher folder, or from one that is not in [`ROOMS`].
+/// Finds the wrong imports in a file of the host: those from a higher folder, or from one that is not in [`ROOMS`].
 /// Returns the line number and a message for each.
 pub(crate) fn upward_imports(file: &str, text: &str) -> Vec<(usize, String)> {
     let place = |room: &str| ROOMS.iter().position(|known| *known == room);
@@ -41,15 +45,12 @@ pub(crate) fn upward_imports(file: &str, text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
-        if code.contains("skerry_api") && place(NO_HTTP_FROM).is_some_and(|from| own >= from) {
-            found.push((number + 1, format!("{room} must not import skerry_api, the crate for HTTP")));
-        }
         for path in code.split("crate::").skip(1) {
             let named = path.split(|next: char| !next.is_alphanumeric() && next != '_').next().unwrap_or_default();
             let wrong = match place(named) {
                 Some(other) if other < own => format!("{room} must not import {named}, a folder above it"),
                 Some(_) => continue,
-                None => format!("import from one folder at a time; host/src has no folder {named:?}"),
+                None => format!("import from one folder at a time; the host has no folder {named:?}"),
             };
             found.push((number + 1, wrong));
         }
@@ -70,13 +71,12 @@ mod tests {
     fn imports_lead_downward() {
         check("node/steps.rs", "use crate::shard::catalog::Step;", false);
         check("node/steps.rs", "use crate::node::Node;", false);
-        check("node/steps.rs", "use skerry_api::routes;", true);
         check("documents/mod.rs", "use skerry_api::documents::Documents;", false);
         check("node/steps.rs", "use crate::documents::DocumentService;", true);
         check("node/steps.rs", "    let known = crate::api::known();", true);
         check("node/steps.rs", "/// See [`crate::api`].", false);
         check("node/steps.rs", "use crate::{api, shard};", true);
         check("attic/mod.rs", "", true);
-        check("limits.rs", "use crate::env::executor::Executor;", true);
+        check("shard/limits.rs", "use crate::env::executor::Executor;", true);
     }
 }

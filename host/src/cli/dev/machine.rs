@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::NODE_PORT_OFFSET;
+use crate::server::limits::NODE_PORT_OFFSET;
 use crate::server::{self, ServeOptions};
 
 /// How long the cluster may take to become ready, and each edge to receive the example data.

@@ -17,9 +17,9 @@ use skerry_model::request::{Address, Conditions, Consistency, WriteRequest};
 use skerry_runtime::standard;
 
 use super::machine::{Error, Machine, line, local, node_at, program, until, url};
-use crate::limits::NODE_PORT_OFFSET;
 use crate::server::ServeOptions;
 use crate::server::folder::core_folder;
+use crate::server::limits::NODE_PORT_OFFSET;
 use crate::shard::raft::NodeAddress;
 
 /// HTTP ports of the core nodes. Their node ports are 8401 to 8403.

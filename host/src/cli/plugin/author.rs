@@ -16,7 +16,7 @@ use skerry_model::{PluginDigest, PluginName};
 use skerry_runtime::{CheckedPlugin, CompiledPlugin, LawChecker, Runtime, RuntimeProfile, Samples};
 
 use super::{Error, component, show, simulate};
-use crate::limits::LAW_CASES_MIN;
+use crate::evaluator::limits::LAW_CASES_MIN;
 
 /// Time between two checks for changed files in `try --watch`.
 const WATCH_PAUSE: Duration = Duration::from_millis(300);

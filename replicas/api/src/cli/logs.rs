@@ -10,7 +10,12 @@ use super::output::plain;
 /// Starts logging. The environment variable named `variable` holds the filter, such as `info,skerry_host::node=debug`.
 /// Without a valid filter there, `default` applies. If the process logs already, nothing changes.
 pub fn begin(variable: &str, default: &str, json: bool) {
-    let chosen = std::env::var(variable).ok().and_then(|chosen| EnvFilter::try_new(filter(&chosen)).ok());
+    begin_with(std::env::var(variable).ok().as_deref(), default, json);
+}
+
+/// Like [`begin`], with the filter that the user has chosen.
+pub fn begin_with(chosen: Option<&str>, default: &str, json: bool) {
+    let chosen = chosen.and_then(|chosen| EnvFilter::try_new(filter(chosen)).ok());
     let filter = chosen.unwrap_or_else(|| EnvFilter::new(filter(default)));
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let logs = logs.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));

@@ -1,0 +1,212 @@
+//! Changes to the catalog. The leader of shard 0 logs each step first, then the leaders of the other shards log it. The
+//! command is answered when all shards have the step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{CatalogVersion, CollectionName};
+use skerry_store::{Direction, Limit};
+use tokio::time::timeout;
+
+use super::Node;
+use super::propose::Proposed;
+use super::refused::Refused;
+use super::shard::Shard;
+use crate::consensus::network::message::{Lane, Request, Response};
+use crate::evaluate::{json_engine, storage_problem};
+use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::format::Format;
+use crate::shard::keys::Unreadable;
+use crate::shard::keys::catalog as rows;
+use crate::shard::read;
+use crate::shard::record::Effect;
+
+/// How long to wait after an error before the steps are carried to the shard again.
+const CARRY_PAUSE: Duration = Duration::from_millis(200);
+/// Catalog steps that are read and carried to a shard at once.
+const CARRY_STEPS: usize = 64;
+
+impl Node {
+    /// Changes the catalog by one step and waits until all shards have it.
+    ///
+    /// # Errors
+    /// A problem that says why the step was refused, or that its outcome is unknown.
+    pub async fn change_catalog(&self, step: CatalogStep) -> Result<(), Problem> {
+        if step.needs_links_format() {
+            self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
+        }
+        let shard = self.catalog_shard();
+        let here = || self.step_here(shard, step.clone());
+        let request = || Request::Catalog(step.clone());
+        let answer = |response| match response {
+            Response::Catalog(version) => Some(*version),
+            _ => None,
+        };
+        let version = self.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
+        self.await_catalog(version).await
+    }
+
+    /// Waits until the cluster writes a format. A new cluster does so once all its nodes have met. `what` names the features
+    /// that need it, in the plural.
+    pub async fn await_format(&self, format: Format, what: &str) -> Result<(), Problem> {
+        let has_format = |shard: &Shard| shard.state.catalog().format >= format;
+        for shard in self.shards().iter().filter(|shard| !has_format(shard)) {
+            let mut progress = shard.state.watch();
+            if !matches!(timeout(READ_TIMEOUT, progress.wait_for(|_| has_format(shard))).await, Ok(Ok(_))) {
+                let detail = format!(
+                    "{what} work once all nodes have run this release at the same time: upgrade, start or remove the \
+                     other nodes"
+                );
+                return Err(Problem::unavailable(Outcome::NotProposed, detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// The catalog with every step that was answered before the call.
+    pub async fn newest_catalog(&self) -> Result<Arc<Catalog>, Problem> {
+        let shard = self.catalog_shard();
+        self.read_index(shard).await?;
+        Ok(shard.state.catalog())
+    }
+
+    /// Logs a step as the leader of shard 0, one step at a time.
+    pub async fn step_here(&self, shard: &Shard, step: CatalogStep) -> Result<CatalogVersion, Refused> {
+        // Some changes are allowed even if the disk is full, because they can end that: this node may have to be replaced, or
+        // its log may wait for an archive.
+        let helps =
+            matches!(step, CatalogStep::Members(_) | CatalogStep::SetArchive(None) | CatalogStep::SetWhenFull(_));
+        if !helps {
+            self.check_disk(shard)?;
+        }
+        let _turn = self.0.catalog_turn.acquire().await.expect("the semaphore is never closed");
+        for _ in 0..EVALUATIONS_MAX {
+            self.ensure_leads(shard).await?;
+            let catalog = shard.state.catalog();
+            check_template(&step)?;
+            check_component(shard, &step)?;
+            if !catalog.check(&step).map_err(Problem::from)? {
+                self.local_read_index(shard).await?;
+                return Ok(catalog.version);
+            }
+            let version = catalog.version.next();
+            let effect = Effect::Catalog { version, step: step.clone() };
+            if let Proposed::Installed(..) = self.propose(shard, effect).await? {
+                tracing::info!(%version, ?step, "the catalog changed");
+                return Ok(version);
+            }
+        }
+        Err(Problem::unavailable(Outcome::NotProposed, "the catalog changes too fast: try again").into())
+    }
+
+    /// Waits until this node's replicas of all shards have reached a catalog version. Then a quorum of each shard has
+    /// it.
+    pub async fn await_catalog(&self, version: CatalogVersion) -> Result<(), Problem> {
+        let all = self.shards().iter().map(|shard| async move {
+            let mut progress = shard.state.watch();
+            let reached = progress.wait_for(|progress| progress.catalog >= version).await.is_ok();
+            reached.then_some(())
+        });
+        let reached = timeout(PROPOSAL_TIMEOUT, futures::future::join_all(all)).await;
+        let detail = "the catalog has the change, but not every shard has it yet: check before you repeat it";
+        match reached {
+            Ok(shards) if shards.iter().all(Option::is_some) => Ok(()),
+            _ => Err(Problem::unavailable(Outcome::Unknown, detail)),
+        }
+    }
+
+    /// Carries the catalog's steps from shard 0 to another shard while this node leads the other shard. Runs until the
+    /// node stops.
+    pub async fn carry_catalog(self, shard: Arc<Shard>) {
+        let catalog = Arc::clone(self.catalog_shard());
+        let mut leads = shard.raft.server_metrics();
+        let mut steps = catalog.state.watch();
+        loop {
+            let behind = shard.state.progress().catalog < steps.borrow_and_update().catalog;
+            leads.borrow_and_update();
+            if behind && shard.raft.is_leader() {
+                if let Err(reason) = self.carry_steps(&shard, &catalog).await {
+                    tracing::debug!(shard = %shard.id, reason, "the catalog steps were not carried to the shard");
+                    tokio::time::sleep(CARRY_PAUSE).await;
+                }
+                continue;
+            }
+            let changed = tokio::select! {
+                biased;
+                changed = leads.changed() => changed.is_ok(),
+                changed = wait_for_catalog(&mut steps) => changed,
+            };
+            if !changed {
+                return;
+            }
+        }
+    }
+
+    async fn carry_steps(&self, shard: &Shard, catalog: &Shard) -> Result<(), String> {
+        let text = |refused: Refused| match refused {
+            Refused::NotLeader(_) => "this node does not lead the shard".to_owned(),
+            Refused::Problem(problem) => problem.detail,
+        };
+        self.ensure_leads(shard).await.map_err(text)?;
+        let from = shard.state.progress().catalog;
+        let found = catalog.state.store().scan(&rows::steps_after(from), Limit::rows(CARRY_STEPS), Direction::Forward);
+        let mut version = from;
+        for (_, row) in found.map_err(|error| error.to_string())? {
+            version = version.next();
+            let (_, step) = rows::decode_step(&row).map_err(|error: Unreadable| error.to_string())?;
+            self.propose(shard, Effect::Catalog { version, step }).await.map_err(text)?;
+        }
+        Ok(())
+    }
+}
+
+/// Waits until the catalog changes. Other records of shard 0 do not end the wait.
+async fn wait_for_catalog(steps: &mut tokio::sync::watch::Receiver<crate::consensus::state_machine::Progress>) -> bool {
+    let known = steps.borrow().catalog;
+    steps.wait_for(|progress| progress.catalog > known).await.is_ok()
+}
+
+/// Checks that the template and the text fields of a new collection fit each other.
+fn check_template(step: &CatalogStep) -> Result<(), Problem> {
+    match step {
+        CatalogStep::CreateCollection { policy, template, text, .. } if policy.merges() => {
+            json_engine(template.as_ref(), text)?;
+            Ok(())
+        }
+        CatalogStep::Links(LinkStep::Collection { settings, .. }) if settings.policy.merges() => {
+            json_engine(settings.template.as_ref(), &settings.text)?;
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a version that becomes active is still stored. Old versions are deleted once no collection names them.
+fn check_component(shard: &Shard, step: &CatalogStep) -> Result<(), Problem> {
+    let digests = match step {
+        CatalogStep::ActivatePlugin { version, .. } => vec![version.digest],
+        CatalogStep::RollBackPlugin { to, .. } => vec![*to],
+        CatalogStep::Links(step) => step.components(),
+        _ => return Ok(()),
+    };
+    for digest in digests {
+        if !read::has_plugin(&shard.state.store(), digest).map_err(|error| storage_problem(&error))? {
+            let detail = format!("version {digest} is no longer stored: deploy it again");
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+    }
+    Ok(())
+}
+
+/// Finds a collection by name. If it does not exist, the client gets a problem.
+pub fn known<'a>(catalog: &'a Catalog, name: &CollectionName) -> Result<&'a Collection, Problem> {
+    let missing = || {
+        let detail = format!("there is no collection {name}: create it with skerry collection create {name}");
+        Problem::new(ProblemKind::CollectionNotFound, detail)
+    };
+    catalog.collection(name).ok_or_else(missing)
+}

@@ -1,0 +1,111 @@
+//! `GET /v1/changes`: the change feed, as lines of JSON or as server-sent events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use futures::stream::{self, StreamExt, TryStreamExt};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use skerry_api::extract::Parameters;
+use skerry_api::openapi::OpenApi;
+use skerry_api::problem::ProblemResponse;
+use skerry_api::serve::Endless;
+use skerry_model::CollectionName;
+use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::api::limits::{EVENT_STREAMS_MAX, RESOLVED_SECONDS_MAX};
+use crate::documents::DocumentService;
+use crate::documents::changes::{Batch, Changes, Filter, Line};
+
+const EVENTS: &str = "text/event-stream";
+const LINES: &str = "application/x-ndjson";
+
+pub(super) fn routes(documents: DocumentService) -> Router {
+    let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
+    Router::new().route("/v1/changes", get(changes)).with_state((documents, streams))
+}
+
+pub(super) fn describe_routes(api: &mut OpenApi) {
+    let mut changes = api.get("/v1/changes", "Streams all changes of documents, then new ones as they happen");
+    changes.query::<ChangeParameters>().answers_as(200, LINES).answers_as(200, EVENTS);
+    changes.problems(&[ProblemKind::CollectionNotFound, ProblemKind::CursorGone]);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ChangeParameters {
+    since: Option<String>,
+    collection: Option<CollectionName>,
+    #[serde(default)]
+    prefix: String,
+    #[schemars(range(min = 1, max = RESOLVED_SECONDS_MAX))]
+    resolved: Option<u64>,
+}
+
+async fn changes(
+    State((documents, streams)): State<(DocumentService, Arc<Semaphore>)>,
+    Parameters(ChangeParameters { since, collection, prefix, resolved }): Parameters<ChangeParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ProblemResponse> {
+    let permit = streams.try_acquire_owned().map_err(|_| {
+        let detail = format!("{EVENT_STREAMS_MAX} change feeds are open at this node, the limit: ask another node");
+        Problem::new(ProblemKind::Overloaded, detail)
+    })?;
+    if let Some(seconds) = resolved.filter(|seconds| !(1..=RESOLVED_SECONDS_MAX).contains(seconds)) {
+        let detail = format!("resolved is {seconds}, it must be 1 to {RESOLVED_SECONDS_MAX} seconds");
+        return Err(Problem::new(ProblemKind::Malformed, detail).into());
+    }
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    // A browser that reconnects names the last event that it got.
+    let since = text("last-event-id").or(since.as_deref());
+    let feed = documents.changes(Filter { collection, prefix }, since, resolved.map(Duration::from_secs)).await?;
+    let batches = stream::try_unfold((feed, permit), next_lines);
+    if text(ACCEPT.as_str()).is_some_and(|accepted| accepted.contains(EVENTS)) {
+        let events = |Batch { lines, reserved }| {
+            stream::iter(lines).map(move |line| {
+                let _held_until_all_are_sent = &reserved;
+                event(&line)
+            })
+        };
+        return Ok((Extension(Endless), Sse::new(batches.map_ok(events).try_flatten())).into_response());
+    }
+    let body = batches.map_ok(|Batch { lines, reserved }| reserved.hold(ndjson(&lines)));
+    Ok((Extension(Endless), [(CONTENT_TYPE, LINES)], Body::from_stream(body)).into_response())
+}
+
+type Open = (Changes, OwnedSemaphorePermit);
+
+/// If the feed fails, the connection is cut. The client continues from its last cursor, and is told then if it must begin
+/// again.
+async fn next_lines((mut feed, permit): Open) -> Result<Option<(Batch, Open)>, Problem> {
+    let batch = feed.next().await.inspect_err(|problem| tracing::info!(%problem, "a change feed ended"))?;
+    Ok(Some((batch, (feed, permit))))
+}
+
+fn ndjson(lines: &[Line]) -> Vec<u8> {
+    let mut body = Vec::new();
+    for line in lines {
+        serde_json::to_writer(&mut body, line).expect("plain data serializes");
+        body.push(b'\n');
+    }
+    body
+}
+
+fn event(line: &Line) -> Result<Event, Problem> {
+    let event = match line {
+        Line::Change(_) => Event::default().event("change"),
+        Line::Position { cursor, .. } => Event::default().event("position").id(cursor),
+    };
+    let data = serde_json::to_string(line).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
+    Ok(event.data(data))
+}

@@ -1,0 +1,61 @@
+//! `/v1/collections/{c}/documents/{key}/history`.
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use skerry_api::bodies::History;
+use skerry_api::extract::{AtDocument, Parameters};
+use skerry_api::limits::PAGE_BYTES_MAX;
+use skerry_api::memory::ANSWERS;
+use skerry_api::openapi::OpenApi;
+use skerry_api::problem::ProblemResponse;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Moment;
+
+use crate::api::limits::{HISTORY_LIMIT_DEFAULT, HISTORY_LIMIT_MAX};
+use crate::documents::DocumentService;
+use crate::documents::history::HistoryRequest;
+
+pub(super) fn routes(documents: DocumentService) -> Router {
+    Router::new().route(PATH, get(show)).with_state(documents)
+}
+
+pub(super) fn describe_routes(api: &mut OpenApi) {
+    let mut show = api.get(PATH, "Lists the versions of a document, the newest first");
+    show.query::<HistoryParameters>().answers::<History>(200);
+    show.problems(&[ProblemKind::CollectionNotFound, ProblemKind::DocumentNotFound, ProblemKind::CursorGone]);
+    show.problems(&[ProblemKind::PastHorizon]);
+}
+
+const PATH: &str = "/v1/collections/{collection}/documents/{key}/history";
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct HistoryParameters {
+    #[serde(default)]
+    values: bool,
+    #[schemars(range(min = 1, max = HISTORY_LIMIT_MAX))]
+    limit: Option<usize>,
+    cursor: Option<String>,
+    as_of: Option<Moment>,
+}
+
+async fn show(
+    State(documents): State<DocumentService>,
+    AtDocument(at): AtDocument,
+    Parameters(HistoryParameters { values, limit, cursor, as_of }): Parameters<HistoryParameters>,
+) -> Result<Response, ProblemResponse> {
+    let limit = limit.unwrap_or(HISTORY_LIMIT_DEFAULT);
+    if !(1..=HISTORY_LIMIT_MAX).contains(&limit) {
+        let detail = format!("limit is {limit}, it must be 1 to {HISTORY_LIMIT_MAX}");
+        return Err(Problem::new(ProblemKind::Malformed, detail).into());
+    }
+    let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
+    let history = documents.history(at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
+    let body = serde_json::to_vec(&history).expect("plain data serializes");
+    Ok(([(CONTENT_TYPE, "application/json")], reserved.hold(body)).into_response())
+}

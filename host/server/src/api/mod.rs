@@ -1,0 +1,147 @@
+//! The HTTP routes of a core node. The document routes, which edges have as well, are in skerry-api.
+
+mod audit;
+mod automerge;
+mod backups;
+pub(crate) mod caches;
+mod changes;
+mod cluster;
+mod collections;
+mod conflicts;
+mod console;
+mod events;
+mod history;
+pub mod limits;
+mod links;
+mod metrics;
+mod openapi;
+mod plugins;
+mod replicas;
+mod rights;
+mod sync;
+mod tokens;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::middleware;
+use axum::routing::get;
+use skerry_api::access::Access;
+use skerry_api::guard::{Allowed, Guard, guard};
+use skerry_api::memory::Memory;
+use skerry_api::problem::ProblemResponse;
+use skerry_api::routes;
+use skerry_console::CoreOptions;
+use skerry_model::env::Random;
+use skerry_model::problem::{Outcome, Problem};
+
+use crate::access::AccessService;
+use crate::archive::{self, ArchiveService};
+use crate::documents::DocumentService;
+use crate::links::{LinkOptions, LinkService};
+use crate::membership::MembershipService;
+use crate::node::Node;
+use crate::plugins::PluginService;
+use crate::plugins::audit::AuditOptions;
+use crate::sync::SyncService;
+use crate::telemetry::metrics::Metrics;
+use crate::transactions::TransactionService;
+
+/// The services that the routes call. Cheap to clone.
+#[derive(Clone)]
+pub struct Services {
+    pub node: Node,
+    pub documents: DocumentService,
+    pub transactions: TransactionService,
+    pub plugins: PluginService,
+    pub membership: MembershipService,
+    pub archive: ArchiveService,
+    pub access: AccessService,
+    /// Serves edges and Automerge clients.
+    pub sync: SyncService,
+    pub links: LinkService,
+}
+
+impl Services {
+    pub(crate) fn new(
+        documents: DocumentService,
+        audit: AuditOptions,
+        archive: archive::Options,
+        links: LinkOptions,
+        answers: &'static Memory,
+        random: Arc<dyn Random>,
+    ) -> Self {
+        let node = documents.node().clone();
+        let plugins = PluginService::new(node.clone(), documents.clone(), audit);
+        let links = LinkService::new(documents.clone(), plugins.clone(), Arc::clone(&random), links);
+        Self {
+            plugins,
+            membership: MembershipService::new(node.clone()),
+            archive: ArchiveService::new(node.clone(), archive),
+            transactions: TransactionService::new(documents.clone(), Arc::clone(&random)),
+            access: AccessService::new(node.clone(), random),
+            sync: SyncService::new(node.clone(), documents.clone(), answers),
+            links,
+            documents,
+            node,
+        }
+    }
+}
+
+/// The routes of a node that is starting or has no cluster yet: `/healthz` works, all others answer that the node is
+/// not ready.
+pub fn waiting_router() -> Router {
+    let not_yet = || async {
+        let detail = "this node is still starting or waits to join a cluster: ask another node, or see this node's log";
+        ProblemResponse(Problem::unavailable(Outcome::NotProposed, detail))
+    };
+    Router::new().route("/healthz", get(healthy)).merge(automerge::waiting()).fallback(not_yet)
+}
+
+/// A time in milliseconds since 1970, as JSON bodies have it.
+fn milliseconds(since_1970: u64) -> i64 {
+    i64::try_from(since_1970).unwrap_or(i64::MAX)
+}
+
+async fn healthy() -> &'static str {
+    "ok\n"
+}
+
+/// All routes. `access` says whom the node trusts.
+pub fn router(
+    services: &Services,
+    metrics: &Metrics,
+    console: CoreOptions,
+    allowed: Allowed,
+    access: Access,
+) -> Router {
+    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links } =
+        services.clone();
+    let administration = Router::new()
+        .merge(collections::routes(node.clone(), documents.clone(), links.clone()))
+        .merge(plugins::routes(node.clone(), plugins.clone()))
+        .merge(cluster::routes(node.clone(), membership))
+        .merge(backups::routes(archive))
+        .merge(tokens::routes(tokens.clone()))
+        .merge(replicas::routes(services.clone()))
+        .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
+    let administration =
+        administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
+    let router = Router::new()
+        .merge(routes::of_core(documents.clone(), transactions, links))
+        .merge(links::routes(services.clone()))
+        .merge(history::routes(documents.clone()))
+        .merge(conflicts::routes(documents.clone()))
+        .merge(changes::routes(documents))
+        .merge(plugins::trials(plugins))
+        .merge(console::routes(services.clone()))
+        .merge(administration)
+        .merge(sync::routes(node.clone(), sync.clone(), metrics.clone()))
+        .merge(events::routes(node.clone()))
+        .merge(automerge::routes(node, sync, metrics.clone(), tokens))
+        .route("/healthz", get(healthy));
+    let router = metrics::observed(router, metrics.clone()).merge(metrics::routes(services.clone(), metrics.clone()));
+    let router = openapi::with_description(router, &access);
+    let router = console::with_pages(router, services.node.clone(), console, &access);
+    guard(routes::with_problem_fallbacks(router), Guard { allowed, access, rule: rights::needed })
+}

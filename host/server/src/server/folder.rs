@@ -1,0 +1,50 @@
+//! Opens the databases in a node's data folder, and moves a damaged state database aside.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use skerry_model::NodeId;
+use skerry_store::fjall::{FjallLog, FjallState};
+use skerry_store::limits::LOG_GARBAGE_BYTES_MIN;
+
+use super::start::StartError;
+
+/// Name of a core node's folder inside the data folder of `skerry dev`.
+pub fn core_folder(node: NodeId) -> String {
+    format!("core-{node}")
+}
+
+pub(super) fn open_log(path: &Path) -> Result<FjallLog, StartError> {
+    let log = FjallLog::open(path).map_err(|source| match source.is_damage() {
+        true => StartError::LogDamaged { source },
+        false => source.into(),
+    })?;
+    Ok(log.with_compaction(path, LOG_GARBAGE_BYTES_MIN))
+}
+
+/// Opens the state database. A damaged one is moved aside and replaced with an empty one, which is rebuilt from the log
+/// and from peers.
+pub(super) fn open_state(path: &Path) -> Result<FjallState, StartError> {
+    match FjallState::open(path) {
+        Err(error) if error.is_damage() => {
+            let aside = move_aside(path).map_err(|source| StartError::Aside { path: path.to_owned(), source })?;
+            let (from, to) = (path.display(), aside.display());
+            tracing::error!(%error, %from, %to, "the state database is damaged: it was moved aside and is rebuilt");
+            Ok(FjallState::open(&make_folder(path)?)?)
+        }
+        opened => Ok(opened?),
+    }
+}
+
+/// Renames a folder to the first free name of the form `state.damaged-1`, and returns the new path.
+fn move_aside(path: &Path) -> io::Result<PathBuf> {
+    let name = |number: u64| path.with_extension(format!("damaged-{number}"));
+    let free = (1..).map(name).find(|name| !name.exists()).expect("a folder holds fewer than 2^64 others");
+    std::fs::rename(path, &free)?;
+    Ok(free)
+}
+
+pub(super) fn make_folder(path: &Path) -> Result<PathBuf, StartError> {
+    skerry_store::folder::create(path).map_err(|source| StartError::Folder { path: path.to_owned(), source })?;
+    Ok(path.to_owned())
+}

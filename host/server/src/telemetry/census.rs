@@ -1,0 +1,116 @@
+//! Metrics for which many rows must be read: the open conflicts, and the size of the rows by which a shard recognises
+//! repeated changes. A node counts only while somebody asks for its metrics, and only in the shards that it leads. After
+//! each count it rests [`CENSUS_REST_FACTOR`] times as long, so the values of a large shard can be some minutes old.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use skerry_model::{CollectionId, ShardId};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::env::executor::compute_apart;
+use crate::node::Node;
+use crate::shard::keys::{head, reapplied, watermark};
+use crate::shard::read;
+use crate::telemetry::limits::{CENSUS_REST_FACTOR, CENSUS_STEP_ROWS};
+
+pub(crate) struct Census {
+    /// Held during a count and the rest after it.
+    turn: Arc<Semaphore>,
+    counted: Arc<Mutex<BTreeMap<ShardId, ShardCounts>>>,
+    conflicts: Family<[(&'static str, String); 2], Gauge>,
+    duplicate_bytes: Gauge,
+}
+
+#[derive(Default)]
+struct ShardCounts {
+    conflicts: BTreeMap<CollectionId, i64>,
+    duplicate_bytes: usize,
+}
+
+impl Census {
+    pub(super) fn new(registry: &mut Registry) -> Self {
+        let (conflicts, duplicate_bytes) = (Family::default(), Gauge::default());
+        registry.register("conflicts_open", "Open conflicts in the shards that this node leads", conflicts.clone());
+        let help = "Size of the rows that detect repeated changes of edges, in the shards that this node leads";
+        registry.register("duplicate_detection_bytes", help, duplicate_bytes.clone());
+        Self { turn: Arc::new(Semaphore::new(1)), counted: Arc::default(), conflicts, duplicate_bytes }
+    }
+
+    /// Begins a new count in the background, unless the last one or its rest is not over.
+    pub(crate) fn refresh(&self, node: &Node) {
+        let Ok(turn) = Arc::clone(&self.turn).try_acquire_owned() else { return };
+        let (node, counted) = (node.clone(), Arc::clone(&self.counted));
+        tokio::spawn(async move {
+            let (began, mut all) = (Instant::now(), BTreeMap::new());
+            for shard in node.shards().iter().filter(|shard| shard.raft.is_leader()) {
+                let (rows, ending) = (shard.state.store(), node.ending().clone());
+                match compute_apart(node.readers(), move || count(&rows, &|| ending.is_cancelled())).await {
+                    Some(Ok(counts)) => drop(all.insert(shard.id, counts)),
+                    Some(Err(error)) => tracing::warn!(shard = %shard.id, %error, "cannot count the rows for metrics"),
+                    // The executor has logged the panic.
+                    None => {}
+                }
+            }
+            *counted.lock() = all;
+            // The node must be able to close its databases during the rest.
+            drop(node);
+            sleep(began.elapsed() * CENSUS_REST_FACTOR).await;
+            drop(turn);
+        });
+    }
+
+    /// Sets the gauges to the result of the last count.
+    pub(super) fn show(&self, node: &Node) {
+        self.conflicts.clear();
+        self.duplicate_bytes.set(0);
+        for (shard, counts) in &*self.counted.lock() {
+            let Some(shard) = node.shard(*shard).filter(|shard| shard.raft.is_leader()) else { continue };
+            self.duplicate_bytes.inc_by(i64::try_from(counts.duplicate_bytes).unwrap_or(i64::MAX));
+            let catalog = shard.state.catalog();
+            for (id, open) in &counts.conflicts {
+                let Some((name, collection)) = catalog.collection_by_id(*id) else { continue };
+                let labels = [("collection", name.to_string()), ("policy", collection.policy.to_string())];
+                self.conflicts.get_or_create(&labels).inc_by(*open);
+            }
+        }
+    }
+}
+
+/// Counts until all rows are read or the node is stopping.
+fn count(rows: &dyn OrderedStore, is_stopping: &dyn Fn() -> bool) -> Result<ShardCounts, read::Error> {
+    let mut counts = ShardCounts::default();
+    for_each_row(rows, head::all(), is_stopping, |key, value| {
+        let ((collection, _), head) = (head::decode_key(key)?, head::decode(value)?);
+        *counts.conflicts.entry(collection).or_default() += i64::from(head.conflicts);
+        Ok(())
+    })?;
+    for range in [watermark::all(), reapplied::all()] {
+        for_each_row(rows, range, is_stopping, |key, value| {
+            counts.duplicate_bytes += key.len() + value.len();
+            Ok(())
+        })?;
+    }
+    Ok(counts)
+}
+
+fn for_each_row(
+    rows: &dyn OrderedStore,
+    mut range: KeyRange,
+    is_stopping: &dyn Fn() -> bool,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), read::Error>,
+) -> Result<(), read::Error> {
+    while !is_stopping() {
+        let page = rows.scan(&range, Limit::rows(CENSUS_STEP_ROWS), Direction::Forward)?;
+        page.iter().try_for_each(|(key, value)| visit(key, value))?;
+        let Some((last, _)) = page.last() else { break };
+        range = range.behind(last.clone(), Direction::Forward);
+    }
+    Ok(())
+}

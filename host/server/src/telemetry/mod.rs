@@ -1,0 +1,6 @@
+mod census;
+pub mod limits;
+mod links;
+pub mod logs;
+pub mod metrics;
+pub(crate) mod transactions;

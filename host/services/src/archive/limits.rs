@@ -1,0 +1,54 @@
+//! Limits of the archive and of restores.
+
+use std::time::Duration;
+
+use crate::consensus::limits::NODE_BULK_SILENCE_MAX;
+use crate::evaluate::limits::RECORD_BYTES_MAX;
+
+/// Bytes of log entries in one segment of the archive, before compression. The last entry may exceed the limit.
+pub const SEGMENT_BYTES: usize = 16 << 20;
+/// Bytes to which a segment can be decompressed.
+pub const SEGMENT_CONTENT_BYTES_MAX: usize = 2 * SEGMENT_BYTES + RECORD_BYTES_MAX;
+/// How long a write waits at most until a smaller segment with it is archived.
+pub const ARCHIVE_EVERY: Duration = Duration::from_secs(10);
+/// How often a leader checks whether there is something to archive.
+pub const ARCHIVE_PAUSE: Duration = Duration::from_secs(1);
+/// How long a leader waits before it tries to archive again after an error.
+pub const ARCHIVE_RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// How long a request waits until all shards are archived up to a moment.
+pub const ARCHIVE_PATIENCE: Duration = Duration::from_secs(150);
+/// How long the last writes may take to be archived, before the archive ends or moves, or a node stops.
+pub const ARCHIVE_FINISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the leader of a shard is asked again to archive it, since another node may lead it by then.
+pub const ARCHIVE_ASKED_EVERY: Duration = Duration::from_secs(5);
+/// After this many answers in a row that the store fails, a request for the archive gives up and says why.
+pub const ARCHIVE_FAILURES_MAX: u32 = 4;
+/// How long a leader waits for nodes that do not answer, before it gives up log entries that only they can have.
+pub const ARCHIVE_GAP_AFTER: Duration = Duration::from_secs(60 * 60);
+/// How long a request to the archive's store may take.
+pub const STORE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Requests to the archive's store that a node has open.
+pub const STORE_REQUESTS_MAX: usize = 16;
+/// How often a request to the archive's store is repeated before the node reports the error.
+pub const STORE_RETRIES: usize = 3;
+/// Bytes of rows in one object of a base backup, before compression. The last row may exceed the limit.
+pub const BASE_CHUNK_BYTES: usize = 16 << 20;
+/// Bytes of an object that is read from the archive, and of a chunk of a base backup after decompression.
+pub const ARCHIVE_OBJECT_BYTES_MAX: usize = 64 << 20;
+/// Another base backup is made after this time, if anything was written.
+pub const BASE_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+/// Another base backup is made when the archived log is larger than the last one, but not before it has this many bytes.
+pub const BASE_LOG_BYTES_MIN: u64 = 64 << 20;
+/// How often a node looks when the archive was last proven, and whether somebody has found damage.
+pub const PROOF_LOOK_EVERY: Duration = Duration::from_secs(60);
+/// How often a node lists the whole archive to find lost objects. A month of a busy shard has 260,000 segments, and stores
+/// charge for listings.
+pub const INVENTORY_EVERY: Duration = Duration::from_secs(60 * 60);
+/// Objects of an archive that a restore reads at once.
+pub const RESTORE_READS: usize = 4;
+
+const _: () = assert!(ARCHIVE_OBJECT_BYTES_MAX > SEGMENT_CONTENT_BYTES_MAX);
+// A chunk also has the lengths of its keys and values.
+const _: () = assert!(ARCHIVE_OBJECT_BYTES_MAX > 2 * BASE_CHUNK_BYTES + RECORD_BYTES_MAX);
+const _: () = assert!(ARCHIVE_PATIENCE.as_secs() > STORE_TIMEOUT.as_secs());
+const _: () = assert!(NODE_BULK_SILENCE_MAX.as_secs() > STORE_TIMEOUT.as_secs());

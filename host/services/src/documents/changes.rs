@@ -1,0 +1,390 @@
+//! The change feed for clients: every version of every document, in the order of its shard. It can begin with a copy of
+//! all documents at one SCN.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use skerry_api::limits::PAGE_BYTES_MAX;
+use skerry_api::memory::{ANSWERS, Reserved};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
+use skerry_model::{CollectionName, DocumentKey, Origin, Scn, Timeline, VersionId};
+use skerry_store::{Direction, Limit, ShardStore};
+use tokio::time::{Instant, timeout_at};
+
+use super::DocumentService;
+use crate::env::executor::compute;
+use crate::evaluate::{etag, storage_problem};
+use crate::node::Shard;
+use crate::shard::catalog::Catalog;
+use crate::shard::keys::{catalog, feed, horizon};
+use crate::shard::limits::FEED_STEP;
+use crate::shard::read::{self, Error};
+
+/// The documents whose changes a client wants.
+#[derive(Debug, Clone, Default)]
+pub struct Filter {
+    /// `None` for all collections.
+    pub collection: Option<CollectionName>,
+    /// The beginning of their keys.
+    pub prefix: String,
+}
+
+impl Filter {
+    fn covers(&self, collection: &CollectionName, key: &DocumentKey) -> bool {
+        self.collection.as_ref().is_none_or(|wanted| wanted == collection) && key.as_str().starts_with(&self.prefix)
+    }
+}
+
+/// A line of the feed.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum Line {
+    Change(Box<Change>),
+    Position {
+        /// Everything up to this SCN has been sent.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        resolved: Option<String>,
+        /// Where a client continues that has stored all lines before this one.
+        cursor: String,
+    },
+}
+
+/// A version of a document.
+#[derive(Debug, Serialize)]
+pub struct Change {
+    collection: CollectionName,
+    key: DocumentKey,
+    etag: ETag,
+    /// SCN, writer and time are left out in the copy at the beginning.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scn: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<Origin>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<i64>,
+    /// `null` if the version deleted the document.
+    value: Option<Map<String, Value>>,
+}
+
+/// Where a client continues. In answers it is hexadecimal CBOR.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Cursor {
+    timeline: Timeline,
+    place: Place,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum Place {
+    /// In the copy of all documents at an SCN.
+    Copy {
+        scn: Scn,
+        /// The collection that is being copied, with the cursor of its next page. `None` before the first one.
+        at: Option<(CollectionName, Option<String>)>,
+    },
+    /// For each shard, the last version that was sent or left out.
+    Feed(Vec<VersionId>),
+}
+
+/// The feed of one client.
+pub struct Changes {
+    documents: DocumentService,
+    filter: Filter,
+    place: Place,
+    resolve: Option<Resolve>,
+    /// The client gets a position at this time, if it hears nothing else before.
+    speak_at: Instant,
+}
+
+/// Tells a client regularly up to which SCN it has everything.
+struct Resolve {
+    every: Duration,
+    next: Instant,
+    /// The SCN that all shards have passed. It is announced once everything up to there has been sent.
+    passed: Option<Scn>,
+}
+
+/// The next lines of a feed, and the memory that they may use.
+pub struct Batch {
+    pub lines: Vec<Line>,
+    pub reserved: Reserved,
+}
+
+/// The feed sends a position after this time without changes. Otherwise a proxy could take the connection for dead, and
+/// the cursor of a client would become too old.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The pause between two looks for changes.
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// About how many bytes a line has besides its document.
+const LINE_BYTES: usize = 256;
+
+impl DocumentService {
+    /// Opens the feed. `since` is `start`, a cursor, or `None` for the present moment.
+    pub async fn changes(
+        &self,
+        filter: Filter,
+        since: Option<&str>,
+        resolved_every: Option<Duration>,
+    ) -> Result<Changes, Problem> {
+        self.node.be_in_touch().await?;
+        // A cursor stays valid after its collection is deleted.
+        if let (Some(name), None | Some("start")) = (&filter.collection, since) {
+            crate::node::steps::known(&*self.node.newest_catalog().await?, name)?;
+        }
+        let now = || Scn::at_millis(self.node.clock().now_ms());
+        let place = match since {
+            Some("start") => Place::Copy { scn: now(), at: None },
+            Some(cursor) => self.parse(cursor)?,
+            None => {
+                let last = self.node.shards().iter().map(|shard| VersionId::last_of(shard.state.progress().resolved));
+                Place::Feed(last.collect())
+            }
+        };
+        if let Place::Copy { scn, .. } = &place {
+            for shard in self.node.shards() {
+                self.reach_moment(shard, *scn, |horizon| horizon.deleted).await?;
+            }
+        }
+        if let Place::Feed(after) = &place {
+            for (shard, after) in self.node.shards().iter().zip(after) {
+                check_kept(&shard.state.store(), *after)?;
+            }
+        }
+        let now = Instant::now();
+        let resolve = resolved_every.map(|every| Resolve { every, next: now + every, passed: None });
+        // The client gets a cursor at once. Without one, it would miss the changes that happen while it reconnects.
+        Ok(Changes { documents: self.clone(), filter, place, resolve, speak_at: now })
+    }
+
+    fn parse(&self, cursor: &str) -> Result<Place, Problem> {
+        let malformed = || {
+            let detail = "since must be a cursor of this feed, or `start` for a copy of all documents first";
+            Problem::new(ProblemKind::Malformed, detail)
+        };
+        let bytes = hex::decode(cursor).map_err(|_| malformed())?;
+        let Cursor { timeline, place } = ciborium::from_reader(&*bytes).map_err(|_| malformed())?;
+        if timeline != self.node.timeline() {
+            let detail = "the cluster was restored or recovered since then: begin again with since=start";
+            return Err(Problem::new(ProblemKind::CursorGone, detail));
+        }
+        match &place {
+            Place::Feed(after) if after.len() != self.node.shards().len() => Err(malformed()),
+            _ => Ok(place),
+        }
+    }
+}
+
+/// Refuses a position if versions after it may be deleted.
+fn check_kept(rows: &ShardStore, after: VersionId) -> Result<(), Problem> {
+    let horizon = horizon::read::<Error>(rows).map_err(|error| storage_problem(&error))?;
+    if after.scn >= horizon.deleted {
+        return Ok(());
+    }
+    let detail = "changes after this cursor are deleted by now: begin again with since=start";
+    Err(Problem::new(ProblemKind::CursorGone, detail))
+}
+
+impl Changes {
+    /// Waits for the next lines. They end with the cursor after them.
+    pub async fn next(&mut self) -> Result<Batch, Problem> {
+        loop {
+            let reserved = ANSWERS.reserve_patiently(PAGE_BYTES_MAX).await;
+            let (mut lines, resolved) = match self.place.clone() {
+                Place::Copy { scn, at } => (self.copy(scn, at).await?, None),
+                Place::Feed(after) => (self.read(after).await?, self.resolved().await?),
+            };
+            if lines.is_empty() && resolved.is_none() && Instant::now() < self.speak_at {
+                drop(reserved);
+                self.wait().await;
+                continue;
+            }
+            if lines.is_empty() {
+                // A node that has lost contact must not say that nothing has changed.
+                self.documents.node.be_in_touch().await?;
+            }
+            self.speak_at = Instant::now() + SILENCE_MAX;
+            lines.push(Line::Position { resolved: resolved.map(|scn| scn.to_string()), cursor: self.cursor() });
+            return Ok(Batch { lines, reserved });
+        }
+    }
+
+    fn cursor(&self) -> String {
+        let cursor = Cursor { timeline: self.documents.node.timeline(), place: self.place.clone() };
+        let mut bytes = Vec::new();
+        ciborium::into_writer(&cursor, &mut bytes).expect("a vector takes every byte");
+        hex::encode(bytes)
+    }
+
+    /// The SCN up to which the client has everything, if it is time to say so.
+    async fn resolved(&mut self) -> Result<Option<Scn>, Problem> {
+        let (Some(resolve), Place::Feed(after)) = (&mut self.resolve, &self.place) else { return Ok(None) };
+        if resolve.passed.is_none() && resolve.next <= Instant::now() {
+            let now = Scn::at_millis(self.documents.node.clock().now_ms());
+            for shard in self.documents.node.shards() {
+                self.documents.node.await_scn(shard, now).await?;
+            }
+            resolve.passed = Some(now);
+            resolve.next = Instant::now() + resolve.every;
+        }
+        let sent = after.iter().map(|after| after.scn).min();
+        Ok(resolve.passed.take_if(|passed| sent.is_some_and(|sent| sent >= *passed)))
+    }
+
+    /// Waits until a shard has applied more records, or the client must hear a position.
+    async fn wait(&self) {
+        tokio::time::sleep(LOOK_PAUSE).await;
+        let Place::Feed(after) = &self.place else { return };
+        let mut progress: Vec<_> = self.documents.node.shards().iter().map(|shard| shard.state.watch()).collect();
+        let mut both = progress.iter_mut().zip(after);
+        if both.any(|(progress, after)| progress.borrow_and_update().resolved > after.scn) {
+            return;
+        }
+        let until = self.resolve.as_ref().map_or(self.speak_at, |resolve| resolve.next.min(self.speak_at));
+        let changed = progress.iter_mut().map(|progress| progress.changed().boxed());
+        // A new record and the end of the time both end the wait.
+        drop(timeout_at(until, futures::future::select_all(changed)).await);
+    }
+
+    /// The next page of the copy.
+    async fn copy(&mut self, scn: Scn, at: Option<(CollectionName, Option<String>)>) -> Result<Vec<Line>, Problem> {
+        let catalog = self.documents.node.catalog_shard().state.catalog();
+        let wanted = |name: &&CollectionName| self.filter.collection.as_ref().is_none_or(|wanted| wanted == *name);
+        let names = || catalog.collections().map(|(name, _)| name).filter(wanted);
+        let after = |known: &CollectionName| names().find(|name| *name > known).cloned();
+        let (name, cursor) = match at {
+            // The sender may have no right to the collection that the cursor names.
+            Some((name, _)) if !wanted(&&name) => {
+                let detail = "this cursor belongs to the feed of another collection: begin again with since=start";
+                return Err(Problem::new(ProblemKind::Malformed, detail));
+            }
+            Some(at) => at,
+            None => match names().next() {
+                Some(first) => (first.clone(), None),
+                None => {
+                    self.end_copy(scn);
+                    return Ok(Vec::new());
+                }
+            },
+        };
+        let moment = Consistency::AsOf(Moment(scn.to_string()));
+        let scan = Scan { prefix: self.filter.prefix.clone(), limit: SCAN_LIMIT_MAX, cursor, consistency: moment };
+        let (documents, cursor) = match self.documents.page(&name, &scan).await {
+            Ok(page) => (page.documents, page.cursor),
+            // The collection was created after the SCN of the copy.
+            Err(problem) if problem.kind == ProblemKind::CollectionNotFound => (Vec::new(), None),
+            Err(problem) => return Err(problem),
+        };
+        let next = match cursor {
+            Some(cursor) => Some((name.clone(), Some(cursor))),
+            None => after(&name).map(|next| (next, None)),
+        };
+        let line = |Listed { key, etag, view, .. }| {
+            let (collection, value) = (name.clone(), view.object().ok());
+            Line::Change(Box::new(Change { collection, key, etag, scn: None, origin: None, time: None, value }))
+        };
+        let lines = documents.into_iter().map(line).collect();
+        match next {
+            Some(at) => self.place = Place::Copy { scn, at: Some(at) },
+            None => self.end_copy(scn),
+        }
+        Ok(lines)
+    }
+
+    /// Continues with the changes after the copy.
+    fn end_copy(&mut self, scn: Scn) {
+        self.place = Place::Feed(vec![VersionId::last_of(scn); self.documents.node.shards().len()]);
+    }
+
+    /// The next changes of all shards. Empty if there are none.
+    async fn read(&mut self, mut after: Vec<VersionId>) -> Result<Vec<Line>, Problem> {
+        let node = self.documents.node.clone();
+        let mut lines = Vec::new();
+        let mut bytes = 0;
+        for (shard, after) in node.shards().iter().zip(&mut after) {
+            if bytes >= SCAN_BYTES_TARGET {
+                break;
+            }
+            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), *after);
+            let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
+            let failed =
+                || Problem::new(ProblemKind::Internal, "the changes could not be read; the log has the details");
+            let found = read.ok_or_else(failed)?;
+            // Versions may have been deleted while they were read.
+            check_kept(&shard.state.store(), *after)?;
+            let found = found.map_err(|error| storage_problem(&error))?;
+            (*after, bytes) = (found.to, bytes + found.bytes);
+            lines.extend(found.lines);
+        }
+        self.place = Place::Feed(after);
+        Ok(lines)
+    }
+}
+
+/// Reads changes of one shard.
+struct Reader {
+    rows: ShardStore,
+    catalog: Arc<Catalog>,
+    timeline: Timeline,
+    filter: Filter,
+    after: VersionId,
+    /// The SCN up to which the shard had all its versions before reading began.
+    reached: Scn,
+}
+
+struct Found {
+    lines: Vec<Line>,
+    bytes: usize,
+    /// The last version that was read.
+    to: VersionId,
+}
+
+impl Reader {
+    fn new(shard: &Shard, timeline: Timeline, filter: Filter, after: VersionId) -> Self {
+        let reached = shard.state.progress().resolved;
+        Self { rows: shard.state.store(), catalog: shard.state.catalog(), timeline, filter, after, reached }
+    }
+
+    /// Reads until the documents have this size together, or [`FEED_STEP`] versions.
+    fn read(self, bytes_target: usize) -> Result<Found, Error> {
+        let mut found = Found { lines: Vec::new(), bytes: 0, to: self.after };
+        let entries = self.rows.scan(&feed::after(self.after), Limit::rows(FEED_STEP), Direction::Forward)?;
+        let are_all = entries.len() < FEED_STEP;
+        for (key, row) in entries {
+            if found.bytes >= bytes_target {
+                return Ok(found);
+            }
+            let id = feed::decode_key(&key)?;
+            // Earlier versions may still come, and the catalog may not know the collection of this one.
+            if id.scn > self.reached {
+                break;
+            }
+            found.to = id;
+            let feed::Entry { collection, key, .. } = feed::decode(&row)?;
+            let name = match self.catalog.collection_by_id(collection) {
+                Some((name, _)) => Some(name.clone()),
+                // The versions of a deleted collection are kept as long as all others.
+                None => catalog::name_of::<Error>(&self.rows, collection)?,
+            };
+            let Some(name) = name.filter(|name| self.filter.covers(name, &key)) else { continue };
+            let read::VersionedView { version, view, .. } = read::version(&self.rows, collection, &key, id)?;
+            found.bytes += LINE_BYTES + view.as_ref().map_or(0, |view| view.bytes().len());
+            found.lines.push(Line::Change(Box::new(Change {
+                collection: name,
+                key,
+                etag: etag(self.timeline, id, version.plugin),
+                scn: Some(id.scn.to_string()),
+                origin: Some(version.origin),
+                time: Some(version.time_ms),
+                value: view.and_then(|view| view.object().ok()),
+            })));
+        }
+        if are_all {
+            // Other records have no versions.
+            found.to = found.to.max(VersionId::last_of(self.reached));
+        }
+        Ok(found)
+    }
+}

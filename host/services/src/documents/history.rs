@@ -1,0 +1,103 @@
+//! Lists the versions of a document.
+
+use std::sync::Arc;
+
+use skerry_api::bodies::{History, PastVersion};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
+use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
+use skerry_store::{Direction, Limit, ShardStore};
+
+use super::DocumentService;
+use super::requests::{collection_at, not_found};
+use crate::env::executor::compute;
+use crate::evaluate::{etag, storage_problem};
+use crate::node::steps::known;
+use crate::shard::keys::version;
+use crate::shard::read::{self, Error};
+
+/// A request for a page of a document's versions.
+#[derive(Debug, Clone)]
+pub struct HistoryRequest {
+    /// Whether the page has the documents too.
+    pub with_values: bool,
+    /// The largest number of versions on the page.
+    pub limit: usize,
+    /// The `cursor` of the page before.
+    pub cursor: Option<String>,
+    /// Versions after this moment are left out.
+    pub as_of: Option<Moment>,
+}
+
+const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
+
+impl DocumentService {
+    /// Reads a page of a document's versions, newest first.
+    pub async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<History, Problem> {
+        let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
+        self.node.read_index(&shard).await?;
+        shard.await_writers_of([&at]).await?;
+        let malformed = |_| Problem::new(ProblemKind::Malformed, "the cursor is invalid: use the last page's cursor");
+        let from = wanted.cursor.as_deref().map_or(Ok(NEWEST), |cursor| cursor.parse().map_err(malformed))?;
+        let catalog = shard.state.catalog();
+        let (collection, from) = match &wanted.as_of {
+            Some(moment) => {
+                let last = self.node.version_of(moment, "as_of", "an SCN or an ETag")?;
+                // The name may belong to another collection by now.
+                (collection_at(&shard.state.store(), &catalog, &at.collection, last)?.id, from.min(last))
+            }
+            None => (known(&catalog, &at.collection)?.id, from),
+        };
+        let reader =
+            Reader { timeline: self.node.timeline(), rows: shard.state.store(), collection, key: at.key.clone() };
+        let read = compute(self.node.readers(), move || reader.page(from, &wanted)).await;
+        let failed = || Problem::new(ProblemKind::Internal, "the history could not be read; the log has the details");
+        let history = read.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
+        if history.versions.is_empty() && from == NEWEST {
+            return Err(not_found(&at));
+        }
+        Ok(history)
+    }
+}
+
+struct Reader {
+    timeline: Timeline,
+    rows: ShardStore,
+    collection: CollectionId,
+    key: DocumentKey,
+}
+
+impl Reader {
+    /// The versions from `newest` on. The page ends early if it has enough bytes.
+    fn page(&self, newest: VersionId, wanted: &HistoryRequest) -> Result<History, Error> {
+        let range = version::from(self.collection, &self.key, newest);
+        let limit = Limit { rows: wanted.limit, bytes: SCAN_BYTES_TARGET };
+        let mut page = History { versions: Vec::new(), cursor: None };
+        let mut bytes = 0;
+        for (row_key, row) in self.rows.scan(&range, limit, Direction::Forward)? {
+            if bytes >= SCAN_BYTES_TARGET {
+                break;
+            }
+            let id = version::decode_key(&row_key)?;
+            let stored = version::decode(&row)?;
+            page.cursor = stored.previous.map(|previous| previous.to_string());
+            let view = match wanted.with_values {
+                true => read::version(&self.rows, self.collection, &self.key, id)?.view,
+                false => None,
+            };
+            bytes += view.as_ref().map_or(0, |view| view.bytes().len());
+            page.versions.push(PastVersion {
+                etag: etag(self.timeline, id, stored.plugin),
+                scn: format!("{}.{}", self.timeline, id.scn),
+                time: stored.time_ms,
+                origin: stored.origin.to_string(),
+                plugin: stored.plugin,
+                conflicts: stored.conflicts,
+                fallback: stored.fallback,
+                deleted: stored.body == version::StoredView::Deleted,
+                value: view.and_then(|view| view.object().ok()),
+            });
+        }
+        Ok(page)
+    }
+}

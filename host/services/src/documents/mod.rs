@@ -1,0 +1,172 @@
+//! Reads and writes documents for clients: requests, one queue of writes for each document, and pages of a collection.
+
+pub mod changes;
+pub mod conflicts;
+pub mod copies;
+pub mod history;
+pub mod limits;
+pub(crate) mod locks;
+mod pages;
+mod queues;
+mod recent;
+pub mod requests;
+pub mod sweep;
+pub(crate) mod turns;
+pub(crate) mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use skerry_model::engine::{Author, MergeDocument};
+use skerry_model::{ClusterId, CollectionId, DocumentKey, Incarnation, Nonce, ShardId, Timeline, VersionId, Writer};
+use skerry_store::Batch;
+
+use crate::env::slots::{HeldSlot, Slots};
+use crate::evaluate::{Context, RenewalRule, WorkingDocument};
+use crate::evaluator::Evaluator;
+use crate::node::propose::Proposed;
+use crate::node::refused::Refused;
+use crate::node::{Node, Shard};
+use crate::shard::DocumentId;
+use crate::shard::keys::fold::{self, Fold};
+use crate::shard::live::{Live, LiveDocuments};
+use crate::shard::mistake::Mistake;
+use crate::shard::record::{DocumentEffect, Documents};
+use queues::Queues;
+use recent::RecentReads;
+use turns::ShardLocks;
+
+/// Reads and writes documents for the clients of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct DocumentService {
+    node: Node,
+    evaluator: Evaluator,
+    core: Author,
+    queues: Arc<Queues>,
+    /// One slot for each document. Its holder has the only proposal for the document in flight.
+    slots: Slots<DocumentId>,
+    /// In the order of the shards.
+    locks: Arc<[Arc<ShardLocks>]>,
+    live: Arc<LiveDocuments>,
+    recent: Arc<RecentReads>,
+    renewal: RenewalRule,
+}
+
+impl DocumentService {
+    pub fn new(node: Node, evaluator: Evaluator, live: Arc<LiveDocuments>, renewal: RenewalRule) -> Self {
+        let founding = node.peers().founding();
+        let core = core_author(founding.cluster, founding.timeline);
+        let (queues, recent) = (Arc::default(), Arc::default());
+        let locks = node.shards().iter().map(|_| Arc::default()).collect();
+        Self { node, evaluator, core, queues, slots: Slots::new(1), locks, live, recent, renewal }
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Runs the evaluations of this node.
+    pub fn evaluator(&self) -> &Evaluator {
+        &self.evaluator
+    }
+
+    /// The memory that merge documents use together, in bytes.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        self.live.bytes()
+    }
+
+    /// The context for an evaluation on a shard's leader.
+    pub(crate) fn context(&self, shard: &Shard) -> Context {
+        let founding = self.node.peers().founding();
+        Context {
+            catalog: shard.state.catalog(),
+            cluster: founding.cluster,
+            shards: founding.shards,
+            timeline: founding.timeline,
+            core: self.core.clone(),
+            now_ms: self.node.clock().now_ms(),
+            resolvers: Arc::clone(self.evaluator.plugins()) as _,
+            health: Arc::clone(self.evaluator.health()),
+            renewal: self.renewal,
+        }
+    }
+
+    /// Waits for the slot of a document. While the caller holds it, nobody else evaluates or changes the document.
+    pub(crate) async fn hold(&self, place: DocumentId) -> HeldSlot<DocumentId> {
+        self.slots.hold(place).await
+    }
+
+    /// Waits for the slots of several documents.
+    pub(crate) async fn hold_all(&self, places: &BTreeSet<DocumentId>) -> Vec<HeldSlot<DocumentId>> {
+        self.slots.hold_all(places).await
+    }
+
+    /// Takes a merge document out of memory, if it is there. The caller must hold the document's slot.
+    pub(crate) fn take_live(&self, collection: CollectionId, key: &DocumentKey) -> Option<Live> {
+        self.live.take(collection, key)
+    }
+
+    /// Keeps a merge document in memory, with its version. The caller must hold the document's slot.
+    pub(crate) fn keep_live(
+        &self,
+        shard: ShardId,
+        place: DocumentId,
+        version: VersionId,
+        document: Box<dyn MergeDocument>,
+    ) {
+        self.live.put(shard, place.0, place.1, version, document);
+    }
+
+    /// Proposes the new versions of documents whose slots the caller holds, and keeps their merge documents in memory. Returns
+    /// `false` if a precondition no longer held.
+    pub(crate) async fn install(
+        &self,
+        shard: &Shard,
+        documents: Documents,
+        working: Vec<WorkingDocument>,
+    ) -> Result<bool, Refused> {
+        let mut made = 0;
+        let last_position = |effect: &DocumentEffect| {
+            made += u32::try_from(effect.versions.len()).expect("a record has few versions");
+            ((effect.collection, effect.key.clone()), made - 1)
+        };
+        let positions: BTreeMap<_, _> = documents.documents.iter().map(last_position).collect();
+        let first = match (positions.is_empty(), &documents.push) {
+            (true, None) => VersionId::ZERO,
+            _ => match self.node.propose_documents(shard, documents).await? {
+                Proposed::Installed(first) => first,
+                Proposed::Stale => return Ok(false),
+            },
+        };
+        for working in working {
+            let place = working.place();
+            let made = positions.get(&place).map(|&position| worker::behind(first, position));
+            let version = made.or_else(|| working.head().map(|head| head.version));
+            if let (Some(version), Some(document)) = (version, working.into_merge()) {
+                self.keep_live(shard.id, place, version, document);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Saves a fold on this node, so that the next load of the document is short. Nothing is lost if this fails.
+    pub(crate) async fn save_fold(&self, shard: &Shard, (collection, key): &DocumentId, fold: Option<Fold>) {
+        let Some(fold) = fold else { return };
+        let mut batch = Batch::new();
+        batch.put(fold::key(*collection, key), fold::encode(&fold));
+        if let Err(error) = shard.state.store().install(batch).await {
+            tracing::warn!(%error, %key, "a fold was not saved");
+        }
+    }
+}
+
+/// The core, as the author of changes. It has another actor on each timeline. So a sequence number that is used again
+/// after a restore never means a change from before the restore.
+fn core_author(cluster: ClusterId, timeline: Timeline) -> Author {
+    let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes(*timeline.as_bytes()) };
+    let (is_one_name, is_name_kept) = (Mistake::OneCoreName.is_made(), Mistake::CoreNameKept.is_made());
+    let cluster = if is_one_name { ClusterId::from_bytes([0; 16]) } else { cluster };
+    let timeline = if is_one_name || is_name_kept { Timeline::from_bytes([0; 16]) } else { timeline };
+    Author::new(Writer::core(cluster, timeline), &incarnation)
+}

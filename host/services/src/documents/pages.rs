@@ -1,0 +1,181 @@
+//! Reads pages of a collection. A page has documents of all shards, in the order of their keys.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Consistency, Listed, Page, SCAN_BYTES_TARGET, Scan};
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Scn, Timeline, VersionId};
+use skerry_store::{Direction, ShardStore};
+
+use super::DocumentService;
+use super::requests::{NOW, check_horizon, collection_at};
+use crate::documents::limits::SCAN_STEP;
+use crate::env::executor::compute;
+use crate::evaluate::{etag, storage_problem};
+use crate::node::steps::known;
+use crate::shard::keys::head::{self, Head};
+use crate::shard::keys::horizon::Horizon;
+use crate::shard::read::{self, VersionedView};
+
+impl DocumentService {
+    pub(crate) async fn page(&self, name: &CollectionName, scan: &Scan) -> Result<Page, Problem> {
+        let cursor = scan.cursor.as_deref().map(str::parse::<Cursor>).transpose()?;
+        let (after, mut continued) = cursor.map_or((None, None), |cursor| (Some(cursor.after), cursor.as_of));
+        if after.is_none() && matches!(&scan.consistency, Consistency::AsOf(moment) if moment.0 == NOW) {
+            continued = Some(self.node.present_scn().await?);
+        }
+        let mut as_of = continued;
+        for shard in self.node.shards() {
+            match continued {
+                // All pages show the same moment as the first one.
+                Some(scn) => self.reach_moment(shard, scn, |horizon| horizon.deleted).await?,
+                None => as_of = self.be_as_fresh_as(shard, &scan.consistency, None).await?.map(|version| version.scn),
+            }
+        }
+        // The position of a version within its SCN means nothing in other shards.
+        let as_of = as_of.map(VersionId::last_of);
+        let shard = self.node.catalog_shard();
+        let (catalog, rows) = (shard.state.catalog(), shard.state.store());
+        if let Some(known) = catalog.collection(name) {
+            catalog.links.check_read(name, known, self.node.timeline())?;
+        }
+        let collection = match as_of {
+            None => known(&catalog, name)?.id,
+            Some(version) => collection_at(&rows, &catalog, name, version)?.id,
+        };
+        let mut reading = PageReader {
+            timeline: self.node.timeline(),
+            stores: self.node.shards().iter().map(|shard| shard.state.store()).collect(),
+            collection,
+            as_of,
+            after,
+            scan: scan.clone(),
+            documents: Vec::new(),
+            bytes: 0,
+        };
+        loop {
+            let step = move || {
+                let page = reading.step();
+                (reading, page)
+            };
+            let read = compute(self.node.readers(), step).await;
+            let failed = || Problem::new(ProblemKind::Internal, "the page could not be read; the log has the details");
+            let (rest, page) = read.ok_or_else(failed)?;
+            if let Some(version) = as_of {
+                // Versions may have been deleted while they were read.
+                let limit = |horizon: Horizon| horizon.deleted;
+                self.node.shards().iter().try_for_each(|shard| check_horizon(shard, version.scn, limit))?;
+            }
+            if let Some(page) = page? {
+                return Ok(page);
+            }
+            reading = rest;
+        }
+    }
+}
+
+/// Reads a page in steps of bounded size, so that other reads can run between them.
+struct PageReader {
+    timeline: Timeline,
+    /// One for each shard. They are opened once, so that the whole page comes from one generation of the rows.
+    stores: Vec<ShardStore>,
+    collection: CollectionId,
+    /// The newest version that the page may show; `None` if it may show all.
+    as_of: Option<VersionId>,
+    scan: Scan,
+    after: Option<DocumentKey>,
+    documents: Vec<Listed>,
+    bytes: usize,
+}
+
+impl PageReader {
+    /// Reads the next step. Returns the page once it is complete.
+    fn step(&mut self) -> Result<Option<Page>, Problem> {
+        let (heads, more) = heads_after(&self.stores, self.collection, &self.scan.prefix, self.after.as_ref())?;
+        for (key, (shard, head)) in heads {
+            self.after = Some(key.clone());
+            let rows = &self.stores[shard];
+            let seen = match self.as_of {
+                None if !head.live => continue,
+                Some(version) if version < head.version => read::version_at(rows, self.collection, &key, version),
+                _ => read::version(rows, self.collection, &key, head.version).map(Some),
+            };
+            let Some(VersionedView { id, version, view: Some(view) }) =
+                seen.map_err(|error| storage_problem(&error))?
+            else {
+                continue;
+            };
+            self.bytes += view.bytes().len();
+            let etag = etag(self.timeline, id, version.plugin);
+            self.documents.push(Listed { key, etag, conflicts: version.conflicts, view });
+            if self.documents.len() >= self.scan.limit as usize || self.bytes >= SCAN_BYTES_TARGET {
+                let cursor = self
+                    .after
+                    .clone()
+                    .map(|after| Cursor { after, as_of: self.as_of.map(|version| version.scn) }.to_string());
+                return Ok(Some(Page { documents: std::mem::take(&mut self.documents), cursor }));
+            }
+        }
+        Ok((!more).then(|| Page { documents: std::mem::take(&mut self.documents), cursor: None }))
+    }
+}
+
+/// The next heads of all shards in the order of keys, up to the last key to which every shard was read. Also returns
+/// whether there are more.
+#[expect(clippy::type_complexity, reason = "a sorted step of the scan, used in one place")]
+fn heads_after(
+    stores: &[ShardStore],
+    collection: CollectionId,
+    prefix: &str,
+    after: Option<&DocumentKey>,
+) -> Result<(BTreeMap<DocumentKey, (usize, Head)>, bool), Problem> {
+    let mut merged = BTreeMap::new();
+    let mut read_to: Option<DocumentKey> = None;
+    for (at, rows) in stores.iter().enumerate() {
+        let mut range = head::range(collection, prefix);
+        if let Some(after) = after {
+            range = range.behind(head::key(collection, after), Direction::Forward);
+        }
+        let heads = read::heads(rows, &range, SCAN_STEP).map_err(|error| storage_problem(&error))?;
+        if heads.len() == SCAN_STEP {
+            let last = heads.last().map(|(_, key, _)| key.clone());
+            read_to = match (read_to, last) {
+                (Some(known), Some(last)) => Some(known.min(last)),
+                (known, last) => known.or(last),
+            };
+        }
+        merged.extend(heads.into_iter().map(|(_, key, head)| (key, (at, head))));
+    }
+    if let Some(read_to) = &read_to {
+        merged.retain(|key, _| key <= read_to);
+    }
+    Ok((merged, read_to.is_some()))
+}
+
+/// Where the next page begins: the last key in hexadecimal, and after a dot the SCN of a page about the past.
+struct Cursor {
+    after: DocumentKey,
+    as_of: Option<Scn>,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.after.as_str()))?;
+        self.as_of.map_or(Ok(()), |scn| write!(f, ".{scn}"))
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Problem;
+
+    fn from_str(cursor: &str) -> Result<Self, Problem> {
+        let malformed = || Problem::new(ProblemKind::Malformed, "the cursor is invalid: use the last page's cursor");
+        let (after, as_of) = cursor.split_once('.').map_or((cursor, None), |(after, scn)| (after, Some(scn)));
+        let bytes = hex::decode(after).map_err(|_| malformed())?;
+        let key = String::from_utf8(bytes).map_err(|_| malformed())?;
+        let as_of = as_of.map(|scn| scn.parse().map_err(|_| malformed())).transpose()?;
+        Ok(Self { after: DocumentKey::new(key)?, as_of })
+    }
+}

@@ -1,0 +1,60 @@
+//! Documents that clients have read lately, as answers. So a document that is read often needs no rows.
+
+use std::sync::Arc;
+
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use skerry_model::request::Read;
+use skerry_model::{CatalogVersion, CollectionId, DocumentKey};
+
+use crate::documents::limits::RECENT_READS_BYTES_MAX;
+
+/// Names one state of a document. After a change of the document or the catalog it has another name, so that an outdated
+/// answer is not found any more.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct DocumentState {
+    pub(super) collection: CollectionId,
+    pub(super) key: DocumentKey,
+    /// How often documents of its slot have changed. Must be taken before the rows are read.
+    pub(super) changes: u32,
+    pub(super) catalog: CatalogVersion,
+}
+
+/// The answers in a node's memory.
+pub(super) struct RecentReads(Cache<DocumentState, Arc<Read>, ByBytes>);
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<DocumentState, Arc<Read>> for ByBytes {
+    fn weight(&self, state: &DocumentState, read: &Arc<Read>) -> u64 {
+        const OVERHEAD: usize = 512;
+        (state.key.as_str().len() + read.view.bytes().len() + OVERHEAD) as u64
+    }
+}
+
+impl Default for RecentReads {
+    fn default() -> Self {
+        const TYPICAL_BYTES: u64 = 1 << 10;
+        let expected = usize::try_from(RECENT_READS_BYTES_MAX / TYPICAL_BYTES).expect("some thousands");
+        Self(Cache::with_weighter(expected, RECENT_READS_BYTES_MAX, ByBytes))
+    }
+}
+
+impl RecentReads {
+    /// The answer for this state, or the one that `load` reads from the rows.
+    pub(super) fn get<E>(
+        &self,
+        state: DocumentState,
+        load: impl FnOnce() -> Result<Option<Read>, E>,
+    ) -> Result<Option<Read>, E> {
+        if let Some(read) = self.0.get(&state) {
+            return Ok(Some((*read).clone()));
+        }
+        let read = load()?;
+        if let Some(read) = &read {
+            self.0.insert(state, Arc::new(read.clone()));
+        }
+        Ok(read)
+    }
+}

@@ -1,0 +1,285 @@
+//! Answers requests for documents on a core node. A read waits for the read index and then reads this node's rows. A
+//! write goes to the shard's leader.
+
+use std::sync::Arc;
+
+use skerry_api::documents::Documents;
+use skerry_model::engine::{Settled, Settlement, Write};
+use skerry_model::limits::DOCUMENT_BYTES_MAX;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{
+    Address, Conflicts, Consistency, Moment, OpenConflict, Page, Read, Scan, Stamp, VersionState, WriteRequest, Written,
+};
+use skerry_model::{CollectionName, DocumentKey, Scn, VersionId};
+use skerry_store::OrderedStore;
+use tokio::time::Instant;
+
+use super::DocumentService;
+use super::recent::DocumentState;
+use crate::consensus::network::message::{Lane, Request, Response};
+use crate::documents::limits::TRANSACTION_PATIENCE;
+use crate::evaluate::{WorkingDocument, automerge_id, etag, storage_problem};
+use crate::fusion::slots::Slot;
+use crate::node::Shard;
+use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::node::refused::{Refused, unknown_outcome};
+use crate::node::steps::known;
+use crate::shard::catalog::{Catalog, Collection};
+use crate::shard::keys::catalog as catalog_rows;
+use crate::shard::keys::horizon::{self, Horizon};
+use crate::shard::read::{self, VersionedView};
+
+impl Documents for DocumentService {
+    async fn get(&self, at: Address, consistency: Consistency) -> Result<Read, Problem> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let as_of = self.be_as_fresh_as(shard, &consistency, Some(&at)).await?;
+        let changes = shard.state.changes.of(Slot::of(&at.collection, &at.key));
+        let (catalog, rows) = (shard.state.catalog(), shard.state.store());
+        let read = match as_of {
+            None => {
+                let collection = known(&catalog, &at.collection)?;
+                catalog.links.check_read(&at.collection, collection, self.node.timeline())?;
+                let state =
+                    DocumentState { collection: collection.id, key: at.key.clone(), changes, catalog: catalog.version };
+                self.recent.get(state, || {
+                    let newest =
+                        read::newest(&rows, collection.id, &at.key).map_err(|error| storage_problem(&error))?;
+                    Ok::<_, Problem>(newest.and_then(|(_, seen)| self.read_of(&catalog, collection, &at.key, seen)))
+                })?
+            }
+            Some(version) => {
+                let collection = collection_at(&rows, &catalog, &at.collection, version)?;
+                let version_at = |version| read::version_at(&rows, collection.id, &at.key, version);
+                // The ETag of another document stands for its whole SCN. Otherwise it would split a transaction.
+                let whole = VersionId::last_of(version.scn);
+                let past = version_at(version).and_then(|past| match past {
+                    Some(own) if own.id == version => Ok(Some(own)),
+                    past if version == whole => Ok(past),
+                    _ => version_at(whole),
+                });
+                // The version may have been deleted while it was read.
+                check_horizon(shard, version.scn, |horizon| horizon.deleted)?;
+                let past = past.map_err(|error| storage_problem(&error))?;
+                past.and_then(|seen| self.read_of(&catalog, &collection, &at.key, seen))
+            }
+        };
+        read.ok_or_else(|| not_found(&at))
+    }
+
+    async fn write(&self, at: Address, request: WriteRequest) -> Result<Written, Problem> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let here = || self.write_here(shard, at.clone(), request.clone());
+        let asked = || Request::Write(at.clone(), request.clone());
+        let answer = |response| match response {
+            Response::Written(written) => Some(*written),
+            _ => None,
+        };
+        let give_up = Instant::now() + TRANSACTION_PATIENCE;
+        loop {
+            match self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
+                // The leader answers `locked` after a short wait, because a long silence would look like a fault.
+                Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {}
+                written => return written,
+            }
+        }
+    }
+
+    async fn scan(&self, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
+        self.page(&collection, &scan).await
+    }
+
+    async fn conflicts(&self, at: Address, consistency: Consistency) -> Result<Conflicts, Problem> {
+        let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
+        self.be_as_fresh_as(&shard, &consistency, Some(&at)).await?;
+        let catalog = shard.state.catalog();
+        let collection = known(&catalog, &at.collection)?.clone();
+        let rows = shard.state.store();
+        let newest = read::newest(&rows, collection.id, &at.key).map_err(|error| storage_problem(&error))?;
+        let Some((head, seen)) = newest else { return Err(not_found(&at)) };
+        let fallback = seen.version.fallback.clone();
+        let read = self.read_of(&catalog, &collection, &at.key, seen).ok_or_else(|| not_found(&at))?;
+        let plugin = catalog.digest(&collection.policy).into_iter().collect();
+        let (context, key) = (self.context(&shard), at.key.clone());
+        let job = move || {
+            let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None)?;
+            working.open(&context, &collection)
+        };
+        let computed = self.evaluator.run(plugin, head.stored.bytes as usize, job).await;
+        let failed =
+            || Problem::new(ProblemKind::Internal, "the conflicts could not be listed; the log has the details");
+        let open = computed.ok_or_else(failed)??.unwrap_or_default();
+        let conflicts = open.conflicts.into_iter().map(OpenConflict::from).collect();
+        Ok(Conflicts { policy: read.stamp.policy, fallback, etag: read.stamp.etag, conflicts, notes: open.notes })
+    }
+}
+
+/// The moment of a read that shows everything written before it. All pages of a list then show this moment.
+pub const NOW: &str = "now";
+
+impl DocumentService {
+    /// Waits until this node's rows are as fresh as a read demands. `at` is the document that it reads, or `None` for
+    /// several ones. Returns the newest version that the read may see; `None` if it may see all.
+    pub(crate) async fn be_as_fresh_as(
+        &self,
+        shard: &Shard,
+        consistency: &Consistency,
+        at: Option<&Address>,
+    ) -> Result<Option<VersionId>, Problem> {
+        // A transaction may have been answered although this node still has its intents.
+        let await_writers = async || shard.await_writers(at).await.map(|()| None);
+        match consistency {
+            Consistency::Linearizable => self.node.be_current(shard, at).await.map(|()| None),
+            Consistency::Local => Ok(None),
+            Consistency::AsOf(moment) if moment.0 == NOW => self.node.be_current(shard, at).await.map(|()| None),
+            Consistency::AtLeast(moment) => {
+                self.node.await_records(shard, self.node.session_scn(moment, "min_scn")?).await?;
+                await_writers().await
+            }
+            Consistency::MaxStaleness(time) => {
+                let staleness = time.parse::<jiff::SignedDuration>().ok().and_then(|time| time.try_into().ok());
+                let malformed = || {
+                    let detail = format!("max_staleness is {time:?}, but must be a duration such as 2s or 500ms");
+                    Problem::new(ProblemKind::Malformed, detail)
+                };
+                self.node.be_recent(shard, staleness.ok_or_else(malformed)?).await?;
+                await_writers().await
+            }
+            Consistency::AsOf(moment) => {
+                let newest = self.node.newest_at(moment)?;
+                self.reach_moment(shard, newest.scn, |horizon| horizon.readable).await?;
+                Ok(Some(newest))
+            }
+        }
+    }
+
+    /// Waits until this node has all versions of a shard up to an SCN. Refuses an SCN below the `limit`, because some of
+    /// its versions may be deleted.
+    pub(super) async fn reach_moment(
+        &self,
+        shard: &Shard,
+        scn: Scn,
+        limit: impl FnOnce(Horizon) -> Scn,
+    ) -> Result<(), Problem> {
+        self.node.await_scn(shard, scn).await?;
+        check_horizon(shard, scn, limit)
+    }
+
+    /// The settings that a collection had at a moment.
+    pub async fn collection_as_of(&self, name: &CollectionName, moment: &Moment) -> Result<Collection, Problem> {
+        let version = self.node.newest_at(moment)?;
+        let shard = self.node.catalog_shard();
+        self.node.await_scn(shard, version.scn).await?;
+        existing(name, catalog_rows::settings_at(&shard.state.store(), name, version.scn))
+    }
+
+    /// The answer to a read of a version. `None` if the version deleted the document.
+    pub(crate) fn read_of(
+        &self,
+        catalog: &Catalog,
+        collection: &Collection,
+        key: &DocumentKey,
+        seen: VersionedView,
+    ) -> Option<Read> {
+        let stamp = Stamp {
+            etag: etag(self.node.timeline(), seen.id, seen.version.plugin),
+            scn: Some(format!("{}.{}", self.node.timeline(), seen.id.scn)),
+            policy: catalog.describe(&collection.policy),
+            state: VersionState::Committed,
+            automerge: automerge_id(self.node.peers().founding().cluster, catalog, collection, key, seen.version.epoch),
+        };
+        let (conflicts, fallback) = (seen.version.conflicts, seen.version.fallback);
+        seen.view.map(|view| Read { view, stamp, conflicts, fallback })
+    }
+
+    /// Answers a write on the leader. The write waits in the queue of its document.
+    pub async fn write_here(&self, shard: &Arc<Shard>, at: Address, request: WriteRequest) -> Result<Written, Refused> {
+        self.node.check_disk(shard)?;
+        self.node.check_archive(shard)?;
+        let collection = self.collection_here(shard, &at.collection).await?;
+        let place = (collection, at.key);
+        let bytes = size_of(&request.write);
+        let (answer, idle) = self.queues.enqueue(place.clone(), request, bytes)?;
+        if idle {
+            // In a task of its own, so that the writes of other clients go on if this client goes away.
+            tokio::spawn(self.clone().work(Arc::clone(shard), place));
+        }
+        answer.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
+    }
+
+    /// The id of a collection in the catalog that this shard has reached. If there is no such collection, this is an
+    /// answer, so it waits for the read index first.
+    pub(crate) async fn collection_here(
+        &self,
+        shard: &Shard,
+        name: &CollectionName,
+    ) -> Result<skerry_model::CollectionId, Refused> {
+        if let Some(collection) = shard.state.catalog().collection(name) {
+            return Ok(collection.id);
+        }
+        self.node.local_read_index(shard).await?;
+        Ok(known(&shard.state.catalog(), name)?.id)
+    }
+}
+
+/// Refuses an SCN below the `limit`, because some of its versions may be deleted.
+pub(super) fn check_horizon(shard: &Shard, scn: Scn, limit: impl FnOnce(Horizon) -> Scn) -> Result<(), Problem> {
+    let horizon = horizon::read::<read::Error>(&shard.state.store()).map_err(|error| storage_problem(&error))?;
+    let limit = limit(horizon);
+    if scn >= limit {
+        return Ok(());
+    }
+    let detail = format!("older versions are deleted by now: choose a moment from SCN {limit} on");
+    Err(Problem::new(ProblemKind::PastHorizon, detail))
+}
+
+/// The collection that had this name when `version` was the newest version.
+pub(super) fn collection_at(
+    rows: &impl OrderedStore,
+    catalog: &Catalog,
+    name: &CollectionName,
+    version: VersionId,
+) -> Result<Collection, Problem> {
+    existing(name, catalog_rows::collection_at(rows, catalog, name, version.scn))
+}
+
+fn existing(name: &CollectionName, found: Result<Option<Collection>, read::Error>) -> Result<Collection, Problem> {
+    found.map_err(|error| storage_problem(&error))?.ok_or_else(|| {
+        let detail = format!("there was no collection {name} at that moment");
+        Problem::new(ProblemKind::CollectionNotFound, detail)
+    })
+}
+
+pub(crate) fn not_found(at: &Address) -> Problem {
+    let detail = format!("there is no document {} in collection {}", at.key, at.collection);
+    Problem::new(ProblemKind::DocumentNotFound, detail)
+}
+
+/// About how many bytes a write takes while it waits.
+pub(crate) fn size_of(write: &Write) -> usize {
+    let size = match write {
+        Write::Put(object) => object.iter().map(|(name, value)| name.len() + value_size(value)).sum(),
+        Write::Patch(value) | Write::Operation(value) => value_size(value),
+        Write::Settle(Settlement { conflicts, notes }) => {
+            let settled = |settled: &Settled| match settled {
+                Settled::Value(value) => value_size(value),
+                Settled::Removed => 0,
+            };
+            let noted = notes.iter().map(|(name, note)| name.len() + value_size(note));
+            conflicts.iter().map(|(path, end)| path.len() + settled(end)).chain(noted).sum()
+        }
+        Write::Merge { delta, .. } => delta.0.len(),
+        Write::Delete => 0,
+    };
+    size.min(2 * DOCUMENT_BYTES_MAX)
+}
+
+fn value_size(value: &serde_json::Value) -> usize {
+    match value {
+        serde_json::Value::String(text) => text.len() + 2,
+        serde_json::Value::Array(items) => items.iter().map(value_size).sum::<usize>() + 2,
+        serde_json::Value::Object(fields) => {
+            fields.iter().map(|(name, value)| name.len() + 3 + value_size(value)).sum::<usize>() + 2
+        }
+        serde_json::Value::Null | serde_json::Value::Bool(_) | serde_json::Value::Number(_) => 8,
+    }
+}

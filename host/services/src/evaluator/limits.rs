@@ -1,0 +1,26 @@
+//! Limits of the evaluations that run at once.
+
+use std::time::Duration;
+
+use skerry_guest::laws::Effort;
+
+/// Evaluations that run at once outside the tokio workers.
+pub const EVALUATION_THREADS: usize = 4;
+/// Heavy evaluations that run at once. One thread is left for light evaluations.
+pub const HEAVY_EVALUATIONS: usize = EVALUATION_THREADS - 1;
+/// An evaluation is heavy if it works on at least this many bytes and operations.
+pub const HEAVY_EVALUATION_MIN: usize = 128 << 10;
+/// Bytes and operations of all heavy evaluations that run at once. A larger evaluation runs alone. Each operation takes
+/// several hundred bytes of memory while it is evaluated.
+pub const HEAVY_WEIGHT_MAX: usize = 1 << 20;
+/// After an evaluation in which a plugin failed, its place stays taken for this many times the duration of the
+/// evaluation. So a failing plugin slows down only the collections that use it.
+pub const PLUGIN_REST_FACTOR: u32 = 8;
+/// The longest time that the place of a failed plugin stays taken.
+pub const PLUGIN_REST_MAX: Duration = Duration::from_secs(2);
+/// Evaluations of one plugin version that run at once. So a slow plugin leaves threads to other collections.
+pub const EVALUATIONS_OF_A_PLUGIN: usize = EVALUATION_THREADS * 3 / 4;
+/// How many cases the law check tries before a plugin is deployed, and how long it may take.
+pub const LAW_EFFORT: Effort = Effort { cases: 100, time: Duration::from_secs(20), cases_min: LAW_CASES_MIN };
+/// A plugin that completes fewer cases than this with the fuel of the check is too slow to be checked.
+pub const LAW_CASES_MIN: u32 = 20;

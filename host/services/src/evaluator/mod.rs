@@ -1,0 +1,8 @@
+//! Runs evaluations: compiles their plugins, and limits how many run at once.
+
+pub(crate) mod compiled;
+pub mod limits;
+mod permits;
+
+pub use compiled::NodePlugins;
+pub use permits::Evaluator;

@@ -1,0 +1,157 @@
+//! Runs evaluations, and bounds how much of a node they take.
+//!
+//! Heavy evaluations share a budget of bytes and operations, and leave one thread to light ones. A plugin version runs
+//! in at most three evaluations at once. After an evaluation in which the plugin failed, its turn stays taken for a
+//! while, so that a failing plugin slows down only the collections that use it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use skerry_model::PluginDigest;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::NodePlugins;
+use crate::env::executor::{Executor, compute};
+use crate::env::slots::{HeldSlot, Slots};
+use crate::evaluate::Health;
+use crate::evaluator::limits::{
+    EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX, PLUGIN_REST_FACTOR,
+    PLUGIN_REST_MAX,
+};
+
+/// The right to run one evaluation. It lasts until the evaluation has ended, even if nobody waits for it any more.
+pub(crate) struct Turn {
+    plugins: Vec<PluginTurn>,
+    heavy: Option<OwnedSemaphorePermit>,
+}
+
+/// The turn of one plugin version.
+struct PluginTurn {
+    held: HeldSlot<PluginDigest>,
+    digest: PluginDigest,
+    began: Instant,
+    failures: u64,
+}
+
+/// Runs the evaluations of a node, and the plugins in them. Cheap to clone.
+#[derive(Clone)]
+pub struct Evaluator(Arc<Inner>);
+
+struct Inner {
+    executor: Arc<dyn Executor>,
+    plugins: Arc<NodePlugins>,
+    health: Arc<Health>,
+    /// Evaluations that one version of a plugin may run at once.
+    plugin_turns: Slots<PluginDigest>,
+    /// Bytes and operations of the heavy evaluations that may run at once.
+    heavy_turns: Arc<Semaphore>,
+}
+
+impl Evaluator {
+    /// Runs evaluations on the threads of `executor`.
+    pub fn new(executor: Arc<dyn Executor>, plugins: NodePlugins) -> Self {
+        Self(Arc::new(Inner {
+            executor,
+            plugins: Arc::new(plugins),
+            health: Arc::default(),
+            plugin_turns: Slots::new(EVALUATIONS_OF_A_PLUGIN),
+            heavy_turns: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
+        }))
+    }
+
+    pub fn plugins(&self) -> &Arc<NodePlugins> {
+        &self.0.plugins
+    }
+
+    pub(crate) fn health(&self) -> &Arc<Health> {
+        &self.0.health
+    }
+
+    /// Runs an evaluation that may call these plugin versions. `weight` is the number of bytes and operations that it
+    /// works on, including the documents that it loads. Returns `None` if it panicked.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        plugins: BTreeSet<PluginDigest>,
+        weight: usize,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let turn = self.turn(plugins, weight).await;
+        self.run_in(turn, job).await
+    }
+
+    /// Waits until one more evaluation of this kind may run.
+    pub(crate) async fn turn(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Turn {
+        // The turns of the plugins come first. An evaluation that waits for a resting plugin must not block heavy
+        // evaluations that do not use this plugin.
+        let plugins = self.plugin_turns(plugins).await;
+        Turn { plugins, heavy: self.heavy_turn(weight).await }
+    }
+
+    /// Runs an evaluation that has its turn. Returns `None` if it panicked.
+    pub(crate) async fn run_in<T: Send + 'static>(
+        &self,
+        turn: Turn,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if turn.plugins.is_empty() && turn.heavy.is_none() {
+            return compute(&*self.0.executor, job).await;
+        }
+        let evaluator = self.clone();
+        // If the client goes away, the evaluation still runs to its end and keeps its turn until then.
+        let working = tokio::spawn(async move {
+            let Turn { plugins, heavy } = turn;
+            let computed = compute(&*evaluator.0.executor, job).await;
+            drop(heavy);
+            evaluator.end_turns(plugins);
+            computed
+        });
+        working.await.ok().flatten()
+    }
+
+    async fn heavy_turn(&self, weight: usize) -> Option<OwnedSemaphorePermit> {
+        if weight < HEAVY_EVALUATION_MIN {
+            return None;
+        }
+        let share = weight.clamp(HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX);
+        let permits = u32::try_from(share).expect("limits.rs keeps it small");
+        let turns = Arc::clone(&self.0.heavy_turns);
+        Some(turns.acquire_many_owned(permits).await.expect("the semaphore is never closed"))
+    }
+
+    /// Takes the turns of all plugins together. While it waits for one of them it holds no other, so that a resting
+    /// plugin does not block the others.
+    async fn plugin_turns(&self, plugins: BTreeSet<PluginDigest>) -> Vec<PluginTurn> {
+        let slots = &self.0.plugin_turns;
+        let mut awaited: Option<(PluginDigest, HeldSlot<PluginDigest>)> = None;
+        let held = loop {
+            let mut hold = |digest: &PluginDigest| match awaited.take_if(|(had, _)| had == digest) {
+                Some((_, held)) => Some(held),
+                None => slots.try_hold(*digest),
+            };
+            let held: Vec<_> = plugins.iter().map_while(&mut hold).collect();
+            let Some(missing) = plugins.iter().nth(held.len()) else { break held };
+            drop((held, awaited.take()));
+            // This turn is kept for the next try. Otherwise waiting evaluations could take turns from each other
+            // forever.
+            awaited = Some((*missing, slots.hold(*missing).await));
+        };
+        let began = Instant::now();
+        let turn = |(held, digest)| PluginTurn { held, digest, began, failures: self.0.health.failures(digest) };
+        held.into_iter().zip(plugins).map(turn).collect()
+    }
+
+    /// Ends turns. The turn of a version that failed in the meantime stays taken for a while.
+    fn end_turns(&self, turns: Vec<PluginTurn>) {
+        for PluginTurn { held, digest, began, failures } in turns {
+            if self.0.health.failures(digest) == failures {
+                continue;
+            }
+            let rest = (began.elapsed() * PLUGIN_REST_FACTOR).min(PLUGIN_REST_MAX);
+            tokio::spawn(async move {
+                sleep(rest).await;
+                drop(held);
+            });
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The side of a link that opens the connections. The leader of each shard here runs one task that brings this shard to the
+//! other cluster, and one for each remote shard whose cursor it stores.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use skerry_channel::pace::Pace;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{ClusterId, ShardId};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::LinkService;
+use super::message::{Call, Exchange, PROTOCOL, ReplyBody, Request};
+use super::wire::{Connection, Target};
+use crate::access::clusters::credential;
+use crate::links::limits::{LINK_BATCH_BYTES_MAX, LINK_CLOCKS_APART_MAX, LINK_PAUSE_MAX, LINK_PAUSE_MIN, LINK_POLL};
+use crate::shard::keys::link::RemoteShard;
+
+/// One direction of one shard.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Flow {
+    /// A shard of the other cluster.
+    Pull(ShardId),
+    /// A shard of this cluster.
+    Bring(ShardId),
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Task {
+    cluster: ClusterId,
+    flow: Flow,
+    target: Target,
+}
+
+impl LinkService {
+    /// Starts and stops the tasks of this node as links and leaders change. Runs until the node stops.
+    pub async fn connect(self) {
+        self.until_linked().await;
+        let mut running: BTreeMap<Task, AbortOnDropHandle<()>> = BTreeMap::new();
+        let mut planned = None;
+        loop {
+            let leads: Vec<_> = self.node.shards().iter().map(|shard| shard.raft.is_leader()).collect();
+            let present = Some((self.catalog().version, leads));
+            // A task ends only if it panics.
+            if planned != present || running.values().any(AbortOnDropHandle::is_finished) {
+                planned = present;
+                let wanted = self.tasks();
+                running.retain(|task, handle| wanted.contains(task) && !handle.is_finished());
+                for task in wanted {
+                    let start = |task: &Task| AbortOnDropHandle::new(tokio::spawn(self.clone().run(task.clone())));
+                    running.entry(task).or_insert_with_key(start);
+                }
+            }
+            sleep(LINK_PAUSE_MIN).await;
+        }
+    }
+
+    fn tasks(&self) -> Vec<Task> {
+        let links = &self.catalog().links;
+        let Some(own) = &links.own else { return Vec::new() };
+        let mut tasks = Vec::new();
+        for (cluster, other, link) in
+            links.others().filter(|(id, ..)| links.connects_to(*id) && self.round(*id).is_ok())
+        {
+            // The cluster may have got a new authority since an operator named the old one.
+            let authority = match (&link.route, &other.authority) {
+                (None, own) => own.clone(),
+                (Some(route), own) => {
+                    route.authority.as_ref().map(|named| format!("{named}\n{}", own.as_deref().unwrap_or_default()))
+                }
+            };
+            let target = Target { urls: links.urls_of(cluster), authority, token: Some(credential(own, cluster)) };
+            let leads_cursor =
+                |shard: &ShardId| self.cursor_shard(RemoteShard { cluster, shard: *shard }).raft.is_leader();
+            let pulls = (0..other.shards).map(ShardId::new).filter(leads_cursor).map(Flow::Pull);
+            let brings =
+                self.node.shards().iter().filter(|shard| shard.raft.is_leader()).map(|shard| Flow::Bring(shard.id));
+            tasks.extend(pulls.chain(brings).map(|flow| Task { cluster, flow, target: target.clone() }));
+        }
+        tasks
+    }
+
+    async fn run(self, Task { cluster, flow, target }: Task) {
+        let connection = loop {
+            match Connection::new(&*self.options.dialer, target.clone()) {
+                Ok(connection) => break connection,
+                Err(problem) => self.report_failure(cluster, &problem),
+            }
+            sleep(LINK_PAUSE_MAX).await;
+        };
+        let pace = Pace::new(LINK_BATCH_BYTES_MAX);
+        let mut caller = Caller { service: &self, cluster, connection, pace, clock_ahead_ms: None };
+        let pauses =
+            ExponentialBuilder::new().with_min_delay(LINK_PAUSE_MIN).with_max_delay(LINK_PAUSE_MAX).without_max_times();
+        let mut next_pauses = pauses.build();
+        loop {
+            let began = Instant::now();
+            let Err(problem) = match flow {
+                Flow::Pull(shard) => caller.pull(shard).await,
+                Flow::Bring(shard) => caller.bring(shard).await,
+            };
+            self.report_failure(cluster, &problem);
+            caller.connection.turn_away();
+            if problem.kind == ProblemKind::TooLarge {
+                caller.pace.refused(caller.pace.bytes());
+            }
+            caller.pace.slow_down(caller.pace.bytes());
+            if began.elapsed() > LINK_POLL {
+                next_pauses = pauses.build();
+            }
+            sleep(next_pauses.next().unwrap_or(LINK_PAUSE_MAX)).await;
+        }
+    }
+}
+
+/// The state of one task.
+struct Caller<'a> {
+    service: &'a LinkService,
+    cluster: ClusterId,
+    connection: Connection,
+    pace: Pace,
+    /// How far the other cluster's clock was ahead at the last call.
+    clock_ahead_ms: Option<i64>,
+}
+
+impl Caller<'_> {
+    async fn pull(&mut self, shard: ShardId) -> Result<Infallible, Problem> {
+        let (service, cluster) = (self.service, self.cluster);
+        let mut question = service.first_question(RemoteShard { cluster, shard }).await?;
+        loop {
+            let (bytes, began) = (self.pace.bytes(), Instant::now());
+            let pull = Exchange::Pull(Box::new(question.clone()), u32::try_from(bytes).unwrap_or(u32::MAX));
+            let ReplyBody::Answer(answer) = self.call(pull).await? else { return Err(self.out_of_place()) };
+            self.pace.went(bytes, answer.document_bytes(), began.elapsed());
+            question = service.take(cluster, question, *answer).await?;
+        }
+    }
+
+    async fn bring(&mut self, shard: ShardId) -> Result<Infallible, Problem> {
+        // The first call brings nothing. So no document leaves this cluster before the clocks are compared.
+        let mut question = self.next_question(Exchange::Bring(shard, None)).await?;
+        while question.shard == shard {
+            let bytes = self.pace.bytes();
+            let answer = self.service.answer(self.cluster, &question, bytes).await?;
+            let (sent, began) = (answer.document_bytes(), Instant::now());
+            question = self.next_question(Exchange::Bring(shard, Some(Box::new((question, answer))))).await?;
+            self.pace.went(bytes, sent, began.elapsed());
+        }
+        Err(self.out_of_place())
+    }
+
+    async fn next_question(&mut self, bring: Exchange) -> Result<super::message::Question, Problem> {
+        if let ReplyBody::Question(question) = self.call(bring).await? {
+            Ok(*question)
+        } else {
+            Err(self.out_of_place())
+        }
+    }
+
+    /// Makes a call, and compares the clocks by its reply.
+    async fn call(&mut self, exchange: Exchange) -> Result<ReplyBody, Problem> {
+        let (service, node) = (self.service, &self.service.node);
+        let call = Call::Linked { to: self.cluster, clock_ahead_ms: self.clock_ahead_ms, exchange };
+        let asked_ms = node.clock().now_ms();
+        let reply =
+            self.connection.call(node.readers(), Request { protocol: PROTOCOL, from: service.own_id(), call }).await?;
+        let answered_ms = node.clock().now_ms();
+        let ahead_ms = reply.clock_ahead_ms(asked_ms, answered_ms);
+        self.clock_ahead_ms = Some(ahead_ms);
+        service.report(self.cluster, |report| report.clock = Some((answered_ms, ahead_ms)));
+        check_clocks(ahead_ms).map(|()| reply.body)
+    }
+
+    fn out_of_place(&self) -> Problem {
+        self.connection.not_understood(&"its reply does not fit the request")
+    }
+}
+
+/// Refuses to replicate if the clocks are far apart. The writes of one cluster would win every conflict.
+pub(super) fn check_clocks(ahead_ms: i64) -> Result<(), Problem> {
+    let (seconds, max) = (ahead_ms.unsigned_abs() / 1_000, LINK_CLOCKS_APART_MAX.as_secs());
+    if seconds < max {
+        return Ok(());
+    }
+    let detail =
+        format!("the clocks of the two clusters are {seconds} s apart, the limit is {max} s: correct the wrong one");
+    Err(Problem::new(ProblemKind::Refused, detail))
+}

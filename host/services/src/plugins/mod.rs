@@ -1,0 +1,46 @@
+//! Plugins of a cluster: deployment, updates of views after a change of version, and the audit of their results.
+
+pub mod audit;
+mod deploy;
+pub mod limits;
+mod recorder;
+mod review;
+mod trial;
+
+use std::sync::Arc;
+
+use skerry_model::Scn;
+use tokio::sync::Semaphore;
+
+use crate::documents::DocumentService;
+use crate::node::{Node, Shard};
+use crate::shard::format::Format;
+use crate::shard::keys::catalog::format_reached_at;
+use crate::shard::read;
+use audit::{Audit, AuditOptions};
+
+/// Manages the plugins of a cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct PluginService {
+    node: Node,
+    documents: DocumentService,
+    audit: Arc<Audit>,
+    /// Held while a plugin is checked, so that a node checks one at a time.
+    trials: Arc<Semaphore>,
+}
+
+impl PluginService {
+    pub fn new(node: Node, documents: DocumentService, audit: AuditOptions) -> Self {
+        Self { node, documents, audit: Arc::new(Audit::new(audit)), trials: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// The SCN after which all views of a shard are computed by replay. `None` while an older release can still lead the shard.
+/// Such a release gives a resolver other inputs, so its views can differ.
+fn replays_since(shard: &Shard) -> Option<Scn> {
+    if shard.state.catalog().format < Format::RESOLVERS {
+        return None;
+    }
+    let found = format_reached_at::<read::Error>(&shard.state.store(), Format::RESOLVERS);
+    found.inspect_err(|error| tracing::error!(%error, "the steps of the catalog cannot be read")).ok()?
+}

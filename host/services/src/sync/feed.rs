@@ -1,0 +1,523 @@
+//! The core's side of a pull: reads the batch after an edge's cursor. An edge first copies the live documents in the
+//! order of their keys. Then it gets the changes in the order of the feed, up to the resolved SCN.
+
+use std::cell::{Ref, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use skerry_channel::limits::{DELTAS_BYTES_MAX, DOCUMENT_CONTENT_BYTES_MAX, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX};
+use skerry_channel::message::{Batch, Document, Manifest, MergeState, SavedDocument, StatePatch};
+use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::subscription::Subscription;
+use skerry_model::engine::json::JsonEngine;
+use skerry_model::engine::{Delta, Engine as _, Version, state};
+use skerry_model::policy::EngineKind;
+use skerry_model::{CollectionId, DocumentKey, Scn, VersionId};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
+
+use crate::consensus::state_machine::Progress;
+use crate::documents::limits::SCAN_STEP;
+use crate::evaluate::{json_engine, load_merge};
+use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
+use crate::shard::keys::fold::Fold;
+use crate::shard::keys::head::Head;
+use crate::shard::keys::{feed, head, version};
+use crate::shard::limits::{FEED_STEP, FOLD_DELTAS_MIN};
+use crate::shard::read::{self, Error, NewestState};
+use crate::sync::limits::{COPY_COUNTED_MAX, PULL_STEPS_MAX};
+
+/// Reads the feed of one shard.
+pub struct Feed<'a> {
+    pub rows: &'a dyn OrderedStore,
+    pub catalog: &'a Catalog,
+    /// How far the shard had applied its log when reading began. Newer rows are left for the next batch.
+    pub progress: Progress,
+    /// Size of the documents in one batch, in bytes. A single document may be larger.
+    pub bytes_target: usize,
+    /// Whether the receiver can load a document that its engine has saved whole.
+    pub takes_saved: bool,
+    /// Whether the receiver can change a state by patches.
+    pub takes_patches: bool,
+    /// Engines of the json collections that were read so far.
+    engines: RefCell<BTreeMap<CollectionId, Option<JsonEngine>>>,
+    /// Documents that were saved whole for this batch. They are stored, so that later pulls are faster.
+    folds: RefCell<Vec<(DocumentId, Fold)>>,
+}
+
+impl<'a> Feed<'a> {
+    #[must_use]
+    pub fn new(rows: &'a dyn OrderedStore, catalog: &'a Catalog, progress: Progress) -> Self {
+        let (engines, folds) = (RefCell::default(), RefCell::default());
+        let (bytes_target, takes_saved, takes_patches) = (PULL_BYTES_TARGET, false, false);
+        Self { rows, catalog, progress, bytes_target, takes_saved, takes_patches, engines, folds }
+    }
+
+    /// The documents that were saved whole for the batch, to be stored as folds.
+    #[must_use]
+    pub fn into_folds(self) -> Vec<(DocumentId, Fold)> {
+        self.folds.into_inner()
+    }
+}
+
+impl Feed<'_> {
+    /// Whether the feed still has all entries after a cursor.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn reaches(&self, from: &Cursor) -> Result<bool, Error> {
+        let (Position::Copy { feed_after: after, .. } | Position::Feed { after }) = &from.position else {
+            return Ok(true);
+        };
+        self.has_all_after(*after)
+    }
+
+    pub(crate) fn has_all_after(&self, after: VersionId) -> Result<bool, Error> {
+        // Compares with >, because an SCN can have several entries and the cursor may be between two of them.
+        let floor = feed::floor::<Error>(self.rows)?;
+        Ok(floor == Scn::ZERO || after.scn > floor)
+    }
+
+    /// The next [`FEED_STEP`] entries, or all that are left. `None` if some of them have been deleted.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn entries_after(&self, after: VersionId) -> Result<Option<Vec<(VersionId, feed::Entry)>>, Error> {
+        let entries = self.next_entries(after)?;
+        Ok(self.has_all_after(after)?.then_some(entries))
+    }
+
+    /// The next [`FEED_STEP`] entries up to the resolved SCN, or all that are left.
+    fn next_entries(&self, after: VersionId) -> Result<Vec<(VersionId, feed::Entry)>, Error> {
+        let mut entries = Vec::new();
+        for (key, row) in self.rows.scan(&feed::after(after), Limit::rows(FEED_STEP), Direction::Forward)? {
+            let version = feed::decode_key(&key)?;
+            if version.scn > self.progress.resolved {
+                break;
+            }
+            entries.push((version, feed::decode(&row)?));
+        }
+        Ok(entries)
+    }
+
+    /// Whether a position is at the end of the feed. Cheaper than reading a batch.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn ends_at(&self, after: VersionId) -> Result<bool, Error> {
+        Ok(!self.has_more_after(after)? && self.has_all_after(after)?)
+    }
+
+    fn has_more_after(&self, after: VersionId) -> Result<bool, Error> {
+        let next = self.rows.scan(&feed::after(after), Limit::rows(1), Direction::Forward)?;
+        let next = next.first().map(|(key, _)| feed::decode_key(key)).transpose()?;
+        Ok(next.is_some_and(|next| next.scn <= self.progress.resolved))
+    }
+
+    /// Reads the batch after the cursor `from`; `None` if there is nothing new. With a manifest, a copy has only the
+    /// documents that differ from it.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn batch(
+        &self,
+        from: &Cursor,
+        subscription: &Subscription,
+        manifest: Option<&Manifest>,
+    ) -> Result<Option<Batch>, Error> {
+        match &from.position {
+            Position::Start => {
+                // After the copy the receiver reads the feed from here.
+                let feed_after = self.progress.feed_end();
+                let batch = self.copy(from, feed_after, None, subscription, manifest)?;
+                // With a manifest not all documents are sent, so their number would say nothing about the copy's size.
+                let counted = manifest.is_none().then(|| self.count(subscription)).transpose()?;
+                Ok(Some(Batch { counted, ..batch }))
+            }
+            // This node has applied less than the node where the copy began, so it cannot continue the copy yet.
+            Position::Copy { feed_after, .. } if feed_after.ordinal.index > self.progress.index => Ok(None),
+            Position::Copy { feed_after, after } => {
+                self.copy(from, *feed_after, Some(after), subscription, manifest).map(Some)
+            }
+            Position::Feed { after } => self.changes(from, *after, subscription),
+        }
+    }
+
+    /// Counts the live documents that a subscription covers. Stops after about [`COPY_COUNTED_MAX`] documents.
+    fn count(&self, subscription: &Subscription) -> Result<u64, Error> {
+        let (ranges, mut last, mut counted) = (self.ranges(subscription), None, 0);
+        for _ in 0..COPY_COUNTED_MAX.div_ceil(SCAN_STEP) {
+            let mut heads = self.heads_after(&ranges, last.as_ref())?;
+            let is_wanted = |(collection, key, head): &&(CollectionId, DocumentKey, Head)| {
+                head.live && self.covers(subscription, *collection, key)
+            };
+            counted += heads.iter().filter(is_wanted).count() as u64;
+            let Some((collection, key, _)) = heads.pop() else { break };
+            last = Some((collection, key));
+        }
+        Ok(counted)
+    }
+
+    fn copy(
+        &self,
+        from: &Cursor,
+        feed_after: VersionId,
+        after: Option<&(CollectionId, DocumentKey)>,
+        subscription: &Subscription,
+        manifest: Option<&Manifest>,
+    ) -> Result<Batch, Error> {
+        let mut last = after.cloned();
+        let mut batch = BatchBuilder::to(self.bytes_target);
+        let mut held = ManifestCursor::of(manifest);
+        // The cursor names the last document that was read. So only documents of the subscription are read: the
+        // receiver may have no right to know the keys of others.
+        let ranges = self.ranges(subscription);
+        for _ in 0..PULL_STEPS_MAX {
+            let heads = self.heads_after(&ranges, last.as_ref())?;
+            let more = heads.len() == SCAN_STEP;
+            for (collection, key, head) in heads {
+                let place = (collection, key);
+                if let Some(end) = held.ends_before(&place) {
+                    return Ok(batch.finish_copy(from, Position::Copy { feed_after, after: end }, held));
+                }
+                // Deleted documents are sent in two cases. If a document was deleted after the copy began, the feed
+                // will send that deletion as a change to the document, so the receiver needs the document. And in a
+                // collection with the state engine, an operation on a deleted document continues from its state.
+                let wanted = (head.live || head.version > feed_after || self.delta_is_everything(collection))
+                    && self.covers(subscription, collection, &place.1);
+                if held.differs(&place, head.version, wanted) && wanted {
+                    batch.add(self.document(collection, &place.1, &head, VersionId::ZERO)?);
+                }
+                last = Some(place);
+                if let (true, Some(after)) = (batch.is_full(), last.clone()) {
+                    return Ok(batch.finish_copy(from, Position::Copy { feed_after, after }, held));
+                }
+            }
+            if !more {
+                let to = match held.rest() {
+                    Some(after) => Position::Copy { feed_after, after },
+                    None => Position::Feed { after: feed_after },
+                };
+                return Ok(batch.finish_copy(from, to, held));
+            }
+        }
+        let after = last.expect("every full step has read documents");
+        Ok(batch.finish_copy(from, Position::Copy { feed_after, after }, held))
+    }
+
+    /// The ranges of heads that a subscription covers, in the order of their first keys. They can overlap.
+    fn ranges(&self, subscription: &Subscription) -> Vec<KeyRange> {
+        let Subscription::Only(entries) = subscription else { return vec![head::all()] };
+        let parts: BTreeSet<(CollectionId, &str)> = entries
+            .iter()
+            .filter_map(|entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.as_str())))
+            .collect();
+        parts.into_iter().map(|(collection, prefix)| head::range(collection, prefix)).collect()
+    }
+
+    /// The next [`SCAN_STEP`] heads in these ranges, or all that are left.
+    fn heads_after(
+        &self,
+        ranges: &[KeyRange],
+        after: Option<&(CollectionId, DocumentKey)>,
+    ) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
+        let mut heads: Vec<(CollectionId, DocumentKey, Head)> = Vec::new();
+        for range in ranges {
+            let last = heads.last().map(|(collection, key, _)| head::key(*collection, key));
+            let range = match last.or_else(|| after.map(|(collection, key)| head::key(*collection, key))) {
+                Some(last) => range.clone().behind(last, Direction::Forward),
+                None => range.clone(),
+            };
+            if !range.is_empty() && heads.len() < SCAN_STEP {
+                let found = read::heads(self.rows, &range, SCAN_STEP - heads.len())?;
+                heads.extend(found);
+            }
+        }
+        Ok(heads)
+    }
+
+    fn changes(&self, from: &Cursor, after: VersionId, subscription: &Subscription) -> Result<Option<Batch>, Error> {
+        let mut to = after;
+        let mut seen = BTreeSet::new();
+        let mut batch = BatchBuilder::to(self.bytes_target);
+        'steps: for _ in 0..PULL_STEPS_MAX {
+            let entries = self.next_entries(to)?;
+            let is_last = entries.len() < FEED_STEP;
+            for (version, feed::Entry { collection, key, .. }) in entries {
+                let wanted = self.covers(subscription, collection, &key) && seen.insert((collection, key.clone()));
+                if wanted && let Some(head) = read::head(self.rows, collection, &key)? {
+                    batch.add(self.document(collection, &key, &head, after)?);
+                }
+                to = version;
+                if batch.is_full() {
+                    break 'steps;
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+        if to == after {
+            return Ok(None);
+        }
+        // Exact, because an edge takes itself to be up to date after a batch without more behind it.
+        let more = self.has_more_after(to)?;
+        Ok(Some(batch.finish(from, Position::Feed { after: to }, more)))
+    }
+
+    /// Whether a subscription covers a document. Documents of deleted collections are never sent, because edges learn
+    /// from the catalog that the collection was deleted.
+    fn covers(&self, subscription: &Subscription, collection: CollectionId, key: &DocumentKey) -> bool {
+        self.catalog.collection_by_id(collection).is_some_and(|(name, _)| subscription.covers(name, key))
+    }
+
+    /// Whether each delta of the collection's engine contains the whole state of its document.
+    fn delta_is_everything(&self, collection: CollectionId) -> bool {
+        let collection = self.catalog.collection_by_id(collection);
+        collection.is_some_and(|(_, collection)| self.catalog.engine(&collection.policy) == EngineKind::State)
+    }
+
+    /// The version of a document from which a receiver at `after` can continue. [`VersionId::ZERO`] if the document was
+    /// deleted at that point, since a first copy leaves out deleted documents, if it was in another epoch, or if that version
+    /// is no longer stored.
+    fn base(
+        &self,
+        collection: CollectionId,
+        key: &DocumentKey,
+        head: &Head,
+        after: VersionId,
+    ) -> Result<VersionId, Error> {
+        if after == VersionId::ZERO {
+            return Ok(after);
+        }
+        let known = version::from(collection, key, after);
+        let known = self.rows.scan(&known, Limit::rows(1), Direction::Forward)?;
+        match known.first().map(|(_, row)| version::decode(row)).transpose()? {
+            Some(known) if known.body != version::StoredView::Deleted && known.epoch == head.epoch => Ok(after),
+            _ => Ok(VersionId::ZERO),
+        }
+    }
+
+    /// The history of a merge document that a receiver at `after` lacks; `None` if it is too long to be sent.
+    fn lacking(
+        &self,
+        collection: CollectionId,
+        key: &DocumentKey,
+        head: &Head,
+        after: VersionId,
+    ) -> Result<Option<MissingHistory>, Error> {
+        let lacking = |saved, deltas, are_all| Ok(Some(MissingHistory { saved, patches: Vec::new(), deltas, are_all }));
+        if self.delta_is_everything(collection) {
+            if self.takes_patches
+                && after != VersionId::ZERO
+                && let Some(patches) = read::patches_since(self.rows, collection, key, head, after)?
+            {
+                return Ok(Some(MissingHistory { saved: None, patches, deltas: Vec::new(), are_all: false }));
+            }
+            let newest = read::newest_state(self.rows, collection, key, head)?;
+            if let Some(NewestState { state, patches: FOLD_DELTAS_MIN.. }) = &newest {
+                let fold = Fold { through: head.version, seen: Version::default(), saved: state.0.clone() };
+                self.folds.borrow_mut().push(((collection, key.clone()), fold));
+            }
+            return lacking(None, newest.map(|newest| newest.state).into_iter().collect(), false);
+        }
+        let base = self.base(collection, key, head, after)?;
+        let within = |after, bytes| read::deltas_within(self.rows, collection, key, head, after, bytes);
+        let is_copy = base == VersionId::ZERO;
+        if !self.takes_saved {
+            return within(base, DOCUMENT_CONTENT_BYTES_MAX)?.map_or(Ok(None), |deltas| lacking(None, deltas, is_copy));
+        }
+        let fold = read::fold(self.rows, collection, key, head)?;
+        if (!is_copy || fold.is_none())
+            && let Some(deltas) = within(base, DELTAS_BYTES_MAX)?
+        {
+            return lacking(None, deltas, is_copy);
+        }
+        if let Some(fold) = fold
+            && let Some(deltas) = within(fold.through, DELTAS_BYTES_MAX)?
+        {
+            return lacking(Some(SavedDocument { document: fold.saved, seen: fold.seen }), deltas, false);
+        }
+        let saved = self.put_together(collection, key, head)?;
+        saved.map_or(Ok(None), |saved| lacking(Some(saved), Vec::new(), false))
+    }
+
+    /// Loads a document and saves it whole, because its single changes are too long to be sent. `None` if the result is
+    /// too long as well.
+    fn put_together(&self, id: CollectionId, key: &DocumentKey, head: &Head) -> Result<Option<SavedDocument>, Error> {
+        let Some((_, collection)) = self.catalog.collection_by_id(id) else { return Ok(None) };
+        let engines = self.engines(id);
+        let Some(engine) = engines.get(&id).and_then(Option::as_ref) else { return Ok(None) };
+        let document = match load_merge(self.rows, engine, collection, key, Some(head), None) {
+            Ok((document, _)) => document,
+            Err(problem) => {
+                tracing::error!(collection = %id, %key, %problem, "a document cannot be loaded for edges");
+                return Ok(None);
+            }
+        };
+        let saved = SavedDocument { document: document.save(), seen: document.version() };
+        let fold = Fold { through: head.version, seen: saved.seen.clone(), saved: saved.document.clone() };
+        self.folds.borrow_mut().push(((id, key.clone()), fold));
+        Ok((saved.document.len() < DOCUMENT_CONTENT_BYTES_MAX).then_some(saved))
+    }
+
+    /// All engines created so far, always including the one of collection `id`.
+    fn engines(&self, id: CollectionId) -> Ref<'_, BTreeMap<CollectionId, Option<JsonEngine>>> {
+        let make = || {
+            let (_, collection) = self.catalog.collection_by_id(id)?;
+            json_engine(collection.template.as_ref(), &collection.text).ok()
+        };
+        self.engines.borrow_mut().entry(id).or_insert_with(make);
+        self.engines.borrow()
+    }
+
+    /// The changes that a document has seen after these deltas, if the hashes of the deltas alone tell it.
+    fn version_of(&self, id: CollectionId, deltas: &[Delta]) -> Option<Version> {
+        self.engines(id).get(&id)?.as_ref()?.version_of(None, deltas)
+    }
+
+    /// A document at its newest version, with the history that a receiver at `after` lacks.
+    fn document(
+        &self,
+        collection: CollectionId,
+        key: &DocumentKey,
+        head: &Head,
+        after: VersionId,
+    ) -> Result<Document, Error> {
+        let seen = read::version(self.rows, collection, key, head.version)?;
+        let is_merged = seen.version.seen.is_some();
+        let merge = match seen.version.seen {
+            Some(version) => {
+                let lacking = match seen.version.previous {
+                    // The document has only one version, so its deltas can be read by key, which is faster than a scan.
+                    None if !self.delta_is_everything(collection) => {
+                        let deltas = read::deltas_of(self.rows, collection, key, head)?;
+                        Some(MissingHistory { saved: None, patches: Vec::new(), deltas, are_all: true })
+                    }
+                    _ => self.lacking(collection, key, head, after)?,
+                };
+                lacking.map(|MissingHistory { saved, patches, deltas, are_all }| {
+                    // The state engine's versions are only in its deltas.
+                    let of_state = deltas.last().filter(|_| version == Version::default());
+                    let version = of_state.and_then(|state| state::version_in(state).ok()).unwrap_or(version);
+                    // `seen` cannot be compressed and is as long as the rest of a short document, so it is left out if
+                    // the receiver can compute it.
+                    let says_itself = !patches.is_empty()
+                        || (are_all && self.version_of(collection, &deltas).as_ref() == Some(&version));
+                    MergeState { saved, patches, deltas, seen: (!says_itself).then_some(version) }
+                })
+            }
+            None => None,
+        };
+        let withheld = (merge.is_none() && is_merged).then(|| TOO_LONG.to_owned());
+        Ok(Document {
+            collection,
+            key: key.clone(),
+            epoch: head.epoch,
+            version: head.version,
+            view: seen.view,
+            plugin: seen.version.plugin,
+            conflicts: seen.version.conflicts,
+            fallback: seen.version.fallback,
+            merge,
+            withheld,
+        })
+    }
+}
+
+/// The history of a merge document that a receiver lacks.
+struct MissingHistory {
+    /// The document before the first delta, if all deltas together would be too long.
+    saved: Option<SavedDocument>,
+    /// Instead of deltas, see [`MergeState::patches`].
+    patches: Vec<StatePatch>,
+    deltas: Vec<Delta>,
+    /// Whether the deltas are the whole history.
+    are_all: bool,
+}
+
+/// The reason that an edge shows for a document without its history.
+const TOO_LONG: &str = "its history is too long to be sent";
+
+/// Compares a manifest with the documents of the shard. Both have the same order.
+struct ManifestCursor<'m> {
+    /// The entries of the manifest that are not compared yet.
+    rest: std::iter::Peekable<std::slice::Iter<'m, (CollectionId, DocumentKey, VersionId)>>,
+    /// The last entry of the manifest, if the receiver holds more documents after it.
+    end: Option<(CollectionId, DocumentKey)>,
+    /// Documents in the manifest that the receiver must delete. `None` without a manifest.
+    gone: Option<Vec<(CollectionId, DocumentKey)>>,
+}
+
+impl<'m> ManifestCursor<'m> {
+    fn of(manifest: Option<&'m Manifest>) -> Self {
+        let held: &[_] = manifest.map_or(&[], |manifest| &manifest.held);
+        let last = held.last().filter(|_| manifest.is_some_and(|manifest| manifest.more));
+        Self {
+            rest: held.iter().peekable(),
+            end: last.map(|(collection, key, _)| (*collection, key.clone())),
+            gone: manifest.map(|_| Vec::new()),
+        }
+    }
+
+    /// If the manifest ends before `place`, returns its last entry. The batch must end there, since the manifest does
+    /// not say what the receiver holds after it.
+    fn ends_before(&mut self, place: &(CollectionId, DocumentKey)) -> Option<(CollectionId, DocumentKey)> {
+        if self.end.as_ref()? < place { self.rest() } else { None }
+    }
+
+    /// Whether the receiver lacks this version of a document. All manifest entries before the document go to `gone`,
+    /// because the shard does not have them. So does the document itself if it is not wanted and the receiver holds
+    /// another version.
+    fn differs(&mut self, place: &(CollectionId, DocumentKey), version: VersionId, wanted: bool) -> bool {
+        while let Some((collection, key, held)) =
+            self.rest.next_if(|(collection, key, _)| (*collection, key) <= (place.0, &place.1))
+        {
+            let is_same = (*collection, key) == (place.0, &place.1);
+            if is_same && *held == version {
+                return false;
+            }
+            if !is_same || !wanted {
+                self.gone.get_or_insert_default().push((*collection, key.clone()));
+            }
+        }
+        true
+    }
+
+    /// Moves all remaining entries to `gone`. Returns the last entry of the manifest if the receiver holds more after
+    /// it.
+    fn rest(&mut self) -> Option<(CollectionId, DocumentKey)> {
+        let rest: Vec<_> = self.rest.by_ref().map(|(collection, key, _)| (*collection, key.clone())).collect();
+        self.gone.iter_mut().for_each(|gone| gone.extend_from_slice(&rest));
+        self.end.take()
+    }
+}
+
+struct BatchBuilder {
+    documents: Vec<Document>,
+    bytes: usize,
+    bytes_target: usize,
+}
+
+impl BatchBuilder {
+    fn to(bytes_target: usize) -> Self {
+        Self { documents: Vec::new(), bytes: 0, bytes_target }
+    }
+
+    fn add(&mut self, document: Document) {
+        self.bytes += document.content_bytes();
+        self.documents.push(document);
+    }
+
+    fn is_full(&self) -> bool {
+        self.documents.len() >= PULL_DOCUMENTS_MAX || self.bytes >= self.bytes_target
+    }
+
+    fn finish(self, from: &Cursor, to: Position, more: bool) -> Batch {
+        let to = Cursor { position: to, ..from.clone() };
+        Batch { from: from.clone(), to, documents: self.documents, gone: None, more, counted: None }
+    }
+
+    fn finish_copy(self, from: &Cursor, to: Position, held: ManifestCursor<'_>) -> Batch {
+        Batch { gone: held.gone, ..self.finish(from, to, true) }
+    }
+}

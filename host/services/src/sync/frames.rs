@@ -1,0 +1,240 @@
+//! Decodes frames, and keeps those that need several HTTP requests, because a connection is slow or unstable, or a proxy rejects large
+//! bodies. An edge sends a long frame in parts, and asks for the rest of an answer that was cut off.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+use serde::de::DeserializeOwned;
+use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
+use skerry_channel::frame;
+use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout};
+
+use crate::env::executor::compute;
+use crate::node::Node;
+use crate::sync::limits::{
+    FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, LARGE_FRAMES_MAX,
+    SLOWEST_LINE_BYTES_PER_SECOND,
+};
+
+/// One permit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
+static LARGE_FRAMES: Semaphore = Semaphore::const_new(LARGE_FRAMES_MAX);
+
+/// Decodes a frame of at most `bytes_max` bytes. A large one comes with a permit, which the caller keeps while it needs the
+/// memory.
+pub async fn decode<T: DeserializeOwned + Send + 'static>(
+    node: &Node,
+    body: Bytes,
+    bytes_max: usize,
+) -> Result<(T, Option<SemaphorePermit<'static>>), Problem> {
+    let (request, turn) = match frame::decode_within(&body, LARGE_REQUEST_BYTES_MIN) {
+        // Decodes large frames on other threads, so that heartbeats are not delayed.
+        Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {
+            let busy = |_elapsed| {
+                Problem::new(ProblemKind::Overloaded, "this node is processing too many large frames: try again")
+            };
+            let turn = timeout(MEMORY_TIMEOUT, LARGE_FRAMES.acquire()).await.map_err(busy)?;
+            let decoded = compute(node.readers(), move || frame::decode_within(&body, bytes_max)).await;
+            (decoded.ok_or_else(failed)?, turn.ok())
+        }
+        decoded => (decoded, None),
+    };
+    let request = request.map_err(|error| {
+        let kind = match error {
+            frame::Error::TooLarge { .. } | frame::Error::Bomb { .. } | frame::Error::Values => ProblemKind::TooLarge,
+            _ => ProblemKind::Malformed,
+        };
+        Problem::new(kind, error.to_string())
+    })?;
+    Ok((request, turn))
+}
+
+pub fn failed() -> Problem {
+    Problem::new(ProblemKind::Internal, "this node failed to process the frame, which is a bug")
+}
+
+/// Unfinished frames and recent answers, by their digest. Abandoned frames are dropped when a new frame is added. If
+/// the memory is full, the least used frames are dropped too. The edge of a dropped frame starts again.
+#[derive(Clone)]
+pub struct Frames {
+    arriving: Arc<Mutex<HeldFrames<ArrivingFrame>>>,
+    answers: Arc<Mutex<HeldFrames<Bytes>>>,
+}
+
+/// A frame of which only the beginning has arrived.
+#[derive(Clone)]
+struct ArrivingFrame {
+    /// Length of the complete frame.
+    length: usize,
+    bytes: Arc<Mutex<Vec<u8>>>,
+}
+
+struct HeldFrames<F> {
+    cache: Cache<String, Held<F>, BySize>,
+    /// When abandoned frames were last dropped.
+    swept: Instant,
+}
+
+struct Held<F> {
+    frame: F,
+    length: usize,
+    used: Instant,
+}
+
+impl<F> Held<F> {
+    /// An edge may still be receiving a long answer that it asked for long ago.
+    fn is_abandoned(&self, now: Instant) -> bool {
+        let transfer = Duration::from_secs(self.length as u64 / SLOWEST_LINE_BYTES_PER_SECOND);
+        now >= self.used + transfer + FRAME_UNUSED_MAX
+    }
+}
+
+struct BySize;
+
+impl<F> Weighter<String, Held<F>> for BySize {
+    fn weight(&self, _digest: &String, held: &Held<F>) -> u64 {
+        held.length.max(FRAME_HELD_BYTES_MIN) as u64
+    }
+}
+
+impl<F: Clone> HeldFrames<F> {
+    fn shared() -> Arc<Mutex<Self>> {
+        let cache = Cache::with_weighter(FRAMES_HELD_ESTIMATE, FRAMES_HELD_BYTES_MAX, BySize);
+        Arc::new(Mutex::new(Self { cache, swept: Instant::now() }))
+    }
+
+    fn get(&mut self, digest: &str) -> Option<F> {
+        let mut held = self.cache.get_mut(digest)?;
+        held.used = Instant::now();
+        Some(held.frame.clone())
+    }
+
+    fn insert(&mut self, digest: String, frame: F, length: usize) {
+        let now = Instant::now();
+        if now >= self.swept + FRAME_UNUSED_MAX / 4 {
+            self.cache.retain(|_, held| !held.is_abandoned(now));
+            self.swept = now;
+        }
+        self.cache.insert(digest, Held { frame, length, used: now });
+    }
+}
+
+impl Frames {
+    pub fn new() -> Self {
+        Self { arriving: HeldFrames::shared(), answers: HeldFrames::shared() }
+    }
+
+    /// The part of a frame that has arrived so far. `length` is the length of the complete frame.
+    pub fn arriving(&self, digest: &str, length: usize) -> FramePart {
+        let mut arriving = self.arriving.lock();
+        let known = arriving.get(digest).filter(|known| known.length == length);
+        FramePart(known.unwrap_or_else(|| {
+            let new = ArrivingFrame { length, bytes: Arc::default() };
+            arriving.insert(digest.to_owned(), new.clone(), length);
+            new
+        }))
+    }
+
+    /// Removes a complete frame that does not match its digest.
+    pub fn forget(&self, digest: &str) {
+        self.arriving.lock().cache.remove(digest);
+    }
+
+    /// Keeps an answer in case the edge does not receive all of it. Returns the digest by which the edge asks for the
+    /// rest.
+    pub fn keep(&self, answer: &[u8]) -> String {
+        // The encoder's buffer can be twice as large as the answer, so only a copy is kept.
+        let (digest, copy) = (digest(answer), Bytes::copy_from_slice(answer));
+        self.answers.lock().insert(digest.clone(), copy, answer.len());
+        digest
+    }
+
+    pub fn answer(&self, digest: &str) -> Option<Bytes> {
+        self.answers.lock().get(digest)
+    }
+}
+
+pub fn digest(frame: &[u8]) -> String {
+    blake3::hash(frame).to_string()
+}
+
+pub struct FramePart(ArrivingFrame);
+
+impl FramePart {
+    /// Adds the new ones of `bytes`, which belong at offset `at`. Adds nothing if bytes before `at` are missing.
+    pub fn add(&self, at: usize, bytes: &[u8]) {
+        let mut held = self.0.bytes.lock();
+        let known = held.len().checked_sub(at).filter(|known| *known < bytes.len());
+        if let Some(known) = known {
+            let room = self.0.length - held.len();
+            held.extend(bytes[known..].iter().take(room));
+        }
+    }
+
+    pub fn received(&self) -> usize {
+        self.0.bytes.lock().len()
+    }
+
+    /// The complete frame; `None` while bytes are missing.
+    pub fn whole(&self) -> Option<Bytes> {
+        let held = self.0.bytes.lock();
+        (held.len() == self.0.length).then(|| Bytes::copy_from_slice(&held))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_may_repeat_and_overlap() {
+        let frames = Frames::new();
+        let part = frames.arriving("d", 6);
+        part.add(0, b"abc");
+        part.add(1, b"bcd");
+        part.add(0, b"ab");
+        part.add(5, b"f");
+        assert_eq!((part.received(), part.whole()), (4, None));
+        frames.arriving("d", 6).add(4, b"efgh");
+        assert_eq!(part.whole().as_deref(), Some(&b"abcdef"[..]));
+        assert_eq!(frames.arriving("d", 7).received(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_stays_only_while_it_is_used() {
+        let frames = Frames::new();
+        let (used, unused) = (frames.keep(b"used"), frames.keep(b"unused"));
+        frames.arriving("unused", 6).add(0, b"abc");
+        tokio::time::advance(FRAME_UNUSED_MAX / 2).await;
+        assert!(frames.answer(&used).is_some());
+        tokio::time::advance(FRAME_UNUSED_MAX / 2).await;
+        frames.keep(b"new");
+        frames.arriving("new", 6);
+        assert!(frames.answer(&used).is_some());
+        assert_eq!((frames.answer(&unused), frames.arriving("unused", 6).received()), (None, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_answer_stays_while_a_slow_line_carries_it() {
+        let frames = Frames::new();
+        let long = frames.keep(&vec![0; 1 << 20]);
+        tokio::time::advance(2 * FRAME_UNUSED_MAX).await;
+        frames.keep(b"new");
+        assert!(frames.answer(&long).is_some());
+    }
+
+    #[test]
+    fn the_largest_frame_fits() {
+        let frames = Frames::new();
+        let length = skerry_channel::limits::FRAME_BYTES_MAX;
+        frames.arriving("d", length).add(0, b"abc");
+        assert_eq!(frames.arriving("d", length).received(), 3);
+        let digest = frames.keep(&vec![0; length]);
+        assert_eq!(frames.answer(&digest).unwrap().len(), length);
+    }
+}

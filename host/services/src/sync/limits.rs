@@ -1,0 +1,36 @@
+//! Limits of the sync with edges.
+
+use std::time::Duration;
+
+/// Bytes of long frames from edges that a node holds until all their parts have arrived. It holds as many bytes of
+/// answers, in case one has to be sent again.
+pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;
+/// A held frame or answer is abandoned if no edge has asked for it for this long, plus the time that the slowest line
+/// needs to carry it.
+pub const FRAME_UNUSED_MAX: Duration = Duration::from_mins(15);
+/// The speed that is assumed for the slowest line between an edge and the core: 8 kbit/s.
+pub const SLOWEST_LINE_BYTES_PER_SECOND: u64 = 1_000;
+/// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
+pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
+/// About how many frames the held bytes are. The number only sets the size of tables.
+pub const FRAMES_HELD_ESTIMATE: usize = 256;
+/// Large frames from edges that a node decodes at once, since they take memory. A frame counts until it is answered,
+/// except for a pull that is small once it is decoded.
+pub const LARGE_FRAMES_MAX: usize = 16;
+/// Operations in the changes of one push. Of a larger push only the beginning is taken; the edge sends the rest again.
+pub const PUSH_OPERATIONS_MAX: usize = 1 << 21;
+/// Edges of which a node remembers the last contact.
+pub const CONTACTS_MAX: usize = 20_000;
+/// Documents that a node looks at to tell an edge how large its copy of a shard will be.
+pub const COPY_COUNTED_MAX: usize = 100_000;
+/// Steps that one batch of a pull reads. If they find little, the batch tells the edge where to continue.
+pub const PULL_STEPS_MAX: usize = 16;
+/// If only documents of other subscriptions change, a long poll is held this long for each poll that waits at the node. So a
+/// node sends about 100 answers a second that only move a cursor.
+pub const HELD_FOR_EACH_POLL: Duration = Duration::from_millis(10);
+/// A push is judged on several threads only in parts of at least this many documents. The last part may be smaller.
+pub const PUSH_PART_DOCUMENTS_MIN: usize = 64;
+/// How long a write of an Automerge client is tried again while the cluster cannot take it.
+pub const CLIENT_WRITE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long the hello of an edge waits for its move to this cluster. The edge then asks again.
+pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,57 @@
+//! The core's side of sync: answers to edges, the change feed and its retention, and documents for Automerge clients.
+
+pub mod automerge;
+mod contacts;
+mod control;
+pub mod feed;
+pub mod frames;
+pub mod limits;
+mod lookup;
+mod moves;
+mod push;
+pub mod retention;
+mod service;
+mod watchers;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use parking_lot::Mutex;
+use skerry_api::memory::Memory;
+use skerry_model::{ShardId, VersionId};
+
+use contacts::Contacts;
+use watchers::Watchers;
+
+use crate::documents::DocumentService;
+use crate::node::Node;
+
+/// Answers edges and Automerge clients. Cheap to clone.
+#[derive(Clone)]
+pub struct SyncService {
+    node: Node,
+    documents: DocumentService,
+    /// Number of pulls so far. It decides with which shard the next pull begins.
+    pulls: Arc<AtomicUsize>,
+    /// The budget for large answers.
+    answers: &'static Memory,
+    contacts: Arc<Contacts>,
+    watchers: Arc<Watchers>,
+    /// For each shard, a log index and a position. At that index, the feed had no complete entry after that position.
+    feed_ends: Arc<Mutex<BTreeMap<ShardId, (u64, VersionId)>>>,
+}
+
+impl SyncService {
+    pub fn new(node: Node, documents: DocumentService, answers: &'static Memory) -> Self {
+        Self {
+            node,
+            documents,
+            pulls: Arc::default(),
+            answers,
+            contacts: Arc::default(),
+            watchers: Arc::default(),
+            feed_ends: Arc::default(),
+        }
+    }
+}

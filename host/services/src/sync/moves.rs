@@ -1,0 +1,60 @@
+//! An edge moves from one linked cluster to another.
+//!
+//! The edge asks its new cluster which of its changes the documents contain, and writes the others again
+//! (`replicas/edge/src/replica/moving.rs`). That answer must stay true, or a change would count twice. So the edge waits until
+//!
+//! 1. the old cluster has closed its chains, so that it takes no push that is still on its way;
+//! 2. the new cluster has got everything that the old one had then.
+//!
+//! If the old cluster was removed, the new one must instead get everything that the other clusters have.
+
+use skerry_api::access::Principal;
+use skerry_channel::message::{Hello, Push, owner};
+use skerry_model::problem::Problem;
+use skerry_model::{Incarnation, Secret};
+use tokio::time::timeout;
+
+use super::SyncService;
+use super::control::control;
+use super::service::may_leave_rows;
+use crate::node::Shard;
+use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::links::{self, ClosedChains, LinkStep, MovingEdge};
+use crate::shard::mistake::Mistake;
+use crate::sync::limits::ARRIVAL_TIMEOUT;
+
+impl SyncService {
+    /// Whether an edge comes from a linked cluster. Fails while it cannot move here yet.
+    pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<bool, Problem> {
+        let own = self.node.peers().founding().cluster;
+        let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(false) };
+        self.check_restored()?;
+        let catalog = self.node.newest_catalog().await?;
+        match catalog.links.members.get(&from) {
+            None => return Ok(false),
+            Some(member) if !member.is_linked() => return Ok(catalog.links.check_heard_of(from).map(|()| true)?),
+            Some(_) if Mistake::MovesAtOnce.is_made() => return Ok(true),
+            Some(_) if !may_leave_rows(sender) => return Err(sender.lacks(&"write")),
+            Some(_) => {}
+        }
+        let chains = chains_up_to(hello.incarnation, hello.secret.as_ref());
+        let edge = MovingEdge { name: hello.replica.clone(), chains };
+        self.node.change_catalog(CatalogStep::Links(LinkStep::Arrive(from, edge.clone()))).await?;
+        let state = &self.node.catalog_shard().state;
+        let has_arrived = || state.catalog().links.other(from).is_ok_and(|(_, link)| link.arrived.contains(&edge));
+        let mut progress = state.watch();
+        if matches!(timeout(ARRIVAL_TIMEOUT, progress.wait_for(|_| has_arrived())).await, Ok(Ok(_))) {
+            return Ok(true);
+        }
+        Err(links::Error::MoveWaits(catalog.links.name_of(from)).into())
+    }
+}
+
+/// Whether a push continues a chain that was closed because its edge wanted to move to a linked cluster.
+pub(super) fn is_closed(shard: &Shard, push: &Push) -> Result<bool, Problem> {
+    Ok(control(shard, &push.replica)?.has_closed(chains_up_to(push.incarnation, push.secret.as_ref())))
+}
+
+fn chains_up_to(incarnation: Incarnation, secret: Option<&Secret>) -> ClosedChains {
+    ClosedChains { owner: secret.map(owner), up_to: incarnation.number }
+}

@@ -1,0 +1,253 @@
+//! Pushes of edges: evaluated on the shard's leader and proposed like writes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use skerry_channel::change::Change;
+use skerry_channel::limits::INCARNATIONS_AHEAD_MAX;
+use skerry_channel::message::{Push, Pushed, Refusal, owner};
+use skerry_channel::push::receiver::{Judgement, judge};
+use skerry_channel::rights::{Right, Rights};
+use skerry_model::engine::json::operations;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{Origin, Secret};
+
+use super::SyncService;
+use super::moves::is_closed;
+use crate::documents::worker::panicked;
+use crate::evaluate::{
+    ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
+    judge_documents, storage_problem,
+};
+use crate::evaluator::limits::EVALUATION_THREADS;
+use crate::node::Shard;
+use crate::node::limits::EVALUATIONS_MAX;
+use crate::node::refused::Refused;
+use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
+use crate::shard::intents::Access;
+use crate::shard::read;
+use crate::sync::limits::{PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
+
+impl SyncService {
+    /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
+    /// a change belongs to an ended epoch, only the changes before are taken, and the edge sends the others again.
+    pub async fn push_here(&self, shard: &Arc<Shard>, push: &Push, rights: &Rights) -> Result<Pushed, Refused> {
+        let mut push = push.clone();
+        loop {
+            match self.push_together(shard, &push, rights).await {
+                Err(Refused::Problem(problem)) if problem.kind == ProblemKind::TooLarge && push.changes.len() > 1 => {
+                    push.changes.truncate(push.changes.len() / 2);
+                }
+                Err(refused) => return Err(refused),
+                Ok(PushStep::Answered(answer)) => return Ok(answer),
+                Ok(PushStep::OnlyFirst(count)) => push.changes.truncate(count),
+            }
+        }
+    }
+
+    async fn push_together(&self, shard: &Arc<Shard>, push: &Push, rights: &Rights) -> Result<PushStep, Refused> {
+        if push.timeline != self.node.timeline() {
+            return Ok(PushStep::Answered(Pushed::OtherTimeline { timeline: self.node.timeline() }));
+        }
+        self.node.check_disk(shard)?;
+        self.node.check_archive(shard)?;
+        let completed = |answer| {
+            let answer = read::completed(&shard.state.store(), &push.replica, answer);
+            Ok(PushStep::Answered(answer.map_err(|error| storage_problem(&error))?))
+        };
+        // Handles one batch per edge and shard at a time. A repeated batch waits here and is then recognised by the new
+        // watermark.
+        let _turn = self.documents.hold(push_place(push)).await;
+        for _ in 0..EVALUATIONS_MAX {
+            self.node.ensure_leads(shard).await?;
+            if let Some(detail) = self.belongs_to_another(&push.replica, push.secret.as_ref())? {
+                return Err(Problem::new(ProblemKind::Refused, detail).into());
+            }
+            let known =
+                read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
+            let last = known.as_ref().map_or(0, |known| known.incarnation.number);
+            if push.incarnation.number.saturating_sub(last) > INCARNATIONS_AHEAD_MAX {
+                let detail = format!(
+                    "incarnation {} is more than {INCARNATIONS_AHEAD_MAX} ahead of {last}, the last one of {}",
+                    push.incarnation.number, push.replica
+                );
+                return Err(Problem::new(ProblemKind::Malformed, detail).into());
+            }
+            let end = match judge(known.as_ref(), push) {
+                Judgement::Take(end) => end,
+                Judgement::Answer(answer) => {
+                    self.node.local_read_index(shard).await?;
+                    return completed(answer);
+                }
+            };
+            let context = self.documents.context(shard);
+            // Checked after the context was taken. A later step that closes the chain makes the record stale.
+            if is_closed(shard, push)? {
+                // If the edge has stayed here after all, it reapplies its changes under a new incarnation.
+                self.node.local_read_index(shard).await?;
+                return completed(Pushed::EpochEnded { published: None });
+            }
+            let mut checked = check_changes(&context, push)?;
+            refuse_beyond(&mut checked, &context.catalog, rights);
+            self.drop_claims(&mut checked, push.secret.as_ref())?;
+            let count = |change: &Result<Change, _>| change.as_ref().map_or(0, |change| operations(&change.delta));
+            let operations: Vec<_> = checked.iter().map(count).collect();
+            if operations.iter().sum::<usize>() > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
+                return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations").into());
+            }
+            let (changes, refused) = by_document(checked);
+            let places = changes.keys().cloned().collect();
+            // Older edges do not know the problem `locked`.
+            let overloaded = |problem| Problem { kind: ProblemKind::Overloaded, ..problem };
+            let _turn = self.documents.take_turn(shard.id, &places).await.map_err(overloaded)?;
+            shard.await_intents(places.iter().map(|place| (place, Access::Write)).collect::<Vec<_>>()).await?;
+            let parts: Vec<_> = parts(changes)
+                .into_iter()
+                .map(|part| self.judge_part(shard, &context, (push, &operations), part))
+                .collect();
+            let mut judged = vec![refused];
+            for part in futures::future::join_all(parts).await {
+                judged.push(part?);
+            }
+            let PushEvaluation { documents, working_documents } =
+                match evaluate_push(&context, known.as_ref(), push, end, judged) {
+                    Ok(evaluation) => evaluation,
+                    Err(0) => {
+                        self.node.local_read_index(shard).await?;
+                        return completed(Pushed::EpochEnded { published: None });
+                    }
+                    Err(ended) => return Ok(PushStep::OnlyFirst(ended)),
+                };
+            let effect = documents.push.clone().expect("a push moves its watermark");
+            let taken_before = read::taken_before(&shard.state.store(), &effect);
+            if let Some(runs) = taken_before.map_err(|error| storage_problem(&error))? {
+                self.node.local_read_index(shard).await?;
+                return Ok(PushStep::Answered(effect.fork(runs)));
+            }
+            if self.documents.install(shard, documents, working_documents).await? {
+                return completed(effect.watermark.judged());
+            }
+        }
+        let detail = "the documents change too fast: try again";
+        Err(Problem::unavailable(Outcome::NotProposed, detail).into())
+    }
+
+    /// The error for an edge that uses the name of another one, recognised by its secret. `None` if the name is free or
+    /// its own.
+    ///
+    /// # Errors
+    /// A [`Problem`] of the storage.
+    pub(crate) fn belongs_to_another(
+        &self,
+        replica: &Origin,
+        secret: Option<&Secret>,
+    ) -> Result<Option<String>, Problem> {
+        let own = secret.map(owner);
+        for shard in self.node.shards() {
+            let known = read::watermark(&shard.state.store(), replica).map_err(|error| storage_problem(&error))?;
+            if known.and_then(|known| known.owner).is_some_and(|owner| Some(owner) != own) {
+                return Ok(Some(format!("{replica} belongs to another edge: give this edge another name")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Removes the field `original` from changes if it names another edge. With a false name there, the core would
+    /// later take that edge's own changes for repeats.
+    fn drop_claims(&self, changes: &mut [Result<Change, Refusal>], secret: Option<&Secret>) -> Result<(), Problem> {
+        let claimed = changes.iter().flatten().filter_map(|change| change.original.as_ref());
+        for name in claimed.map(|original| original.replica.clone()).collect::<BTreeSet<_>>() {
+            if self.belongs_to_another(&name, secret)?.is_some() {
+                for change in changes.iter_mut().flatten() {
+                    change.original.take_if(|original| original.replica == name);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Judges the changes of some documents of a push, outside of the tokio workers. `operations` has the number of
+    /// operations in each change of the push.
+    async fn judge_part(
+        &self,
+        shard: &Arc<Shard>,
+        context: &Context,
+        (push, operations): (&Push, &[usize]),
+        part: ByDocument,
+    ) -> Result<Judged, Problem> {
+        let collections = part.keys().filter_map(|(id, _)| context.catalog.collection_by_id(*id));
+        let plugins = collections.filter_map(|(_, collection)| context.catalog.digest(&collection.policy)).collect();
+        let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
+        let rows = shard.state.store();
+        let mut loaded = 0;
+        for (collection, key) in part.keys() {
+            let head = read::head(&rows, *collection, key).map_err(|error| storage_problem(&error))?;
+            loaded = loaded.max(head.map_or(0, |head| head.stored.bytes as usize));
+        }
+        let weight = loaded + part.values().flatten().map(changed).sum::<usize>();
+        let turn = self.documents.evaluator().turn(plugins, weight).await;
+        let taken = |(place, changes): (DocumentId, _)| {
+            let live = self.documents.take_live(place.0, &place.1);
+            (place, live, changes)
+        };
+        let documents: Vec<_> = part.into_iter().map(taken).collect();
+        let (batch, context) = (push.clone(), context.clone());
+        let job = move || {
+            let (mut loaded, mut folds) = (Vec::with_capacity(documents.len()), Vec::new());
+            for (place, live, changes) in documents {
+                let (_, collection) = context.catalog.collection_by_id(place.0).expect("check_changes has found it");
+                let (working, fold) = WorkingDocument::load(&rows, &context, collection, &place.1, live)?;
+                folds.extend(fold.map(|fold| (place, fold)));
+                loaded.push((working, changes));
+            }
+            Ok((judge_documents(&context, &batch, loaded)?, folds))
+        };
+        let computed = self.documents.evaluator().run_in(turn, job).await;
+        let (judged, folds) = computed.unwrap_or_else(|| Err(panicked()))?;
+        for (place, fold) in folds {
+            self.documents.save_fold(shard, &place, Some(fold)).await;
+        }
+        Ok(judged)
+    }
+}
+
+/// Refuses the changes that their sender has no right to make.
+fn refuse_beyond(changes: &mut [Result<Change, Refusal>], catalog: &Catalog, rights: &Rights) {
+    for checked in changes {
+        let Ok(change) = checked else { continue };
+        let Some((name, _)) = catalog.collection_by_id(change.collection) else { continue };
+        let needed = Right::to_write(name.clone(), &change.key);
+        if !rights.include(&needed) {
+            let detail = format!("this edge lacks the right {needed}");
+            *checked = Err(Refusal { kind: ProblemKind::NotAllowed.name().to_owned(), detail });
+        }
+    }
+}
+
+/// The result of judging all changes of a push together.
+enum PushStep {
+    Answered(Pushed),
+    /// Nothing was taken, because a change belongs to an epoch that has ended. This is the number of changes before it.
+    OnlyFirst(usize),
+}
+
+/// Splits a push into one part for each evaluation thread, with about the same number of documents in each. A small
+/// push has fewer parts.
+fn parts(documents: ByDocument) -> Vec<ByDocument> {
+    let size = documents.len().div_ceil(EVALUATION_THREADS).max(PUSH_PART_DOCUMENTS_MIN);
+    let mut parts = Vec::new();
+    for (at, document) in documents.into_iter().enumerate() {
+        if at % size == 0 {
+            parts.push(ByDocument::new());
+        }
+        parts.last_mut().expect("the first document begins a part").insert(document.0, document.1);
+    }
+    parts
+}
+
+/// The slot for an edge's pushes to one shard. It cannot be the slot of a document, since no collection has the id 0.
+fn push_place(push: &Push) -> DocumentId {
+    let key = format!("{}/{}", push.shard, push.replica);
+    (skerry_model::CollectionId::new(0), key.parse().expect("a replica id and a number are a valid key"))
+}

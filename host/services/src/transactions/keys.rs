@@ -1,0 +1,185 @@
+//! Repeatable requests. The record that commits a request also stores its answer under its key, in the coordinator. A
+//! refusal is stored too, because otherwise a late first attempt could still commit.
+//!
+//! The id of a transaction in several requests is the key of its commit.
+
+use serde::Serialize;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::transaction::{IdempotencyKey, Transaction, TransactionId};
+use skerry_model::{Nonce, Scn};
+use skerry_store::{Direction, Limit};
+
+use super::open::not_found;
+use super::{TransactionService, unexpected_reply};
+use crate::evaluate::storage_problem;
+use crate::messages::transaction::{TransactionReply, TransactionRequest};
+use crate::node::Shard;
+use crate::node::refused::Refused;
+use crate::shard::keys::answer::{self, StoredAnswer};
+use crate::shard::limits::{ANSWERS_FORGOTTEN, KEYS_MAX};
+use crate::shard::read;
+use crate::shard::record::Effect;
+use crate::shard::transaction::{Answer, RequestKey, ShardChange, earlier};
+use crate::transactions::limits::ANSWER_KEPT;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Repeatable {
+    pub(super) key: RequestKey,
+    /// Whether other nodes may run the same request. Only one node ever runs the commit of an open transaction.
+    is_shared: bool,
+}
+
+impl Repeatable {
+    /// A request with an `Idempotency-Key`.
+    pub(super) fn of_request(sender: &str, key: &IdempotencyKey, transaction: &Transaction) -> Self {
+        let name = hash(&("key", sender, key.as_str()));
+        Self { key: RequestKey { name, request: hash(transaction), is_counted: true }, is_shared: true }
+    }
+
+    /// The commit of an open transaction. Its answer is not counted: the limit on keys would allow only twelve commits a
+    /// second.
+    pub(super) fn of_commit(sender: &str, id: TransactionId) -> Self {
+        let name = hash(&("commit", sender, id));
+        Self { key: RequestKey { name, request: name, is_counted: false }, is_shared: false }
+    }
+}
+
+fn hash(value: &impl Serialize) -> Nonce {
+    let mut hasher = blake3::Hasher::new();
+    ciborium::into_writer(value, &mut hasher).expect("requests serialize, and a hasher takes every write");
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    Nonce::from_bytes(bytes)
+}
+
+/// The answer to a request whose key has an answer already.
+pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer) -> Result<Answer, Problem> {
+    if stored.request == key.request {
+        return stored.result;
+    }
+    let detail = "this Idempotency-Key was used for another request within the last 24 hours: use a new key";
+    Err(Problem::new(ProblemKind::KeyReused, detail))
+}
+
+/// Whether the same request may succeed later. Such a problem is never stored.
+pub(super) fn is_temporary(problem: &Problem) -> bool {
+    use ProblemKind::{DiskFull, Internal, Locked, Overloaded, Unavailable};
+    matches!(problem.kind, DiskFull | Internal | Locked | Overloaded | Unavailable)
+}
+
+impl TransactionService {
+    /// The answers under a key in all shards. Another request with the same key may have had another coordinator.
+    async fn stored_anywhere(&self, key: &RequestKey) -> Result<Vec<StoredAnswer>, Problem> {
+        let node = &self.0.node;
+        let in_shard = |shard| async move {
+            node.read_index(shard).await?;
+            stored(shard, key)
+        };
+        let found = futures::future::try_join_all(node.shards().iter().map(|shard| in_shard(shard))).await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// The earlier answer to a request with a key. With one shard this looks for nothing, because the commit finds it.
+    pub(super) async fn earlier_answer(&self, key: &RequestKey) -> Result<Option<Answer>, Problem> {
+        if self.0.node.shards().len() == 1 {
+            return Ok(None);
+        }
+        let stored = self.stored_anywhere(key).await?.into_iter().max_by_key(|stored| stored.request == key.request);
+        stored.map(|stored| repeat(key, stored)).transpose()
+    }
+
+    /// Ends a repeatable request that has failed with `problem`. `doubt` is set if an earlier attempt may commit.
+    pub(super) async fn refuse(
+        &self,
+        coordinator: &Shard,
+        Repeatable { key, is_shared }: Repeatable,
+        problem: Problem,
+        doubt: Option<Problem>,
+    ) -> Result<Answer, Problem> {
+        if is_temporary(&problem) || (!is_shared && doubt.is_none()) {
+            return Err(doubt.unwrap_or(problem));
+        }
+        match self.store_refusal(coordinator, key, problem).await {
+            Ok(stored) => repeat(&key, stored),
+            Err(problem) => Err(doubt.unwrap_or(problem)),
+        }
+    }
+
+    /// Finds out from the logs whether an open transaction has committed. If it has not, it never will: its
+    /// coordinator is unknown here, so every shard stores a refusal.
+    pub(super) async fn commit_from_logs(&self, sender: &str, id: TransactionId) -> Result<Answer, Problem> {
+        let key = RequestKey { is_counted: true, ..Repeatable::of_commit(sender, id).key };
+        let committed = |all: Vec<StoredAnswer>| all.into_iter().find_map(|stored| stored.result.ok());
+        let uncertain = |problem: Problem| {
+            let detail = format!("it is not known yet whether the transaction has committed: commit again ({problem})");
+            Problem::unavailable(Outcome::Unknown, detail)
+        };
+        if let Some(answer) = committed(self.stored_anywhere(&key).await.map_err(uncertain)?) {
+            return Ok(answer);
+        }
+        let refusals = self.0.node.shards().iter().map(|shard| self.store_refusal(shard, key, not_found(id)));
+        committed(futures::future::try_join_all(refusals).await.map_err(uncertain)?).ok_or_else(|| not_found(id))
+    }
+
+    async fn store_refusal(&self, shard: &Shard, key: RequestKey, problem: Problem) -> Result<StoredAnswer, Problem> {
+        match self.ask(shard, TransactionRequest::Refuse(key, problem)).await? {
+            TransactionReply::Stored(stored) => Ok(stored),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    pub(super) async fn refuse_here(
+        &self,
+        shard: &Shard,
+        key: RequestKey,
+        problem: Problem,
+    ) -> Result<StoredAnswer, Refused> {
+        if let Some(stored) = self.stored_or_room(shard, &key)? {
+            return Ok(stored);
+        }
+        self.0.node.check_disk(shard)?;
+        self.0.node.propose_change(shard, ShardChange::Refuse(key, problem)).await?;
+        Ok(stored(shard, &key)?.ok_or_else(unexpected_reply)?)
+    }
+
+    /// The answer under a key. If there is none, checks that the shard can store one more.
+    pub(super) fn stored_or_room(&self, shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
+        let stored = stored(shard, key)?;
+        if stored.is_none() && key.is_counted && stored_keys(shard)? >= KEYS_MAX {
+            let detail = format!(
+                "shard {} keeps {KEYS_MAX} idempotency keys of the last 24 hours, the limit: try again later, or \
+                 without a key",
+                shard.id
+            );
+            return Err(Problem::new(ProblemKind::Overloaded, detail));
+        }
+        Ok(stored)
+    }
+
+    /// Deletes the oldest answers if they are old enough. Returns whether there may be more.
+    pub(super) async fn forget_answers(&self, shard: &Shard) -> Result<bool, Refused> {
+        let node = &self.0.node;
+        // By the clock and not by the last SCN, which may be ahead of it.
+        let before = earlier(Scn::at_millis(node.clock().now_ms()), ANSWER_KEPT);
+        let rows = shard.state.store();
+        let old = || {
+            let old = answer::stored_between(answer::tally::<read::Error>(&rows)?.oldest, before);
+            Ok(rows.scan(&old, Limit::rows(ANSWERS_FORGOTTEN), Direction::Forward)?.len())
+        };
+        let count = old().map_err(|error: read::Error| storage_problem(&error))?;
+        if count > 0 {
+            node.propose(shard, Effect::ForgetAnswers { before }).await?;
+        }
+        Ok(count == ANSWERS_FORGOTTEN)
+    }
+}
+
+fn stored(shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
+    answer::read::<read::Error>(&shard.state.store(), key.name).map_err(|error| storage_problem(&error))
+}
+
+/// The stored keys of a shard, as they count towards [`KEYS_MAX`].
+pub fn stored_keys(shard: &Shard) -> Result<u64, Problem> {
+    let tally = answer::tally::<read::Error>(&shard.state.store());
+    Ok(tally.map_err(|error| storage_problem(&error))?.counted)
+}

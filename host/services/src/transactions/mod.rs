@@ -1,0 +1,183 @@
+//! Transactions: several documents change together or not at all, on any number of shards. Transactions, plain writes
+//! and linearizable reads are strictly serializable.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | participant | a shard that holds a document of the transaction |
+//! | coordinator | the participant with the highest number; its log decides |
+//! | intent | a new version that is logged but not visible yet, or a document that the transaction has read. While it stands, nobody else writes the document |
+//! | deadline | an SCN, 3 s after the first intent; from there on the attempt cannot commit |
+//! | decision | a row of the coordinator which says that an attempt has committed |
+//!
+//! # The commit
+//!
+//! The node that got the request visits the leaders of the participants, lowest number first (`commit.rs`). Each leader
+//! waits for the turn and the intents of the documents, and evaluates the writes like any others (`visit.rs`).
+//!
+//! 1. **Prepare**, on all participants but the coordinator: one record with the new versions, and the versions that they
+//!    were computed from. If those still hold when the record is applied, it leaves intents.
+//! 2. **Commit**, on the coordinator: one record that is checked in the same way, and against the deadline. It installs
+//!    the coordinator's own documents and the decision. Now the client gets its answer.
+//! 3. **Settle** (`settle.rs`): the leader of each other participant finds the decision in its node's replica of the
+//!    coordinator. It installs the intents under the SCN of the commit.
+//!
+//! A transaction on one shard is only a Commit, without intents and decision.
+//!
+//! If the node gives up before the Commit, it has the intents dropped. If it dies, the leaders find intents past their
+//! deadline. They ask the coordinator, which first takes its log past the deadline. Without a decision at that point,
+//! the attempt is aborted for good. A node that gets no answer to its Commit asks in the same way, and never guesses.
+//!
+//! # Invariants
+//!
+//! - `apply` checks everything: versions, intents, deadline and keys (`host/shard/src/shard/apply/changes.rs`).
+//! - A record has a higher SCN than every record that led to it, in any shard. So a cut through all logs at one SCN has
+//!   each transaction completely or not at all.
+//! - Everybody visits shards and documents in the same order, and nobody keeps intents while waiting for a lock. So only
+//!   the locks of clients can form a circle (`deadlocks.rs`).
+//!
+//! # The other files
+//!
+//! `snapshot.rs` answers transactions that only read. `open.rs` keeps transactions of several requests. `locks.rs` takes
+//! locks on their leaders. `keys.rs` makes requests repeatable.
+
+mod commit;
+pub mod deadlocks;
+pub mod keys;
+pub mod limits;
+mod locks;
+mod open;
+mod plan;
+mod service;
+mod settle;
+mod snapshot;
+mod visit;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use skerry_model::env::Random;
+use skerry_model::problem::{Outcome, Problem};
+use tokio::sync::Semaphore;
+
+use self::deadlocks::Detector;
+use self::open::OpenTransactions;
+use crate::consensus::network::message::{Request, Response};
+use crate::documents::DocumentService;
+use crate::messages::transaction::{TransactionReply, TransactionRequest};
+use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::node::refused::Refused;
+use crate::node::{Node, Shard};
+use crate::shard::format::Format;
+use crate::shard::transaction::ShardChange;
+use crate::transactions::limits::ATTEMPTS_BYTES_MAX;
+
+/// Runs the transactions of a node's clients, and its share of all others. Cheap to clone.
+#[derive(Clone)]
+pub struct TransactionService(Arc<Inner>);
+
+struct Inner {
+    node: Node,
+    documents: DocumentService,
+    random: Arc<dyn Random>,
+    /// One permit for each byte of the attempts in progress.
+    attempts: Arc<Semaphore>,
+    open: OpenTransactions,
+    detector: Mutex<Detector>,
+    counts: TransactionCounts,
+}
+
+/// Counts since the node started.
+#[derive(Debug, Default)]
+pub struct TransactionCounts {
+    /// The transactions that this node has run, by their outcome and the number of their shards.
+    pub outcomes: Mutex<BTreeMap<(&'static str, usize), u64>>,
+    /// Attempts that this node began again, because they were late or a leader did not answer.
+    pub restarts: AtomicU64,
+    /// Circles that this node has found as the leader of shard 0.
+    pub deadlocks: AtomicU64,
+    /// Transactions whose wait this node has ended because of a circle.
+    pub victims: AtomicU64,
+}
+
+impl TransactionService {
+    pub fn new(documents: DocumentService, random: Arc<dyn Random>) -> Self {
+        Self(Arc::new(Inner {
+            node: documents.node().clone(),
+            documents,
+            random,
+            attempts: Arc::new(Semaphore::new(ATTEMPTS_BYTES_MAX)),
+            open: OpenTransactions::default(),
+            detector: Mutex::default(),
+            counts: TransactionCounts::default(),
+        }))
+    }
+
+    #[must_use]
+    pub fn counts(&self) -> &TransactionCounts {
+        &self.0.counts
+    }
+
+    /// Answers a request as the leader of a shard.
+    pub fn answer_here<'a>(
+        &'a self,
+        shard: &'a Shard,
+        request: TransactionRequest,
+    ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
+        // Boxed, because the future is large and deeply nested.
+        Box::pin(self.answer(shard, request))
+    }
+
+    async fn answer(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Refused> {
+        let Inner { node, documents, .. } = &*self.0;
+        node.ensure_leads(shard).await?;
+        Ok(match request {
+            TransactionRequest::Visit(visit) => TransactionReply::Visited(self.visit_here(shard, &visit).await?),
+            TransactionRequest::Refuse(key, problem) => {
+                TransactionReply::Stored(self.refuse_here(shard, key, problem).await?)
+            }
+            TransactionRequest::Drop(intents) => {
+                node.propose_change(shard, ShardChange::Drop(intents)).await?;
+                TransactionReply::Done
+            }
+            TransactionRequest::Decide(attempt) => TransactionReply::Decided(self.decide_here(shard, &attempt).await?),
+            TransactionRequest::Lock(owner, documents) => {
+                TransactionReply::Locked(self.lock_here(shard, owner, &documents).await?)
+            }
+            TransactionRequest::KeepLocks(owner) => {
+                documents.locks(shard.id).table.lock().renew(owner, locks::end_of_lease());
+                TransactionReply::Done
+            }
+            TransactionRequest::Unlock(owner) => {
+                documents.locks(shard.id).release(owner);
+                TransactionReply::Done
+            }
+            TransactionRequest::Waits(of, waits) => TransactionReply::Victims(self.find_victims(of, waits)),
+        })
+    }
+
+    /// Has the leader of a shard answer a request.
+    async fn ask(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Problem> {
+        let here = || self.answer_here(shard, request.clone());
+        let answer = |response| match response {
+            Response::Transaction(reply) => Some(*reply),
+            _ => None,
+        };
+        let (lane, asked) = (request.lane(), || Request::Transaction(request.clone()));
+        self.0.node.at_leader(shard, (lane, PROPOSAL_TIMEOUT), here, asked, answer).await
+    }
+
+    /// Waits until the cluster writes a format that has transactions. A new cluster does so once all its nodes have met.
+    async fn await_format(&self) -> Result<(), Problem> {
+        self.0.node.await_format(Format::TRANSACTIONS, "transactions and idempotency keys").await
+    }
+}
+
+/// The problem for a reply that does not fit its request.
+fn unexpected_reply() -> Problem {
+    Problem::unavailable(Outcome::Unknown, "another node gave an answer that does not fit the request: try again")
+}

@@ -1,0 +1,81 @@
+//! The documents of a transaction, by shard.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use skerry_model::request::Address;
+use skerry_model::transaction::{Action, Transaction};
+
+use crate::documents::requests::size_of;
+use crate::messages::transaction::DocumentPlan;
+use crate::node::{Node, Shard};
+use crate::shard::mistake::Mistake;
+
+/// The documents of a transaction in one shard.
+#[derive(Clone)]
+pub(super) struct PartPlan {
+    pub(super) shard: Arc<Shard>,
+    pub(super) documents: Arc<[DocumentPlan]>,
+}
+
+impl PartPlan {
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> + Clone {
+        self.documents.iter().map(|document| &document.at)
+    }
+}
+
+/// The parts of a transaction, in the order in which it visits them.
+#[derive(Clone)]
+pub(super) struct Plan(Arc<[PartPlan]>);
+
+impl Plan {
+    pub(super) fn new(node: &Node, documents: impl IntoIterator<Item = DocumentPlan>) -> Self {
+        let mut by_shard: BTreeMap<_, (&Arc<Shard>, Vec<_>)> = BTreeMap::new();
+        for document in documents {
+            let shard = node.shard_of(&document.at.collection, &document.at.key);
+            by_shard.entry(shard.id).or_insert_with(|| (shard, Vec::new())).1.push(document);
+        }
+        let part = |(shard, documents): (_, Vec<_>)| PartPlan { shard: Arc::clone(shard), documents: documents.into() };
+        let mut parts: Vec<_> = by_shard.into_values().map(part).collect();
+        if Mistake::Unordered.is_made() && node.id().get().is_multiple_of(2) {
+            parts.reverse();
+        }
+        Self(parts.into())
+    }
+
+    pub(super) fn of_request(node: &Node, transaction: Transaction) -> Self {
+        let document = |(at, action)| match action {
+            Action::Read => DocumentPlan { is_asked: true, ..DocumentPlan::new(at) },
+            Action::Check(conditions) => DocumentPlan { conditions, ..DocumentPlan::new(at) },
+            Action::Write(request) => DocumentPlan { writes: vec![request], ..DocumentPlan::new(at) },
+        };
+        Self::new(node, transaction.into_actions().into_iter().map(document))
+    }
+
+    pub(super) fn parts(&self) -> &[PartPlan] {
+        &self.0
+    }
+
+    /// The last part, and the parts before it.
+    pub(super) fn coordinator_and_others(&self) -> (&PartPlan, &[PartPlan]) {
+        self.0.split_last().expect("a transaction that commits has a write")
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        self.documents().any(|document| !document.writes.is_empty())
+    }
+
+    /// About how many bytes the writes take.
+    pub(super) fn bytes(&self) -> usize {
+        self.documents().map(written_bytes).sum()
+    }
+
+    fn documents(&self) -> impl Iterator<Item = &DocumentPlan> {
+        self.0.iter().flat_map(|part| part.documents.iter())
+    }
+}
+
+/// About how many bytes the writes to a document take.
+pub(super) fn written_bytes(document: &DocumentPlan) -> usize {
+    document.writes.iter().map(|request| size_of(&request.write)).sum()
+}

@@ -1,0 +1,196 @@
+//! The transactions of this node's clients: passes each request to the code that answers it, or to the node that keeps
+//! its transaction.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use skerry_api::access::{Principal, Proof};
+use skerry_api::transactions::{Locking, Transactions};
+use skerry_channel::rights::Right;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::{Address, Moment, Read, Stamp, VersionState, WriteRequest, Written};
+use skerry_model::transaction::{Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
+use skerry_model::{ShardId, VersionId};
+
+use super::keys::Repeatable;
+use super::open::not_found;
+use super::plan::Plan;
+use super::{TransactionService, unexpected_reply};
+use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::peers;
+use crate::evaluate::etag;
+use crate::messages::transaction::{OpenReply, OpenRequest};
+use crate::shard::transaction::{Answer, DocumentOutcome, OutcomeId, OutcomeVersion};
+use crate::transactions::limits::{OPEN_FORWARD_TIMEOUT, OPEN_TRANSACTIONS_MAX};
+
+#[async_trait]
+impl Transactions for TransactionService {
+    async fn run(
+        &self,
+        sender: &Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Committed, Problem> {
+        self.await_format().await?;
+        let repeatable = key.map(|key| Repeatable::of_request(&name_of(sender), &key, &transaction));
+        let plan = Plan::of_request(&self.0.node, transaction);
+        let answer = async {
+            if !plan.has_writes() {
+                return self.read_only(&plan).await;
+            }
+            if let Some(Repeatable { key, .. }) = &repeatable
+                && let Some(answer) = self.earlier_answer(key).await?
+            {
+                return Ok(answer);
+            }
+            self.commit_plan(&plan, repeatable, None).await
+        };
+        let answer = answer.await;
+        self.count_result(&answer, plan.parts().len());
+        Ok(self.committed(answer?))
+    }
+
+    async fn begin(&self, sender: &Principal, mut locking: Option<Locking>) -> Result<TransactionId, Problem> {
+        self.await_format().await?;
+        if let Some(Locking { documents, .. }) = &mut locking {
+            let catalog = self.0.node.catalog_shard().state.catalog();
+            documents.retain(|at| may_lock(sender, at) && catalog.collection(&at.collection).is_some());
+        }
+        // Senders that can only read must not take all places.
+        let places = if sender.rights.allow_some_writes() { OPEN_TRANSACTIONS_MAX } else { OPEN_TRANSACTIONS_MAX / 2 };
+        self.begin_here(name_of(sender), locking, places)
+    }
+
+    async fn read(&self, sender: &Principal, id: TransactionId, at: Address) -> Result<Read, Problem> {
+        let may_lock = may_lock(sender, &at);
+        match self.ask_keeper(sender, id, OpenRequest::Read { at, may_lock }).await? {
+            OpenReply::Read(read) => Ok(read),
+            _ => Err(not_open(id)),
+        }
+    }
+
+    async fn write(
+        &self,
+        sender: &Principal,
+        id: TransactionId,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem> {
+        match self.ask_keeper(sender, id, OpenRequest::Write(at, request)).await? {
+            OpenReply::Written(written) => Ok(written),
+            _ => Err(not_open(id)),
+        }
+    }
+
+    async fn commit(&self, sender: &Principal, id: TransactionId) -> Result<Committed, Problem> {
+        let answer = match self.ask_keeper(sender, id, OpenRequest::Commit).await {
+            Ok(OpenReply::Committed(answer)) => answer,
+            // The node is lost, or does not know the outcome itself.
+            Ok(_) | Err(Problem { kind: ProblemKind::Unavailable, .. }) if sender.rights.allow_some_writes() => {
+                self.commit_from_logs(&name_of(sender), id).await?
+            }
+            Ok(_) => return Err(not_found(id)),
+            Err(problem) => return Err(problem),
+        };
+        Ok(self.committed(answer))
+    }
+
+    async fn abort(&self, sender: &Principal, id: TransactionId) -> Result<(), Problem> {
+        match self.ask_keeper(sender, id, OpenRequest::Abort).await? {
+            OpenReply::Aborted => Ok(()),
+            _ => Err(not_open(id)),
+        }
+    }
+
+    fn check_scn(&self, scn: &Moment) -> Result<(), Problem> {
+        self.0.node.session_scn(scn, "Skerry-Scn").map(drop)
+    }
+}
+
+/// A lock delays writers, so a sender that may only read a document cannot lock it.
+fn may_lock(sender: &Principal, at: &Address) -> bool {
+    sender.rights.include(&Right::to_write(at.collection.clone(), &at.key))
+}
+
+/// The answer to another request than a commit. Unlike [`not_found`], it does not say that nothing was written.
+fn not_open(id: TransactionId) -> Problem {
+    let detail = format!(
+        "transaction {id} has ended, belongs to somebody else, or was lost by its node: if you have sent its commit, send \
+         that again to learn the outcome, otherwise begin a new one"
+    );
+    Problem::new(ProblemKind::TransactionNotFound, detail)
+}
+
+impl TransactionService {
+    /// Has the node that keeps a transaction answer a request in it.
+    async fn ask_keeper(
+        &self,
+        sender: &Principal,
+        id: TransactionId,
+        request: OpenRequest,
+    ) -> Result<OpenReply, Problem> {
+        self.await_format().await?;
+        let (node, sender) = (&self.0.node, name_of(sender));
+        if id.node == node.id() {
+            return self.answer_open(&sender, id, request).await;
+        }
+        if node.peers().address(id.node).is_none() || node.has_left(id.node) {
+            return Ok(OpenReply::NotOpen);
+        }
+        let request = Request::Open(sender, id, request);
+        let silent = |outcome| {
+            let detail = format!("node {} keeps this transaction, but does not answer: begin a new one", id.node);
+            Problem::unavailable(outcome, detail)
+        };
+        match node.peers().call(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
+            Ok(Response::Open(reply)) => *reply,
+            Ok(_) => Err(unexpected_reply()),
+            Err(peers::Error::Unreachable { .. }) => Err(silent(Outcome::NotProposed)),
+            Err(peers::Error::NoAnswer { .. }) => Err(silent(Outcome::Unknown)),
+        }
+    }
+
+    fn committed(&self, Answer { scn, documents }: Answer) -> Committed {
+        let timeline = self.0.node.timeline();
+        let stamp = |OutcomeVersion { id, plugin, policy, automerge }| {
+            let version = match id {
+                OutcomeId::Old(version) => version,
+                OutcomeId::New(ordinal) => VersionId { scn, ordinal },
+            };
+            let (etag, scn) = (etag(timeline, version, plugin), Some(format!("{timeline}.{}", version.scn)));
+            Stamp { etag, scn, policy, state: VersionState::Committed, automerge }
+        };
+        let document = |DocumentOutcome { at, version, change, view }| {
+            (at, CommittedDocument { stamp: version.map(stamp), change, view })
+        };
+        Committed { scn: format!("{timeline}.{scn}"), documents: documents.into_iter().map(document).collect() }
+    }
+
+    pub(super) fn count_result(&self, result: &Result<Answer, Problem>, shards: usize) {
+        let outcome = match result {
+            Ok(_) => "committed",
+            Err(Problem { outcome: Some(Outcome::Unknown), .. }) => "unknown",
+            Err(Problem { kind: kind @ (ProblemKind::Changed | ProblemKind::Deadlock), .. }) => kind.name(),
+            Err(problem) if super::keys::is_temporary(problem) => "failed",
+            Err(_) => "refused",
+        };
+        self.count(outcome, shards);
+    }
+
+    pub(super) fn count(&self, outcome: &'static str, shards: usize) {
+        *self.0.counts.outcomes.lock().entry((outcome, shards)).or_default() += 1;
+    }
+}
+
+/// The name under which a sender's transactions and keys are kept. It is the same on all nodes.
+fn name_of(sender: &Principal) -> Arc<str> {
+    match &sender.proof {
+        Proof::Nothing => "nobody".into(),
+        Proof::Operator | Proof::Session { token: None, .. } => "operator".into(),
+        Proof::Token(id) | Proof::Session { token: Some(id), .. } => {
+            format!("token {}", hex::encode(id.as_bytes())).into()
+        }
+        Proof::Edge(edge) => format!("edge {}", edge.name).into(),
+        Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
+    }
+}

@@ -1,0 +1,148 @@
+//! Transactions that only read. They log nothing, and any node answers them from its own rows.
+//!
+//! The node reads all documents, and then checks that each one is still at the same version. Then all were at these
+//! versions when the reading ended. If writers spoil that several times, the node locks the documents while it reads.
+
+use std::sync::Arc;
+
+use skerry_model::limits::TRANSACTION_BYTES_MAX;
+use skerry_model::problem::{Outcome, Problem};
+use skerry_model::request::Address;
+use skerry_model::{Scn, VersionId};
+use skerry_store::OrderedStore;
+use tokio::time::Instant;
+
+use super::TransactionService;
+use super::plan::{PartPlan, Plan};
+use crate::documents::limits::TRANSACTION_PATIENCE;
+use crate::documents::worker::panicked;
+use crate::env::executor::compute;
+use crate::evaluate::transaction::{check_conditions, read_outcome, too_much_read};
+use crate::evaluate::{Context, storage_problem};
+use crate::messages::transaction::{DocumentPlan, SeenVersion};
+use crate::node::Shard;
+use crate::node::steps::known;
+use crate::shard::read;
+use crate::shard::transaction::{Answer, DocumentOutcome};
+use crate::transactions::limits::{DOCUMENTS_READ_INLINE_MAX, UNQUEUED_READS_MAX};
+
+/// The documents of one shard, as they were after one of its records.
+struct PartSnapshot {
+    /// In the order of the plans.
+    documents: Vec<(SeenVersion, DocumentOutcome)>,
+    /// The first condition that does not hold.
+    unmet: Option<Problem>,
+}
+
+impl TransactionService {
+    pub(super) async fn read_only(&self, plan: &Plan) -> Result<Answer, Problem> {
+        let give_up = Instant::now() + TRANSACTION_PATIENCE;
+        let mut locks = None;
+        for attempts in 1.. {
+            if let Some(answer) = self.read_once(plan).await? {
+                return Ok(answer);
+            }
+            if Instant::now() >= give_up {
+                break;
+            }
+            if attempts % UNQUEUED_READS_MAX == 0 {
+                drop(locks.take());
+                locks = Some(self.lock_all(plan, |_| true, give_up).await?);
+            }
+        }
+        Err(Problem::unavailable(Outcome::NotProposed, "the documents change too fast: try again"))
+    }
+
+    /// `None` if a document has changed meanwhile.
+    async fn read_once(&self, plan: &Plan) -> Result<Option<Answer>, Problem> {
+        let parts = plan.parts();
+        let current = parts.iter().map(|part| self.0.node.be_current_for(&part.shard, part.addresses().collect()));
+        futures::future::try_join_all(current).await?;
+        let (mut snapshots, mut bytes_left, mut is_one_moment) = (Vec::new(), TRANSACTION_BYTES_MAX, parts.len() == 1);
+        for part in parts {
+            let progress = part.shard.state.progress();
+            // With intents, the rows may lack a transaction that has committed, although they have a later write.
+            is_one_moment &= progress.resolved == progress.scn;
+            let snapshot = self.read_part(part, progress.scn, bytes_left).await?;
+            bytes_left -= snapshot.documents.iter().map(|(_, outcome)| outcome.read_bytes()).sum::<usize>();
+            snapshots.push(snapshot);
+        }
+        if !is_one_moment {
+            let checks = parts.iter().zip(&snapshots).map(|(part, snapshot)| {
+                self.first_changed(
+                    &part.shard,
+                    snapshot.documents.iter().map(|(seen, outcome)| (&outcome.at, *seen)).collect(),
+                )
+            });
+            if futures::future::try_join_all(checks).await?.iter().any(Option::is_some) {
+                return Ok(None);
+            }
+        }
+        let mut answer = Answer { scn: Scn::ZERO, documents: Vec::new() };
+        for PartSnapshot { documents, unmet } in snapshots {
+            unmet.map_or(Ok(()), Err)?;
+            for (seen, outcome) in documents {
+                answer.scn = answer.scn.max(scn_of(seen));
+                answer.documents.push(outcome);
+            }
+        }
+        Ok(Some(answer))
+    }
+
+    async fn read_part(&self, part: &PartPlan, scn: Scn, bytes_left: usize) -> Result<PartSnapshot, Problem> {
+        let (context, rows) = (self.0.documents.context(&part.shard), part.shard.state.store());
+        let plans = Arc::clone(&part.documents);
+        let job = move || snapshot(&rows, &context, &plans, VersionId::last_of(scn), bytes_left);
+        if part.documents.len() <= DOCUMENTS_READ_INLINE_MAX {
+            return job();
+        }
+        compute(self.0.node.readers(), job).await.ok_or_else(panicked)?
+    }
+
+    /// The first of these documents that is no longer at its version, by linearizable reads.
+    pub(super) async fn first_changed<'a>(
+        &self,
+        shard: &Shard,
+        documents: Vec<(&'a Address, SeenVersion)>,
+    ) -> Result<Option<&'a Address>, Problem> {
+        self.0.node.be_current_for(shard, documents.iter().map(|(at, _)| *at).collect()).await?;
+        let (catalog, rows) = (shard.state.catalog(), shard.state.store());
+        for (at, seen) in documents {
+            let head = catalog.collection(&at.collection).map(|collection| read::head(&rows, collection.id, &at.key));
+            let head = head.transpose().map_err(|error| storage_problem(&error))?.flatten();
+            if SeenVersion::from(head.map(|head| head.version)) != seen {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn snapshot(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    plans: &[DocumentPlan],
+    newest: VersionId,
+    mut bytes_left: usize,
+) -> Result<PartSnapshot, Problem> {
+    let mut snapshot = PartSnapshot { documents: Vec::with_capacity(plans.len()), unmet: None };
+    for plan in plans {
+        let collection = known(&context.catalog, &plan.at.collection)?;
+        let version = read::newest_up_to(rows, collection.id, &plan.at.key, newest);
+        let version = version.map_err(|error| storage_problem(&error))?;
+        let outcome = read_outcome(rows, context, collection, plan, version)?;
+        bytes_left = bytes_left.checked_sub(outcome.read_bytes()).ok_or_else(too_much_read)?;
+        let unmet = || check_conditions(context, plan, &outcome).err().map(|problem| problem.about(&plan.at));
+        snapshot.unmet = snapshot.unmet.or_else(unmet);
+        snapshot.documents.push((version.into(), outcome));
+    }
+    Ok(snapshot)
+}
+
+/// An SCN from which on readers see this version.
+pub(super) const fn scn_of(seen: SeenVersion) -> Scn {
+    match seen {
+        SeenVersion::NeverWritten => Scn::ZERO,
+        SeenVersion::Version(version) => version.scn,
+    }
+}

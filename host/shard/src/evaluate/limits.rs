@@ -1,0 +1,28 @@
+//! Limits of evaluations.
+
+/// Bytes of one log record. It must fit into a frame between nodes.
+pub const RECORD_BYTES_MAX: usize = 20 << 20;
+/// Bytes of all changes that share one log record. A single change may be larger.
+pub const GROUP_BYTES_MAX: usize = 1 << 20;
+/// Percentage of its documents on which a plugin version may fail. Above that, the version is rolled back.
+pub const FAILING_SHARE_MAX: usize = 10;
+/// A version that fails on fewer documents than this is never rolled back, whatever their share.
+pub const FAILING_DOCUMENTS_MIN: usize = 10;
+/// A version that has run on fewer documents than this is never rolled back.
+pub const TRIED_DOCUMENTS_MIN: usize = 50;
+/// Documents that a node remembers for each plugin version, to compute the share of failures.
+pub const HEALTH_DOCUMENTS_MAX: usize = 10_000;
+/// Plugin versions for which a node remembers documents.
+pub const HEALTH_VERSIONS_MAX: usize = 64;
+/// The number of replicas that have written to a document of the state engine from which the core leaves out those that are
+/// gone.
+pub const GONE_WRITERS_MIN: usize = 64;
+/// Bytes of the new versions of a transaction in one shard. They can be longer than the writes that make them.
+pub const PART_BYTES_MAX: usize = 14 << 20;
+/// Bytes of one version that comes from a linked cluster. The other documents of its record need room too.
+pub const LINKED_VERSION_BYTES_MAX: usize = RECORD_BYTES_MAX - 2 * GROUP_BYTES_MAX;
+/// The highest epoch in which a document of a linked cluster can be. Deleting a document takes time for each epoch.
+pub const LINKED_EPOCH_MAX: u32 = 1 << 16;
+
+const _: () = assert!(PART_BYTES_MAX + skerry_model::limits::TRANSACTION_BYTES_MAX < RECORD_BYTES_MAX);
+const _: () = assert!(RECORD_BYTES_MAX > skerry_model::limits::STATE_BYTES_MAX);

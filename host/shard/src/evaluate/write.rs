@@ -1,0 +1,284 @@
+//! Evaluates clients' writes to one document, one after another. Each write makes its own version, and all versions go
+//! into one record.
+
+use std::borrow::Cow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+use skerry_model::Scn;
+use skerry_model::document::{self, View};
+use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
+use skerry_model::policy::Resolver;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{DocumentChange, WriteRequest};
+use skerry_store::OrderedStore;
+
+use super::base::{self, Based, PastVersion};
+use super::renew::renew_if_overgrown;
+use super::working_document::NewView;
+use super::{Context, WorkingDocument, chooser};
+use crate::evaluate::limits::GROUP_BYTES_MAX;
+use crate::shard::catalog::Collection;
+use crate::shard::record::DocumentEffect;
+
+/// What a write does once its record is applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EvaluatedWrite {
+    /// What happens to the document.
+    pub change: DocumentChange,
+    /// The position in the record of the newest version after this write. `None` if that is the version from before the
+    /// record.
+    pub position: Option<usize>,
+}
+
+/// The result of evaluating several writes to one document.
+pub struct WriteEvaluation {
+    /// The document after the writes. `None` if an evaluation may have damaged it.
+    pub working: Option<WorkingDocument>,
+    /// The change for the log. `None` if no write changed anything.
+    pub effect: Option<DocumentEffect>,
+    /// One answer for each write that was evaluated. If a write panicked or the record is full, the writes after it
+    /// have none and must be evaluated again.
+    pub answers: Vec<Result<EvaluatedWrite, Problem>>,
+}
+
+/// Evaluates writes to one document in their order.
+#[must_use]
+pub fn evaluate_writes(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    collection: &Collection,
+    mut working: WorkingDocument,
+    requests: &[&WriteRequest],
+) -> WriteEvaluation {
+    let mut answers = Vec::with_capacity(requests.len());
+    for request in requests {
+        // A panic may damage the document in memory. It is dropped below and never used again.
+        let evaluated = catch_unwind(AssertUnwindSafe(|| evaluate(rows, context, collection, &mut working, request)));
+        let Ok(answer) = evaluated else {
+            tracing::error!(key = %working.key(), "an evaluation panicked");
+            let detail = "evaluating this write failed because of a bug; the document has not changed";
+            answers.push(Err(Problem::new(ProblemKind::Internal, detail)));
+            let effect = working.effect();
+            return WriteEvaluation { working: None, effect, answers };
+        };
+        answers.push(answer);
+        // If the view of a merged document cannot be computed, the write is refused, but the document in memory
+        // contains its change. So this document is not used again, and later writes are evaluated on the logged
+        // version.
+        if collection.policy.merges() && working.merge.is_none() {
+            let effect = working.effect();
+            return WriteEvaluation { working: None, effect, answers };
+        }
+        if working.bytes >= GROUP_BYTES_MAX {
+            break;
+        }
+    }
+    renew_if_overgrown(context, collection, &mut working);
+    let effect = working.effect();
+    WriteEvaluation { working: Some(working), effect, answers }
+}
+
+/// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
+pub(super) fn evaluate(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    request: &WriteRequest,
+) -> Result<EvaluatedWrite, Problem> {
+    let is_shared_strict = !collection.policy.merges() && collection.shared().is_some();
+    if is_shared_strict && let Some((name, _)) = context.catalog.collection_by_id(collection.id) {
+        context.catalog.links.check_write(name, collection, context.timeline)?;
+    }
+    request.conditions.check(working.etag(context).as_ref())?;
+    if request.write == Write::Delete && !working.exists {
+        return Err(Problem::new(
+            ProblemKind::DocumentNotFound,
+            format!("there is no document {} to delete", working.key()),
+        ));
+    }
+    if let Write::Merge { epoch, .. } = &request.write
+        && *epoch != working.epoch()
+    {
+        return Err(Problem::new(ProblemKind::Refused, "the document has begun a new epoch"));
+    }
+    let based = match &request.base {
+        Some(named) => base::find(rows, context, collection, working, (&request.write, named))?,
+        None => Based { write: Cow::Borrowed(&request.write), base: None },
+    };
+    let existed = working.exists;
+    let changed = match collection.policy.merges() {
+        true => merge(context, collection, working, &based.write, based.base.as_ref())?,
+        false => strict(context, collection, working, &request.write)?,
+    };
+    let change = match (existed, working.exists) {
+        _ if !changed => DocumentChange::Unchanged,
+        (false, true) => DocumentChange::Created,
+        (true, true) => DocumentChange::Updated,
+        (_, false) => DocumentChange::Deleted,
+    };
+    Ok(EvaluatedWrite { change, position: working.versions.len().checked_sub(1) })
+}
+
+fn strict(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    write: &Write,
+) -> Result<bool, Problem> {
+    let view = match write {
+        Write::Put(object) => Some(View::of(object)?),
+        Write::Patch(patch) => Some(View::of(&patched(seen(working)?, patch)?)?),
+        Write::Delete => None,
+        Write::Operation(_) => {
+            let detail = "documents of policy strict accept whole documents and merge patches, but no operations";
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+        Write::Settle(_) => {
+            return Err(Problem::new(ProblemKind::Refused, "documents of policy strict have no conflicts to settle"));
+        }
+        Write::Merge { .. } => {
+            return Err(Problem::new(ProblemKind::Refused, "documents of policy strict are not Automerge documents"));
+        }
+    };
+    if collection.shared().is_some() {
+        // With the time in it, a revision is also higher than those that a lost or restored home has given out.
+        working.revision = working.revision.saturating_add(1).max(Scn::at_millis(context.now_ms).bits());
+    }
+    let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
+    working.push(&context.core, context.time_ms(), new, None);
+    Ok(true)
+}
+
+/// The document after an RFC 7396 merge patch. If there was no document, the patch creates one.
+fn patched(seen: Option<Map<String, Value>>, patch: &Value) -> Result<Map<String, Value>, Problem> {
+    let mut value = Value::Object(seen.unwrap_or_default());
+    json_patch::merge(&mut value, patch);
+    Ok(document::check(value)?)
+}
+
+fn merge(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    write: &Write,
+    base: Option<&PastVersion>,
+) -> Result<bool, Problem> {
+    let resolver = context.resolver(&collection.policy)?;
+    let seen = match base {
+        Some(PastVersion { view, .. }) => view.as_ref().map(View::object).transpose()?,
+        None => seen(working)?,
+    };
+    let has_fallback = base.map_or_else(|| working.has_fallback(), |base| base.has_fallback);
+    let basis = Basis::new(chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str()), !has_fallback);
+    let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
+    let circumstances = WriteContext {
+        author: &context.core,
+        time_ms: context.time_ms(),
+        number: None,
+        base: base.map(|base| &base.seen),
+        seen: seen.as_ref(),
+    };
+    let before = base.map(|_| merge.version());
+    // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
+    let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
+    let mut deltas = vec![delta];
+    if let Some(before) = before {
+        reconcile(context, working, &before, &mut deltas);
+    }
+    let new = match settled_view(context, collection, working, resolver.as_ref(), &mut deltas) {
+        Ok(new) => new,
+        Err(problem) => {
+            working.merge = None;
+            return Err(problem);
+        }
+    };
+    working.push(&context.core, context.time_ms(), new, Some(deltas));
+    Ok(true)
+}
+
+/// Corrects the result of a merge, see [`MergeDocument::reconcile`]. Adds this change to `deltas`. `before` is the
+/// document's version before the merge.
+///
+/// [`MergeDocument::reconcile`]: skerry_model::engine::MergeDocument::reconcile
+pub(super) fn reconcile(context: &Context, working: &mut WorkingDocument, before: &Version, deltas: &mut Vec<Delta>) {
+    let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
+    match merge.reconcile(before, &context.core) {
+        Ok(kept) => deltas.extend(kept),
+        Err(error) => {
+            tracing::warn!(key = %working.key(), %error, "the result of a merge is not corrected")
+        }
+    }
+}
+
+/// The view of the merge document. If the collection has `settle` set, the core first writes the results of decided
+/// conflicts into the document and adds this change to `deltas`.
+pub(super) fn settled_view(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    resolver: Option<&Arc<dyn Resolver>>,
+    deltas: &mut Vec<Delta>,
+) -> Result<NewView, Problem> {
+    let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
+    deltas.extend(merge.join(&context.core, context.time_ms()));
+    let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
+    let concluded = merge.conclude(&context.core, chooser, collection.settles_at(context.cluster));
+    let was_settled = concluded.as_ref().is_ok_and(|(_, written)| !written.is_empty());
+    let viewed = concluded.map(|(viewed, written)| {
+        deltas.extend(written);
+        viewed
+    });
+    counted_view(context, collection, working, viewed, was_settled)
+}
+
+/// The view of the merge document under the collection's policy.
+pub(super) fn new_view(
+    context: &Context,
+    collection: &Collection,
+    working: &WorkingDocument,
+    resolver: Option<&Arc<dyn Resolver>>,
+) -> Result<NewView, Problem> {
+    let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
+    let viewed = merge.view(chooser(&collection.policy, resolver).for_key(working.key.as_str()));
+    counted_view(context, collection, working, viewed, false)
+}
+
+/// Counts whether a plugin failed on a view.
+fn counted_view(
+    context: &Context,
+    collection: &Collection,
+    working: &WorkingDocument,
+    viewed: Result<Viewed, engine::Error>,
+    was_settled: bool,
+) -> Result<NewView, Problem> {
+    let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
+    note_failure(context, collection, working, viewed.as_ref().err());
+    let viewed = viewed?;
+    let plugin = context.catalog.digest(&collection.policy);
+    // Without a conflict, a resolver has decided nothing.
+    if let Some(digest) = plugin.filter(|_| was_settled || viewed.conflicts > 0 || merge.plugin().is_some()) {
+        context.health.note(digest, collection.id, working.key(), viewed.failed);
+    }
+    Ok(NewView { view: viewed.view, plugin, conflicts: viewed.conflicts, fallback: viewed.fallback })
+}
+
+/// Counts a failure on a document if it was the fault of the merge policy.
+pub(super) fn note_failure(
+    context: &Context,
+    collection: &Collection,
+    working: &WorkingDocument,
+    error: Option<&engine::Error>,
+) {
+    if let Some(engine::Error::PluginFailed { .. }) = error
+        && let Some(digest) = context.catalog.digest(&collection.policy)
+    {
+        context.health.note(digest, collection.id, working.key(), true);
+    }
+}
+
+fn seen(working: &WorkingDocument) -> Result<Option<Map<String, Value>>, Problem> {
+    Ok(working.view.as_ref().map(View::object).transpose()?)
+}

@@ -1,0 +1,240 @@
+//! Applies the changes that share a record: writes, pushes, and the steps of transactions. Each change is installed only
+//! if its own preconditions hold. What a leader has checked before only saves time.
+
+use std::collections::BTreeSet;
+
+use skerry_model::problem::Problem;
+use skerry_model::{CollectionId, DocumentKey, Nonce, Ordinal, Origin, Scn, VersionId};
+use skerry_store::{Batch, Direction, Limit, OrderedStore};
+
+use super::{Application, Error, ShardView, count_conflicts, heads_if_unchanged, index_conflicts, install_documents};
+use crate::shard::format::Format;
+use crate::shard::intents::{Access, StandingIntents};
+use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
+use crate::shard::keys::decision::{self, Decision};
+use crate::shard::keys::head::Head;
+use crate::shard::keys::intent::{self, StoredIntents};
+use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
+use crate::shard::mistake::Mistake;
+use crate::shard::read;
+use crate::shard::record::{Applied, Documents, PushEffect};
+use crate::shard::transaction::{Answer, Attempt, Commit, IntentId, Part, ReadVersion, RequestKey, ShardChange};
+
+type Heads = Vec<Option<Head>>;
+
+/// Installs the changes of one record, in their order. The rows and intents that it reads are those from before the
+/// record. So it remembers what earlier changes have used.
+pub(super) struct ChangeInstaller<'a> {
+    shard: ShardView<'a>,
+    /// The id of the next new version.
+    next: VersionId,
+    /// Documents with a new version or with an intent to write them.
+    written: BTreeSet<(CollectionId, &'a DocumentKey)>,
+    /// Documents with an intent of a transaction that only reads them.
+    protected: BTreeSet<(CollectionId, &'a DocumentKey)>,
+    pushed: BTreeSet<&'a Origin>,
+    answered: BTreeSet<Nonce>,
+    /// `None` until an answer is counted.
+    tally: Option<AnswerTally>,
+    first: Vec<Option<u32>>,
+    application: Application,
+}
+
+impl<'a> ChangeInstaller<'a> {
+    pub(super) fn new(shard: ShardView<'a>, scn: Scn, index: u64) -> Self {
+        Self {
+            shard,
+            next: VersionId { scn, ordinal: Ordinal { index, position: 0 } },
+            written: BTreeSet::new(),
+            protected: BTreeSet::new(),
+            pushed: BTreeSet::new(),
+            answered: BTreeSet::new(),
+            tally: None,
+            first: Vec::new(),
+            application: Application::new(scn),
+        }
+    }
+
+    pub(super) fn install(&mut self, change: &'a ShardChange) -> Result<(), Error> {
+        let position = self.next.ordinal.position;
+        let holds = match change {
+            ShardChange::Documents(documents) => return self.install_writes(documents),
+            ShardChange::Prepare(attempt, part) => self.prepare(attempt, part)?,
+            ShardChange::Commit(commit) => self.commit(commit)?,
+            ShardChange::Settle { intents, commit } => self.settle(*intents, *commit)?,
+            ShardChange::Drop(intents) => self.end(*intents),
+            ShardChange::Refuse(key, problem) => self.refuse(key, problem)?,
+        };
+        self.first.push(holds.then_some(position));
+        Ok(())
+    }
+
+    /// Installs writes that belong to no transaction.
+    pub(super) fn install_writes(&mut self, documents: &'a Documents) -> Result<(), Error> {
+        let heads = self.check(documents, &[])?;
+        self.first.push(heads.as_ref().map(|_| self.next.ordinal.position));
+        heads.map_or(Ok(()), |heads| self.write(documents, &heads))
+    }
+
+    pub(super) fn finish(mut self) -> Application {
+        if let Some(tally) = &self.tally {
+            self.application.batch.put(answer::tally_key(), answer::encode_tally(tally));
+        }
+        Application { applied: Applied::Documents { scn: self.next.scn, first: self.first }, ..self.application }
+    }
+
+    /// The heads of the written documents. `None` if a precondition does not hold.
+    fn check(&self, writes: &Documents, reads: &[ReadVersion]) -> Result<Option<Heads>, Error> {
+        let is_current = writes.catalog == self.shard.catalog.version
+            && writes.documents.iter().all(|effect| self.is_free(effect.collection, &effect.key, Access::Write))
+            && !writes.push.iter().flat_map(PushEffect::replicas).any(|replica| self.pushed.contains(replica));
+        if !is_current {
+            return Ok(None);
+        }
+        for ReadVersion { document: (collection, key), version } in reads {
+            let head = read::head(self.shard.rows, *collection, key)?;
+            if head.map(|head| head.version) != *version || !self.is_free(*collection, key, Access::Read) {
+                return Ok(None);
+            }
+        }
+        heads_if_unchanged(self.shard.rows, writes)
+    }
+
+    /// Intents that end in this record still count. So the next version of their documents gets a higher SCN.
+    fn is_free(&self, collection: CollectionId, key: &DocumentKey, access: Access) -> bool {
+        let has_intent = (access == Access::Write && self.protected.contains(&(collection, key)))
+            || self.shard.intents.in_the_way(collection, key, access).next().is_some();
+        !self.written.contains(&(collection, key)) && (!has_intent || Mistake::IntentsUnchecked.is_made())
+    }
+
+    fn write(&mut self, documents: &'a Documents, heads: &Heads) -> Result<(), Error> {
+        self.pushed.extend(documents.push.iter().flat_map(PushEffect::replicas));
+        let first = self.take_places(documents);
+        self.install_versions(documents, heads, first)
+    }
+
+    /// Gives new versions their places in this record. Returns the id of the first one.
+    fn take_places(&mut self, documents: &'a Documents) -> VersionId {
+        let first = self.next;
+        for effect in &documents.documents {
+            self.written.insert((effect.collection, &effect.key));
+            self.next.ordinal.position += u32::try_from(effect.versions.len()).expect("a record has few versions");
+        }
+        first
+    }
+
+    fn install_versions(&mut self, documents: &Documents, heads: &Heads, first: VersionId) -> Result<(), Error> {
+        let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
+        conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));
+        install_documents(batch, rows, documents, heads, first)?;
+        if self.shard.catalog.format >= Format::CONSOLE {
+            index_conflicts(batch, rows, documents, heads, first.scn)?;
+        }
+        Ok(())
+    }
+
+    fn prepare(&mut self, attempt: &Attempt, part: &'a Part) -> Result<bool, Error> {
+        if self.next.scn >= attempt.deadline || self.check(&part.writes, &part.reads)?.is_none() {
+            return Ok(false);
+        }
+        let first = self.take_places(&part.writes);
+        let mut stored = StoredIntents { attempt: *attempt, first: first.ordinal, part: part.clone() };
+        if Mistake::ReadsUnprotected.is_made() {
+            stored.part.reads.clear();
+        } else {
+            self.protected.extend(part.reads.iter().map(|read| (read.document.0, &read.document.1)));
+        }
+        let id = IntentId { scn: first.scn, attempt: attempt.id };
+        self.application.batch.put(intent::key(id), intent::encode(&stored));
+        self.application.new_intents.push((id, StandingIntents::from(&stored)));
+        Ok(true)
+    }
+
+    fn commit(&mut self, commit: &'a Commit) -> Result<bool, Error> {
+        let Commit { part, participants, key, outcomes } = commit;
+        let first = self.next;
+        let is_in_time = participants.as_ref().is_none_or(|participants| {
+            (first.scn < participants.attempt.deadline || Mistake::NoDeadline.is_made())
+                && participants.intents.iter().all(|(_, intents)| *intents < first.scn)
+        });
+        if !is_in_time || key.as_ref().map_or(Ok(false), |key| self.is_answered(key))? {
+            return Ok(false);
+        }
+        let Some(heads) = self.check(&part.writes, &part.reads)? else { return Ok(false) };
+        self.write(&part.writes, &heads)?;
+        let answer = || Answer::new(first, participants.as_ref(), outcomes.clone());
+        if let Some(participants) = participants {
+            let (attempt, intents) = (participants.attempt, participants.intents.clone());
+            let decision = Decision { attempt, intents, answer: answer() };
+            self.application.batch.put(decision::key(&attempt), decision::encode(&decision));
+        }
+        if let Some(key) = key {
+            self.store_answer(key, Ok(answer()))?;
+        }
+        Ok(true)
+    }
+
+    /// The catalog may have changed since the Prepare. The versions are installed all the same.
+    fn settle(&mut self, id: IntentId, commit: Scn) -> Result<bool, Error> {
+        if self.next.scn <= commit || !self.end(id) {
+            return Ok(false);
+        }
+        let row = self.shard.rows.get(&intent::key(id)).map_err(read::Error::from)?;
+        let row = row.expect("the intents in memory are those in the rows");
+        let StoredIntents { first, part: Part { writes, .. }, .. } = intent::decode(&row).map_err(read::Error::from)?;
+        let heads = writes.documents.iter().map(|effect| read::head(self.shard.rows, effect.collection, &effect.key));
+        let heads = heads.collect::<Result<_, _>>()?;
+        self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first })?;
+        self.application.settled.extend(writes.documents.into_iter().map(|effect| (effect.collection, effect.key)));
+        Ok(true)
+    }
+
+    /// Deletes intents. Returns whether they still stood.
+    fn end(&mut self, id: IntentId) -> bool {
+        let stood = self.shard.intents.standing().contains_key(&id) && self.application.ended_intents.insert(id);
+        if stood {
+            self.application.batch.delete(intent::key(id));
+        }
+        stood
+    }
+
+    fn refuse(&mut self, key: &RequestKey, problem: &Problem) -> Result<bool, Error> {
+        let is_new = !self.is_answered(key)?;
+        if is_new {
+            self.store_answer(key, Err(problem.clone()))?;
+        }
+        Ok(is_new)
+    }
+
+    fn is_answered(&self, key: &RequestKey) -> Result<bool, read::Error> {
+        Ok(self.answered.contains(&key.name) || self.shard.rows.get(&answer::key(key.name))?.is_some())
+    }
+
+    fn store_answer(&mut self, key: &RequestKey, result: Result<Answer, Problem>) -> Result<(), read::Error> {
+        let batch = &mut self.application.batch;
+        let row = answer::encode(&StoredAnswer { request: key.request, result });
+        let counted = if key.is_counted { row.len().div_ceil(KEY_ANSWER_BYTES) as u64 } else { 0 };
+        batch.put(answer::key(key.name), row);
+        batch.put(answer::age_key(self.next.scn, key.name), answer::encode_age(counted));
+        self.answered.insert(key.name);
+        if key.is_counted {
+            let tally = self.tally.map_or_else(|| answer::tally::<read::Error>(self.shard.rows), Ok)?;
+            self.tally = Some(AnswerTally { counted: tally.counted + counted, ..tally });
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the oldest answers that were stored before an SCN, at most [`ANSWERS_FORGOTTEN`].
+pub(super) fn forget_answers(batch: &mut Batch, rows: &dyn OrderedStore, before: Scn) -> Result<(), read::Error> {
+    let mut tally = answer::tally::<read::Error>(rows)?;
+    let old = answer::stored_between(tally.oldest, before);
+    for (key, row) in rows.scan(&old, Limit::rows(ANSWERS_FORGOTTEN), Direction::Forward)? {
+        let (scn, name, counted) = answer::decode_age(&key, &row)?;
+        batch.delete(answer::key(name));
+        batch.delete(key);
+        tally = AnswerTally { counted: tally.counted - counted, oldest: scn };
+    }
+    batch.put(answer::tally_key(), answer::encode_tally(&tally));
+    Ok(())
+}

@@ -1,0 +1,229 @@
+//! The catalog that a shard has reached. Each step is a row. From time to time the whole catalog is written as a row
+//! too.
+
+use bytes::Bytes;
+use skerry_model::{CatalogVersion, CollectionId, CollectionName, Scn};
+use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
+
+use super::{RowKind, Unreadable};
+use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::shared::Birth;
+use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::format::Format;
+
+/// The key of the whole catalog.
+#[must_use]
+pub const fn key() -> Bytes {
+    Bytes::from_static(&[RowKind::Catalog as u8])
+}
+
+#[must_use]
+pub fn encode(catalog: &Catalog) -> Bytes {
+    super::encode(catalog)
+}
+
+/// Decodes the whole catalog.
+///
+/// # Errors
+/// [`Unreadable`].
+pub fn decode(value: &[u8]) -> Result<Catalog, Unreadable> {
+    super::decode("catalog", value)
+}
+
+/// Steps after which the whole catalog is written again. With thousands of collections, this takes longer than
+/// everything else that a step does.
+const WRITTEN_EVERY: u64 = 64;
+/// Steps that are read at once.
+const STEPS_READ: usize = 1_024;
+
+/// Adds the rows for the step that led to `catalog`.
+pub fn write(batch: &mut Batch, catalog: &Catalog, step: &CatalogStep, scn: Scn) {
+    batch.put(step_key(catalog.version), super::encode(&(scn, step)));
+    if catalog.version.get().is_multiple_of(WRITTEN_EVERY) {
+        batch.put(key(), encode(catalog));
+    }
+}
+
+/// Reads the catalog that a shard has reached: the last one that was written whole, and the steps after it.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn read<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Catalog, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let mut catalog = rows.get(&key())?.map(|row| decode(&row)).transpose()?.unwrap_or_default();
+    for (_, row) in rows.scan(&steps_after(catalog.version), Limit::rows(usize::MAX), Direction::Forward)? {
+        catalog = catalog.after(&decode_step(&row)?.1);
+    }
+    Ok(catalog)
+}
+
+/// The key of the step that led to a catalog version.
+#[must_use]
+pub fn step_key(version: CatalogVersion) -> Bytes {
+    [&[RowKind::CatalogStep as u8][..], &version.get().to_be_bytes()].concat().into()
+}
+
+/// The keys of all steps after a catalog version.
+#[must_use]
+pub fn steps_after(version: CatalogVersion) -> KeyRange {
+    let kind = Bytes::from_static(&[RowKind::CatalogStep as u8]);
+    KeyRange::prefix(kind).behind(step_key(version), Direction::Forward)
+}
+
+/// Reads all steps of a shard, each with the catalog version that it led to.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn steps<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersion, CatalogStep)>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let range = KeyRange::prefix(Bytes::from_static(&[RowKind::CatalogStep as u8]));
+    let mut steps = Vec::new();
+    for (key, row) in rows.scan(&range, Limit::rows(usize::MAX), Direction::Forward)? {
+        let version = key.get(1..).and_then(|version| version.try_into().ok()).map(u64::from_be_bytes);
+        let version = version.ok_or_else(|| super::malformed("catalog step", &key))?;
+        steps.push((CatalogVersion::new(version), decode_step(&row)?.1));
+    }
+    Ok(steps)
+}
+
+/// The SCN at which the shard reached a format. `None` if it has not reached it yet.
+pub fn format_reached_at<E>(rows: &(impl OrderedStore + ?Sized), format: Format) -> Result<Option<Scn>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let mut range = steps_after(CatalogVersion::default());
+    loop {
+        let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
+        for (_, row) in &steps {
+            if let (scn, CatalogStep::RaiseFormat(raised)) = decode_step(row)?
+                && raised >= format
+            {
+                return Ok(Some(scn));
+            }
+        }
+        let Some((last, _)) = steps.last() else { return Ok(None) };
+        range = range.behind(last.clone(), Direction::Forward);
+    }
+}
+
+/// The collection that had this name at an SCN. `None` if there was none. If the collection still exists in `present`,
+/// the newest catalog, it has its present settings.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn collection_at<E>(
+    rows: &(impl OrderedStore + ?Sized),
+    present: &Catalog,
+    name: &CollectionName,
+    scn: Scn,
+) -> Result<Option<Collection>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    if let Some(known) = present.collection(name) {
+        let created = rows.get(&step_key(CatalogVersion::new(known.id.get().into())))?;
+        if created.map(|row| decode_step(&row)).transpose()?.is_some_and(|(created, _)| created <= scn) {
+            return Ok(Some(known.clone()));
+        }
+    }
+    settings_at(rows, name, scn)
+}
+
+/// Like [`collection_at`], but always with the settings of that moment. This reads all steps up to the SCN.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn settings_at<E>(
+    rows: &(impl OrderedStore + ?Sized),
+    name: &CollectionName,
+    scn: Scn,
+) -> Result<Option<Collection>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    // Follows only the steps of this collection, since a whole catalog takes long to change.
+    let mut catalog = Catalog::default();
+    loop {
+        let step = rows.scan(&steps_after(catalog.version), Limit::rows(STEPS_READ), Direction::Forward)?;
+        for (_, row) in &step {
+            let (at, step) = decode_step(row)?;
+            if at > scn {
+                return Ok(catalog.collection(name).cloned());
+            }
+            if step.collection() == Some(name) {
+                catalog = catalog.after(&step);
+            } else {
+                catalog.version = catalog.version.next();
+            }
+        }
+        if step.len() < STEPS_READ {
+            return Ok(catalog.collection(name).cloned());
+        }
+    }
+}
+
+/// The name of a collection, also of a deleted one. `None` if the shard has not created it.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn name_of<E>(rows: &(impl OrderedStore + ?Sized), collection: CollectionId) -> Result<Option<CollectionName>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let Some(row) = rows.get(&step_key(CatalogVersion::new(collection.get().into())))? else { return Ok(None) };
+    Ok(decode_step(&row)?.1.collection().cloned())
+}
+
+/// The birth of a collection that came from a linked cluster, also of a deleted one.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn foreign_birth<E>(rows: &(impl OrderedStore + ?Sized), collection: CollectionId) -> Result<Option<Birth>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let row = rows.get(&step_key(CatalogVersion::new(collection.get().into())))?;
+    Ok(match row.map(|row| decode_step(&row)).transpose()? {
+        Some((_, CatalogStep::Links(LinkStep::Collection { settings, .. }))) => Some(settings.shared.birth),
+        _ => None,
+    })
+}
+
+/// When a collection was deleted. `None` if it was not.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn deleted_at<E>(rows: &(impl OrderedStore + ?Sized), collection: CollectionId) -> Result<Option<Scn>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let created = CatalogVersion::new(collection.get().into());
+    let Some(row) = rows.get(&step_key(created))? else { return Ok(None) };
+    let (_, creation) = decode_step(&row)?;
+    let mut range = steps_after(created);
+    loop {
+        let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
+        let Some((last, _)) = steps.last() else { return Ok(None) };
+        range = range.behind(last.clone(), Direction::Forward);
+        for (_, row) in &steps {
+            let (scn, step) = decode_step(row)?;
+            let deletes =
+                matches!(step, CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }));
+            if deletes && step.collection() == creation.collection() {
+                return Ok(Some(scn));
+            }
+        }
+    }
+}
+
+/// Decodes a step and the SCN of its record.
+///
+/// # Errors
+/// [`Unreadable`].
+pub fn decode_step(value: &[u8]) -> Result<(Scn, CatalogStep), Unreadable> {
+    super::decode("catalog step", value)
+}

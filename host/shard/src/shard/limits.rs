@@ -1,0 +1,62 @@
+//! Limits of a shard's records, rows and catalog.
+
+use std::time::Duration;
+
+/// Bytes of a plugin's component in one log record, so that no plugin makes a record large.
+pub const PLUGIN_CHUNK_BYTES: usize = 256 << 10;
+/// Views of up to this many bytes are always stored whole: splices would save nothing.
+pub const VIEW_WHOLE_BYTES: usize = 1 << 10;
+/// Splices between a version and the last version that is stored whole. This bounds the cost of a read.
+pub const SPLICES_MAX: u16 = 64;
+/// States of up to this many bytes are always stored whole: patches would save nothing.
+pub const STATE_WHOLE_BYTES: usize = 128;
+/// Patches between a state and the last state that is stored whole.
+pub const PATCHES_MAX: usize = skerry_channel::limits::STATE_PATCHES_MAX;
+/// To load a state, the whole state is built again for each patch. This bounds the bytes that are built.
+pub const PATCHED_BYTES_MAX: usize = 256 << 20;
+/// A node that merged at least this many deltas to load a document saves it whole, so that the next load is short.
+pub const FOLD_DELTAS_MIN: usize = 128;
+/// Bytes of one document's deltas that are read at once: all of them together may not fit into memory.
+pub const DELTAS_STEP_BYTES: usize = 16 << 20;
+/// Bytes of merge documents that one node keeps in memory between evaluations.
+pub const LIVE_BYTES_MAX: u64 = 256 << 20;
+/// How many documents one record looks at while the index of conflicts is built after an upgrade. Apply uses this
+/// number, so it is part of the format.
+pub const INDEXED_HEADS_STEP: usize = 1_024;
+/// The length to which the version of an edge is cut.
+pub const VERSION_CHARS_MAX: usize = 40;
+/// The most changes of a deleted document, in bytes, that are deleted with it when the change feed forgets the delete.
+pub const DOCUMENT_BYTES_FORGOTTEN: usize = 1 << 20;
+/// The same in rows. Also the number of rows of deleted documents after which a record deletes no more.
+pub const DOCUMENT_ROWS_FORGOTTEN: usize = 1_024;
+/// Feed entries that one step of a pull reads, and that one record deletes.
+pub const FEED_STEP: usize = 1_024;
+/// How long after its deadline a decision is kept at least. Apply uses this time, so it is part of the format.
+pub const DECISION_KEPT: Duration = Duration::from_secs(10);
+/// Old answers that one record deletes. Apply uses this number, so it is part of the format.
+pub const ANSWERS_FORGOTTEN: usize = 1_024;
+/// Idempotency keys that one shard keeps. Above that, a request with a new key is answered with 429.
+pub const KEYS_MAX: u64 = 1_000_000;
+/// A key with a longer answer counts as several keys. It is part of the format, because `apply` uses it.
+pub const KEY_ANSWER_BYTES: usize = 1 << 10;
+/// Clusters that are linked with each other.
+pub const LINKED_CLUSTERS_MAX: usize = 16;
+/// Clusters that a catalog lists, including those that were removed.
+pub const LISTED_CLUSTERS_MAX: usize = 256;
+/// Shared collections that have ever existed. The catalog remembers each deleted one.
+pub const ENDED_COLLECTIONS_MAX: usize = 50_000;
+/// URLs of one linked cluster.
+pub const LINK_URLS_MAX: usize = 16;
+/// Bytes of one such URL.
+pub const LINK_URL_BYTES_MAX: usize = 256;
+/// Bytes of the PEM text of a linked cluster's authority.
+pub const AUTHORITY_BYTES_MAX: usize = 16 << 10;
+/// Edges that wait at the same time to move here from one linked cluster.
+pub const ARRIVING_EDGES_MAX: usize = 64;
+/// Edges with the same name whose moves to a linked cluster are remembered.
+pub const MOVED_NAMESAKES_MAX: usize = 8;
+
+/// Shards of one cluster. The sync protocol has the same limit.
+pub const SHARDS_MAX: u16 = 64;
+
+const _: () = assert!(SHARDS_MAX as usize == skerry_channel::limits::SHARDS_MAX);

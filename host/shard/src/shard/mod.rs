@@ -1,0 +1,23 @@
+//! Everything that is the same on all replicas of a shard: the log records, the rows, how a record changes the rows,
+//! how the rows are read, and the catalog of collections, plugins and nodes.
+
+pub mod apply;
+pub mod catalog;
+pub mod conflicts;
+pub mod effects;
+pub mod format;
+pub mod intents;
+pub mod keys;
+pub mod limits;
+pub mod live;
+pub mod mistake;
+pub mod raft;
+pub mod read;
+pub mod record;
+pub mod runtime;
+pub mod transaction;
+
+use skerry_model::{CollectionId, DocumentKey};
+
+/// Identifies a document in the whole cluster.
+pub type DocumentId = (CollectionId, DocumentKey);

@@ -1,5 +1,0 @@
-mod census;
-mod links;
-pub mod logs;
-pub mod metrics;
-pub(crate) mod transactions;

@@ -32,5 +32,7 @@ mod rights;
 mod service;
 #[cfg(test)]
 mod silent;
+// Release builds cannot imitate the next release.
 #[cfg(test)]
+#[cfg(debug_assertions)]
 mod upgrade;

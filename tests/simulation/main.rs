@@ -11,7 +11,9 @@ mod edges;
 mod effects;
 #[cfg(test)]
 mod history;
+// Release builds have no switches for mistakes.
 #[cfg(test)]
+#[cfg(debug_assertions)]
 mod link_mistakes;
 #[cfg(test)]
 mod membership;

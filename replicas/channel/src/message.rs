@@ -38,10 +38,10 @@ static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 /// The newest version of the protocol that this program speaks. Edge and core use the newest one that both speak.
 #[must_use]
 pub fn newest_protocol() -> u16 {
-    OLDEST_PROTOCOL + u16::from(NEXT_RELEASE.load(Ordering::Relaxed))
+    OLDEST_PROTOCOL + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed))
 }
 
-/// Lets this process speak one more version of the protocol, for tests of upgrades.
+/// Lets this process speak one more version of the protocol, for tests of upgrades. Has no effect in a release build.
 pub fn imitate_next_release() {
     NEXT_RELEASE.store(true, Ordering::Relaxed);
 }

@@ -3,6 +3,8 @@
 
 mod keys;
 mod locks;
+// Release builds have no switches for mistakes.
+#[cfg(debug_assertions)]
 mod mistakes;
 mod recover;
 mod steps;

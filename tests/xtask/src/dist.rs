@@ -65,6 +65,7 @@ pub(crate) fn run() -> Result<String, Error> {
         fs::remove_dir_all(&folder).map_err(at(&folder))?;
     }
     for program in PROGRAMS {
+        check_no_test_switches(&built.join(program))?;
         copy(&built.join(program), &folder.join("bin").join(program))?;
         let manual = folder.join("share/man/man1");
         fs::create_dir_all(&manual).map_err(at(&manual))?;
@@ -117,6 +118,17 @@ fn build(target: &str) -> Result<PathBuf, Error> {
     }
     let built = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
     Ok(built.join(target).join("dist"))
+}
+
+/// Fails if a program has the variables with which tests disable protocol rules or imitate the next release.
+fn check_no_test_switches(program: &Path) -> Result<(), Error> {
+    let symbols = output(Command::new("nm").arg("--demangle").arg(program))?;
+    match symbols.lines().find(|symbol| symbol.contains("::mistake::MADE") || symbol.contains("::NEXT_RELEASE")) {
+        Some(symbol) => {
+            Err(Error::Failed { program: "the check for test switches".to_owned(), output: symbol.to_owned() })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Writes a folder to a compressed tar archive, without the times and owners of its files.

@@ -36,9 +36,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
         let mut cargo = crate::cargo();
         cargo.args(arguments).envs(variables.iter().copied()).status().map_err(Error::Cargo)
     };
-    if !cargo(&["build", "--workspace", "--profile", profile, "--bin", "skerry", "--bin", "skerry-edge"], &[])?
-        .success()
-    {
+    if !cargo(&["build", "--profile", profile], &[])?.success() {
         return Err(Error::Build);
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate lies two folders deep");

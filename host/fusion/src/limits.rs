@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a node may read documents without asking their leader, counted from the last heartbeat that a quorum
-/// answered (`host/src/mod.rs`).
+/// answered (`lib.rs`).
 pub const GRANT_LIFETIME: Duration = Duration::from_millis(500);
 /// How often the leader extends such a grant.
 pub const GRANT_UPDATED_EVERY: Duration = Duration::from_millis(100);

@@ -4,6 +4,7 @@ pub mod changes;
 pub mod conflicts;
 pub mod copies;
 pub mod history;
+pub(crate) mod latches;
 pub mod limits;
 pub(crate) mod locks;
 mod pages;
@@ -11,10 +12,10 @@ mod queues;
 mod recent;
 pub mod requests;
 pub mod sweep;
-pub(crate) mod turns;
-pub(crate) mod worker;
+mod worker;
+pub(crate) mod write_path;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_model::engine::{Author, MergeDocument};
@@ -22,19 +23,16 @@ use skerry_model::{ClusterId, CollectionId, DocumentKey, Incarnation, Nonce, Sha
 use skerry_store::Batch;
 
 use crate::env::slots::{HeldSlot, Slots};
-use crate::evaluate::{Context, RenewalRule, WorkingDocument};
+use crate::evaluate::{Context, RenewalRule};
 use crate::evaluator::Evaluator;
-use crate::node::propose::Proposed;
-use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
 use crate::shard::keys::fold::{self, Fold};
 use crate::shard::live::{Live, LiveDocuments};
 use crate::shard::mistake::Mistake;
-use crate::shard::record::{DocumentEffect, Documents};
+use latches::ShardLocks;
 use queues::Queues;
 use recent::RecentReads;
-use turns::ShardLocks;
 
 /// Reads and writes documents for the clients of a node. Cheap to clone.
 #[derive(Clone)]
@@ -43,7 +41,7 @@ pub struct DocumentService {
     evaluator: Evaluator,
     core: Author,
     queues: Arc<Queues>,
-    /// One slot for each document. Its holder has the only proposal for the document in flight.
+    /// One latch for each document. Its holder has the only proposal for the document in flight.
     slots: Slots<DocumentId>,
     /// In the order of the shards.
     locks: Arc<[Arc<ShardLocks>]>,
@@ -92,22 +90,22 @@ impl DocumentService {
         }
     }
 
-    /// Waits for the slot of a document. While the caller holds it, nobody else evaluates or changes the document.
+    /// Waits for the latch of a document. While the caller holds it, nobody else evaluates or changes the document.
     pub(crate) async fn hold(&self, place: DocumentId) -> HeldSlot<DocumentId> {
         self.slots.hold(place).await
     }
 
-    /// Waits for the slots of several documents.
+    /// Waits for the latches of several documents.
     pub(crate) async fn hold_all(&self, places: &BTreeSet<DocumentId>) -> Vec<HeldSlot<DocumentId>> {
         self.slots.hold_all(places).await
     }
 
-    /// Takes a merge document out of memory, if it is there. The caller must hold the document's slot.
+    /// Takes a merge document out of memory, if it is there. The caller must hold the document's latch.
     pub(crate) fn take_live(&self, collection: CollectionId, key: &DocumentKey) -> Option<Live> {
         self.live.take(collection, key)
     }
 
-    /// Keeps a merge document in memory, with its version. The caller must hold the document's slot.
+    /// Keeps a merge document in memory, with its version. The caller must hold the document's latch.
     pub(crate) fn keep_live(
         &self,
         shard: ShardId,
@@ -116,38 +114,6 @@ impl DocumentService {
         document: Box<dyn MergeDocument>,
     ) {
         self.live.put(shard, place.0, place.1, version, document);
-    }
-
-    /// Proposes the new versions of documents whose slots the caller holds, and keeps their merge documents in memory. Returns
-    /// `false` if a precondition no longer held.
-    pub(crate) async fn install(
-        &self,
-        shard: &Shard,
-        documents: Documents,
-        working: Vec<WorkingDocument>,
-    ) -> Result<bool, Refused> {
-        let mut made = 0;
-        let last_position = |effect: &DocumentEffect| {
-            made += u32::try_from(effect.versions.len()).expect("a record has few versions");
-            ((effect.collection, effect.key.clone()), made - 1)
-        };
-        let positions: BTreeMap<_, _> = documents.documents.iter().map(last_position).collect();
-        let first = match (positions.is_empty(), &documents.push) {
-            (true, None) => VersionId::ZERO,
-            _ => match self.node.propose_documents(shard, documents).await? {
-                Proposed::Installed(first) => first,
-                Proposed::Stale => return Ok(false),
-            },
-        };
-        for working in working {
-            let place = working.place();
-            let made = positions.get(&place).map(|&position| worker::behind(first, position));
-            let version = made.or_else(|| working.head().map(|head| head.version));
-            if let (Some(version), Some(document)) = (version, working.into_merge()) {
-                self.keep_live(shard.id, place, version, document);
-            }
-        }
-        Ok(true)
     }
 
     /// Saves a fold on this node, so that the next load of the document is short. Nothing is lost if this fails.

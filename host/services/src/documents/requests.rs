@@ -193,8 +193,6 @@ impl DocumentService {
 
     /// Answers a write on the leader. The write waits in the queue of its document.
     pub async fn write_here(&self, shard: &Arc<Shard>, at: Address, request: WriteRequest) -> Result<Written, Refused> {
-        self.node.check_disk(shard)?;
-        self.node.check_archive(shard)?;
         let collection = self.collection_here(shard, &at.collection).await?;
         let place = (collection, at.key);
         let bytes = size_of(&request.write);

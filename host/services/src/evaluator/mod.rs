@@ -6,3 +6,4 @@ mod permits;
 
 pub use compiled::NodePlugins;
 pub use permits::Evaluator;
+pub(crate) use permits::Permit;

@@ -1,7 +1,7 @@
 //! Runs evaluations, and bounds how much of a node they take.
 //!
 //! Heavy evaluations share a budget of bytes and operations, and leave one thread to light ones. A plugin version runs
-//! in at most three evaluations at once. After an evaluation in which the plugin failed, its turn stays taken for a
+//! in at most three evaluations at once. After an evaluation in which the plugin failed, its permit stays taken for a
 //! while, so that a failing plugin slows down only the collections that use it.
 
 use std::collections::BTreeSet;
@@ -21,13 +21,13 @@ use crate::evaluator::limits::{
 };
 
 /// The right to run one evaluation. It lasts until the evaluation has ended, even if nobody waits for it any more.
-pub(crate) struct Turn {
-    plugins: Vec<PluginTurn>,
+pub(crate) struct Permit {
+    plugins: Vec<PluginPermit>,
     heavy: Option<OwnedSemaphorePermit>,
 }
 
-/// The turn of one plugin version.
-struct PluginTurn {
+/// The permit of one plugin version.
+struct PluginPermit {
     held: HeldSlot<PluginDigest>,
     digest: PluginDigest,
     began: Instant,
@@ -43,9 +43,9 @@ struct Inner {
     plugins: Arc<NodePlugins>,
     health: Arc<Health>,
     /// Evaluations that one version of a plugin may run at once.
-    plugin_turns: Slots<PluginDigest>,
+    plugin_permits: Slots<PluginDigest>,
     /// Bytes and operations of the heavy evaluations that may run at once.
-    heavy_turns: Arc<Semaphore>,
+    heavy_permits: Arc<Semaphore>,
 }
 
 impl Evaluator {
@@ -55,8 +55,8 @@ impl Evaluator {
             executor,
             plugins: Arc::new(plugins),
             health: Arc::default(),
-            plugin_turns: Slots::new(EVALUATIONS_OF_A_PLUGIN),
-            heavy_turns: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
+            plugin_permits: Slots::new(EVALUATIONS_OF_A_PLUGIN),
+            heavy_permits: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
         }))
     }
 
@@ -76,53 +76,53 @@ impl Evaluator {
         weight: usize,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let turn = self.turn(plugins, weight).await;
-        self.run_in(turn, job).await
+        let permit = self.permit(plugins, weight).await;
+        self.run_in(permit, job).await
     }
 
     /// Waits until one more evaluation of this kind may run.
-    pub(crate) async fn turn(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Turn {
-        // The turns of the plugins come first. An evaluation that waits for a resting plugin must not block heavy
+    pub(crate) async fn permit(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Permit {
+        // The permits of the plugins come first. An evaluation that waits for a resting plugin must not block heavy
         // evaluations that do not use this plugin.
-        let plugins = self.plugin_turns(plugins).await;
-        Turn { plugins, heavy: self.heavy_turn(weight).await }
+        let plugins = self.plugin_permits(plugins).await;
+        Permit { plugins, heavy: self.heavy_permit(weight).await }
     }
 
-    /// Runs an evaluation that has its turn. Returns `None` if it panicked.
+    /// Runs an evaluation that has its permit. Returns `None` if it panicked.
     pub(crate) async fn run_in<T: Send + 'static>(
         &self,
-        turn: Turn,
+        permit: Permit,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if turn.plugins.is_empty() && turn.heavy.is_none() {
+        if permit.plugins.is_empty() && permit.heavy.is_none() {
             return compute(&*self.0.executor, job).await;
         }
         let evaluator = self.clone();
-        // If the client goes away, the evaluation still runs to its end and keeps its turn until then.
+        // If the client goes away, the evaluation still runs to its end and keeps its permit until then.
         let working = tokio::spawn(async move {
-            let Turn { plugins, heavy } = turn;
+            let Permit { plugins, heavy } = permit;
             let computed = compute(&*evaluator.0.executor, job).await;
             drop(heavy);
-            evaluator.end_turns(plugins);
+            evaluator.end_permits(plugins);
             computed
         });
         working.await.ok().flatten()
     }
 
-    async fn heavy_turn(&self, weight: usize) -> Option<OwnedSemaphorePermit> {
+    async fn heavy_permit(&self, weight: usize) -> Option<OwnedSemaphorePermit> {
         if weight < HEAVY_EVALUATION_MIN {
             return None;
         }
         let share = weight.clamp(HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX);
-        let permits = u32::try_from(share).expect("limits.rs keeps it small");
-        let turns = Arc::clone(&self.0.heavy_turns);
-        Some(turns.acquire_many_owned(permits).await.expect("the semaphore is never closed"))
+        let share = u32::try_from(share).expect("limits.rs keeps it small");
+        let permits = Arc::clone(&self.0.heavy_permits);
+        Some(permits.acquire_many_owned(share).await.expect("the semaphore is never closed"))
     }
 
-    /// Takes the turns of all plugins together. While it waits for one of them it holds no other, so that a resting
+    /// Takes the permits of all plugins together. While it waits for one of them it holds no other, so that a resting
     /// plugin does not block the others.
-    async fn plugin_turns(&self, plugins: BTreeSet<PluginDigest>) -> Vec<PluginTurn> {
-        let slots = &self.0.plugin_turns;
+    async fn plugin_permits(&self, plugins: BTreeSet<PluginDigest>) -> Vec<PluginPermit> {
+        let slots = &self.0.plugin_permits;
         let mut awaited: Option<(PluginDigest, HeldSlot<PluginDigest>)> = None;
         let held = loop {
             let mut hold = |digest: &PluginDigest| match awaited.take_if(|(had, _)| had == digest) {
@@ -132,18 +132,18 @@ impl Evaluator {
             let held: Vec<_> = plugins.iter().map_while(&mut hold).collect();
             let Some(missing) = plugins.iter().nth(held.len()) else { break held };
             drop((held, awaited.take()));
-            // This turn is kept for the next try. Otherwise waiting evaluations could take turns from each other
+            // This permit is kept for the next try. Otherwise waiting evaluations could take permits from each other
             // forever.
             awaited = Some((*missing, slots.hold(*missing).await));
         };
         let began = Instant::now();
-        let turn = |(held, digest)| PluginTurn { held, digest, began, failures: self.0.health.failures(digest) };
-        held.into_iter().zip(plugins).map(turn).collect()
+        let permit = |(held, digest)| PluginPermit { held, digest, began, failures: self.0.health.failures(digest) };
+        held.into_iter().zip(plugins).map(permit).collect()
     }
 
-    /// Ends turns. The turn of a version that failed in the meantime stays taken for a while.
-    fn end_turns(&self, turns: Vec<PluginTurn>) {
-        for PluginTurn { held, digest, began, failures } in turns {
+    /// Ends permits. The permit of a version that failed in the meantime stays taken for a while.
+    fn end_permits(&self, permits: Vec<PluginPermit>) {
+        for PluginPermit { held, digest, began, failures } in permits {
             if self.0.health.failures(digest) == failures {
                 continue;
             }

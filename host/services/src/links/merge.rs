@@ -1,21 +1,21 @@
 //! Merges the documents of a linked cluster on the leaders of their shards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{ShardId, Timeline};
-use skerry_store::OrderedStore;
 use tokio::time::{Instant, sleep};
 
 use super::feed::StoredDocument;
 use super::{LinkService, count};
 use crate::consensus::network::message::{Lane, Request, Response};
-use crate::documents::worker::panicked;
+use crate::documents::latches::Latching;
+use crate::documents::write_path::{Footprint, Loader};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
-use crate::evaluate::{Context, WorkingDocument, evaluate_linked, storage_problem};
+use crate::evaluate::{WorkingDocument, evaluate_linked};
 use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
@@ -26,21 +26,18 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::shared::Birth;
-use crate::shard::intents::Access;
-use crate::shard::keys::fold::Fold;
-use crate::shard::live::Live;
 use crate::shard::read;
-use crate::shard::record::{Documents, Effect};
+use crate::shard::record::{DocumentEffect, Effect};
 
 /// A document, and the collection to which it belongs in its cluster.
 type BornDocument = (Birth, LinkedDocument);
 
 /// The result of evaluating the first documents of a part.
+#[derive(Default)]
 struct PartMerge {
     outcomes: Vec<MergeOutcome>,
-    documents: Documents,
+    effects: Vec<DocumentEffect>,
     working: Vec<WorkingDocument>,
-    folds: Vec<(DocumentId, Fold)>,
 }
 
 impl LinkService {
@@ -182,77 +179,46 @@ impl LinkService {
         from: Timeline,
         documents: Vec<BornDocument>,
     ) -> Result<Vec<MergeOutcome>, Refused> {
-        self.node.check_disk(shard)?;
-        self.node.check_archive(shard)?;
         let documents = Arc::new(documents);
         for _ in 0..EVALUATIONS_MAX {
             self.node.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
-            let place = |(birth, document): &BornDocument| {
+            let id = |(birth, document): &BornDocument| {
                 let known =
                     catalog.collection(&document.collection).filter(|_| catalog.has_birth(&document.collection, birth));
                 Some((known?.id, document.key.clone()))
             };
-            let Some(places) = documents.iter().map(place).collect::<Option<Vec<DocumentId>>>() else { break };
-            let _turn = self.documents.take_turn(shard.id, &places.iter().cloned().collect()).await?;
-            shard.await_intents(places.iter().map(|place| (place, Access::Write)).collect::<Vec<_>>()).await?;
-            let context = self.documents.context(shard);
-            if context.catalog.version != catalog.version {
+            let Some(ids) = documents.iter().map(id).collect::<Option<Vec<DocumentId>>>() else { break };
+            let footprint = Footprint::writing(ids.iter().cloned());
+            let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
+            let attempt = write.attempt().await?;
+            if attempt.context.catalog.version != catalog.version {
                 continue;
             }
-            let merged = self.evaluate(shard, context, places, (from, Arc::clone(&documents))).await?;
-            for (place, fold) in merged.folds {
-                self.documents.save_fold(shard, &place, Some(fold)).await;
-            }
-            if self.documents.install(shard, merged.documents, merged.working).await? {
+            let received: usize = documents.iter().map(|(_, document)| document.approximate_bytes()).sum();
+            let permit = attempt.permit(&ids, attempt.stored_bytes(&ids)? + received).await;
+            let documents = Arc::clone(&documents);
+            let merged =
+                attempt.evaluate(permit, move |loader| evaluate_part(loader, from, &ids, &documents)).await??;
+            if let Proposed::Installed(_) = attempt.propose(attempt.record(merged.effects), merged.working).await? {
                 return Ok(merged.outcomes);
             }
         }
         Err(Problem::unavailable(Outcome::NotProposed, "the collections or documents are changing: try again").into())
     }
-
-    async fn evaluate(
-        &self,
-        shard: &Shard,
-        context: Context,
-        places: Vec<DocumentId>,
-        (from, documents): (Timeline, Arc<Vec<BornDocument>>),
-    ) -> Result<PartMerge, Problem> {
-        let collections = places.iter().filter_map(|(id, _)| context.catalog.collection_by_id(*id));
-        let plugins: BTreeSet<_> = collections.filter_map(|(_, known)| context.catalog.digest(&known.policy)).collect();
-        let (rows, mut loaded) = (shard.state.store(), 0);
-        for (collection, key) in &places {
-            let head = read::head(&rows, *collection, key).map_err(|error| storage_problem(&error))?;
-            loaded = loaded.max(head.map_or(0, |head| head.stored.bytes as usize));
-        }
-        let weight = loaded + documents.iter().map(|(_, document)| document.approximate_bytes()).sum::<usize>();
-        let service = self.documents.clone();
-        let job = move || {
-            let live = |(collection, key): &DocumentId| service.take_live(*collection, key);
-            evaluate_part(
-                &rows,
-                &context,
-                from,
-                places.iter().zip(documents.iter()).map(|(at, (_, it))| (at, live(at), it)),
-            )
-        };
-        self.documents.evaluator().run(plugins, weight, job).await.unwrap_or_else(|| Err(panicked()))
-    }
 }
 
 /// Evaluates documents until their versions fill a record, or their merge documents take too much memory.
-fn evaluate_part<'a>(
-    rows: &dyn OrderedStore,
-    context: &Context,
+fn evaluate_part(
+    loader: &mut Loader,
     from: Timeline,
-    documents: impl Iterator<Item = (&'a DocumentId, Option<Live>, &'a LinkedDocument)>,
+    ids: &[DocumentId],
+    documents: &[BornDocument],
 ) -> Result<PartMerge, Problem> {
-    let effects = Documents { catalog: context.catalog.version, documents: Vec::new(), push: None };
-    let mut part = PartMerge { outcomes: Vec::new(), documents: effects, working: Vec::new(), folds: Vec::new() };
+    let mut part = PartMerge::default();
     let (mut logged, mut memory) = (0, 0);
-    for (place, live, document) in documents {
-        let (_, collection) = context.catalog.collection_by_id(place.0).expect("the caller has found the collection");
-        let (working, fold) = match WorkingDocument::load(rows, context, collection, &place.1, live) {
+    for (id, (_, document)) in ids.iter().zip(documents) {
+        let working = match loader.load(id) {
             Ok(loaded) => loaded,
             Err(problem) if problem.kind == ProblemKind::Internal => return Err(problem),
             Err(problem) => {
@@ -260,11 +226,12 @@ fn evaluate_part<'a>(
                 continue;
             }
         };
-        part.folds.extend(fold.map(|fold| (place.clone(), fold)));
+        let context = &loader.context;
+        let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
         let evaluated = evaluate_linked(context, collection, working, (from, document));
         logged += evaluated.effect.as_ref().map_or(0, |effect| effect.approximate_bytes());
         part.outcomes.push(evaluated.outcome);
-        part.documents.documents.extend(evaluated.effect);
+        part.effects.extend(evaluated.effect);
         // A cluster that copies many documents rarely gets one of them again soon.
         let kept = evaluated.working.filter(|working| working.head().is_some());
         memory += kept.as_ref().and_then(WorkingDocument::document).map_or(0, |merged| merged.memory_bytes());

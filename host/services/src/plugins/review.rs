@@ -11,19 +11,19 @@ use skerry_model::{CollectionId, PluginDigest, PluginName, Scn, Term};
 use skerry_store::{Direction, KeyRange};
 
 use super::{PluginService, replays_since};
+use crate::documents::latches::Latching;
 use crate::documents::limits::SCAN_STEP;
+use crate::documents::write_path::{Footprint, Loader};
 use crate::env::executor::compute;
-use crate::evaluate::{Resolvers, WorkingDocument, review, storage_problem};
+use crate::evaluate::{Resolvers, review, storage_problem};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::plugins::limits::{HEALTH_PAUSE, REVIEW_PAUSE, REVIEW_RETRY_PAUSE, REVIEW_STEP};
 use crate::shard::DocumentId;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
-use crate::shard::intents::Access;
 use crate::shard::keys::head::{self, Head};
 use crate::shard::read;
-use crate::shard::record::Documents;
 
 /// The settings with which the views of a collection were reviewed. If they change, the review starts again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,31 +141,21 @@ impl PluginService {
     }
 
     /// Recomputes the view of a document, and writes a new version if the view differs.
-    async fn review_document(&self, shard: &Shard, place: &DocumentId) -> Result<(), Refused> {
-        let _turn = self.documents.take_turn(shard.id, &BTreeSet::from([place.clone()])).await?;
-        self.node.ensure_leads(shard).await?;
-        shard.await_intents([(place, Access::Write)]).await?;
-        self.node.check_disk(shard)?;
-        self.node.check_archive(shard)?;
-        let context = self.documents.context(shard);
-        let Some((_, collection)) = context.catalog.collection_by_id(place.0) else { return Ok(()) };
-        let (rows, key, collection) = (shard.state.store(), place.1.clone(), collection.clone());
-        let version = context.catalog.version;
-        let job = move || {
-            let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None)?;
-            review(&context, &collection, working)
+    async fn review_document(&self, shard: &Shard, id: &DocumentId) -> Result<(), Refused> {
+        let footprint = Footprint::writing([id.clone()]);
+        let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
+        let attempt = write.attempt().await?;
+        let Some((_, collection)) = attempt.context.catalog.collection_by_id(id.0) else { return Ok(()) };
+        let permit = attempt.permit([id], attempt.stored_bytes([id])?).await;
+        let (id, collection) = (id.clone(), collection.clone());
+        let job = move |loader: &mut Loader| {
+            let working = loader.load(&id)?;
+            review(&loader.context, &collection, working)
         };
-        let failed = || Problem::new(ProblemKind::Internal, "this node failed to compute a view, which is a bug");
-        let head = read::head(&shard.state.store(), place.0, &place.1).map_err(|error| storage_problem(&error))?;
-        let weight = head.map_or(0, |head| head.stored.bytes as usize);
-        let effect =
-            self.documents.evaluator().run(BTreeSet::new(), weight, job).await.unwrap_or_else(|| Err(failed()))?;
-        if let Some(effect) = effect {
-            let documents = Documents { catalog: version, documents: vec![effect], push: None };
-            if let Proposed::Stale = self.node.propose_documents(shard, documents).await? {
-                let detail = "the catalog changed while a view was computed";
-                return Err(Problem::unavailable(Outcome::NotProposed, detail).into());
-            }
+        let effect = attempt.evaluate(permit, job).await??;
+        if let Proposed::Stale = attempt.propose(attempt.record(effect), []).await? {
+            let detail = "the catalog changed while a view was computed";
+            return Err(Problem::unavailable(Outcome::NotProposed, detail).into());
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use skerry_model::request::{Address, WriteRequest};
 use skerry_model::{CollectionId, Epoch, VersionId};
 
 use super::SyncService;
-use crate::documents::worker::panicked;
+use crate::documents::write_path::panicked;
 use crate::evaluate::{load_merge, storage_problem};
 use crate::node::Shard;
 use crate::node::steps::known;

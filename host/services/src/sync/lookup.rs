@@ -11,7 +11,7 @@ use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
 
 use super::SyncService;
-use crate::documents::worker::panicked;
+use crate::documents::write_path::panicked;
 use crate::evaluate::{WorkingDocument, storage_problem};
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::mistake::Mistake;

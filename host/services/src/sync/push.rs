@@ -14,18 +14,18 @@ use skerry_model::{Origin, Secret};
 
 use super::SyncService;
 use super::moves::is_closed;
-use crate::documents::worker::panicked;
+use crate::documents::latches::Latching;
+use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::{
-    ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
-    judge_documents, storage_problem,
+    ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents, storage_problem,
 };
 use crate::evaluator::limits::EVALUATION_THREADS;
 use crate::node::Shard;
 use crate::node::limits::EVALUATIONS_MAX;
+use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
-use crate::shard::intents::Access;
 use crate::shard::read;
 use crate::sync::limits::{PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
 
@@ -50,15 +50,13 @@ impl SyncService {
         if push.timeline != self.node.timeline() {
             return Ok(PushStep::Answered(Pushed::OtherTimeline { timeline: self.node.timeline() }));
         }
-        self.node.check_disk(shard)?;
-        self.node.check_archive(shard)?;
         let completed = |answer| {
             let answer = read::completed(&shard.state.store(), &push.replica, answer);
             Ok(PushStep::Answered(answer.map_err(|error| storage_problem(&error))?))
         };
         // Handles one batch per edge and shard at a time. A repeated batch waits here and is then recognised by the new
         // watermark.
-        let _turn = self.documents.hold(push_place(push)).await;
+        let _latch = self.documents.hold(push_place(push)).await;
         for _ in 0..EVALUATIONS_MAX {
             self.node.ensure_leads(shard).await?;
             if let Some(detail) = self.belongs_to_another(&push.replica, push.secret.as_ref())? {
@@ -97,15 +95,14 @@ impl SyncService {
                 return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations").into());
             }
             let (changes, refused) = by_document(checked);
-            let places = changes.keys().cloned().collect();
-            // Older edges do not know the problem `locked`.
-            let overloaded = |problem| Problem { kind: ProblemKind::Overloaded, ..problem };
-            let _turn = self.documents.take_turn(shard.id, &places).await.map_err(overloaded)?;
-            shard.await_intents(places.iter().map(|place| (place, Access::Write)).collect::<Vec<_>>()).await?;
-            let parts: Vec<_> = parts(changes)
-                .into_iter()
-                .map(|part| self.judge_part(shard, &context, (push, &operations), part))
-                .collect();
+            let footprint = Footprint::writing(changes.keys().cloned());
+            let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await.map_err(for_edges)?;
+            let attempt = write.attempt().await?;
+            if attempt.context.catalog.version != context.catalog.version {
+                continue;
+            }
+            let parts: Vec<_> =
+                parts(changes).into_iter().map(|part| judge_part(&attempt, push, &operations, part)).collect();
             let mut judged = vec![refused];
             for part in futures::future::join_all(parts).await {
                 judged.push(part?);
@@ -125,7 +122,7 @@ impl SyncService {
                 self.node.local_read_index(shard).await?;
                 return Ok(PushStep::Answered(effect.fork(runs)));
             }
-            if self.documents.install(shard, documents, working_documents).await? {
+            if let Proposed::Installed(_) = attempt.propose(documents, working_documents).await? {
                 return completed(effect.watermark.judged());
             }
         }
@@ -166,49 +163,34 @@ impl SyncService {
         }
         Ok(())
     }
+}
 
-    /// Judges the changes of some documents of a push, outside of the tokio workers. `operations` has the number of
-    /// operations in each change of the push.
-    async fn judge_part(
-        &self,
-        shard: &Arc<Shard>,
-        context: &Context,
-        (push, operations): (&Push, &[usize]),
-        part: ByDocument,
-    ) -> Result<Judged, Problem> {
-        let collections = part.keys().filter_map(|(id, _)| context.catalog.collection_by_id(*id));
-        let plugins = collections.filter_map(|(_, collection)| context.catalog.digest(&collection.policy)).collect();
-        let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
-        let rows = shard.state.store();
-        let mut loaded = 0;
-        for (collection, key) in part.keys() {
-            let head = read::head(&rows, *collection, key).map_err(|error| storage_problem(&error))?;
-            loaded = loaded.max(head.map_or(0, |head| head.stored.bytes as usize));
+/// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
+async fn judge_part(
+    attempt: &WriteAttempt<'_>,
+    push: &Push,
+    operations: &[usize],
+    part: ByDocument,
+) -> Result<Judged, Problem> {
+    let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
+    let weight = attempt.stored_bytes(part.keys())? + part.values().flatten().map(changed).sum::<usize>();
+    let permit = attempt.permit(part.keys(), weight).await;
+    let push = push.clone();
+    let job = move |loader: &mut Loader| {
+        let loaded = part.into_iter().map(|(id, changes)| Ok((loader.load(&id)?, changes)));
+        let loaded = loaded.collect::<Result<_, Problem>>()?;
+        judge_documents(&loader.context, &push, loaded)
+    };
+    attempt.evaluate(permit, job).await?
+}
+
+/// Older edges do not know the problems of locks.
+fn for_edges(refused: Refused) -> Refused {
+    match refused {
+        Refused::Problem(problem) if matches!(problem.kind, ProblemKind::Locked | ProblemKind::Deadlock) => {
+            Problem { kind: ProblemKind::Overloaded, ..*problem }.into()
         }
-        let weight = loaded + part.values().flatten().map(changed).sum::<usize>();
-        let turn = self.documents.evaluator().turn(plugins, weight).await;
-        let taken = |(place, changes): (DocumentId, _)| {
-            let live = self.documents.take_live(place.0, &place.1);
-            (place, live, changes)
-        };
-        let documents: Vec<_> = part.into_iter().map(taken).collect();
-        let (batch, context) = (push.clone(), context.clone());
-        let job = move || {
-            let (mut loaded, mut folds) = (Vec::with_capacity(documents.len()), Vec::new());
-            for (place, live, changes) in documents {
-                let (_, collection) = context.catalog.collection_by_id(place.0).expect("check_changes has found it");
-                let (working, fold) = WorkingDocument::load(&rows, &context, collection, &place.1, live)?;
-                folds.extend(fold.map(|fold| (place, fold)));
-                loaded.push((working, changes));
-            }
-            Ok((judge_documents(&context, &batch, loaded)?, folds))
-        };
-        let computed = self.documents.evaluator().run_in(turn, job).await;
-        let (judged, folds) = computed.unwrap_or_else(|| Err(panicked()))?;
-        for (place, fold) in folds {
-            self.documents.save_fold(shard, &place, Some(fold)).await;
-        }
-        Ok(judged)
+        other => other,
     }
 }
 
@@ -246,7 +228,7 @@ fn parts(documents: ByDocument) -> Vec<ByDocument> {
     parts
 }
 
-/// The slot for an edge's pushes to one shard. It cannot be the slot of a document, since no collection has the id 0.
+/// The latch for an edge's pushes to one shard. It cannot be the latch of a document, since no collection has the id 0.
 fn push_place(push: &Push) -> DocumentId {
     let key = format!("{}/{}", push.shard, push.replica);
     (skerry_model::CollectionId::new(0), key.parse().expect("a replica id and a number are a valid key"))

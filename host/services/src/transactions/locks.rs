@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
-use crate::documents::turns::locked;
+use crate::documents::latches::locked;
 use crate::messages::transaction::{DocumentPlan, LockOwner, TransactionReply, TransactionRequest};
 use crate::node::Shard;
 use crate::node::refused::Refused;

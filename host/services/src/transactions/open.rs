@@ -29,7 +29,7 @@ use super::plan::{Plan, written_bytes};
 use super::snapshot::scn_of;
 use crate::documents::limits::{EVALUATED_INLINE_BYTES_MAX, TRANSACTION_PATIENCE};
 use crate::documents::requests::{not_found as no_document, size_of};
-use crate::documents::worker::panicked;
+use crate::documents::write_path::panicked;
 use crate::evaluate::transaction::{Trial, changed, try_writes};
 use crate::evaluate::{Context, storage_problem};
 use crate::messages::transaction::{DocumentPlan, OpenReply, OpenRequest, SeenVersion};

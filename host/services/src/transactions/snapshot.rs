@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::TransactionService;
 use super::plan::{PartPlan, Plan};
 use crate::documents::limits::TRANSACTION_PATIENCE;
-use crate::documents::worker::panicked;
+use crate::documents::write_path::panicked;
 use crate::env::executor::compute;
 use crate::evaluate::transaction::{check_conditions, read_outcome, too_much_read};
 use crate::evaluate::{Context, storage_problem};

@@ -1,7 +1,7 @@
-//! Whose turn it is to write a document, on its leader.
+//! Mutual exclusion between the writers of a document, on its leader.
 //!
-//! A writer holds the **slot** of a document while it evaluates and proposes. That takes a short time. A transaction can
-//! keep its turn for longer with a **lock** (`locks.rs`). Nobody holds a slot while waiting for a lock.
+//! A writer holds the **latch** of a document while it evaluates and proposes. That takes a short time. A transaction can
+//! keep other writers out for longer with a **lock** (`locks.rs`). Nobody holds a latch while waiting for a lock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::DocumentService;
 use super::locks::{LockState, LockTable};
+use super::write_path::Footprint;
 use crate::documents::limits::{DOCUMENT_QUEUE_MAX, LOCK_WAIT_STEP};
 use crate::env::slots::HeldSlot;
 use crate::messages::transaction::LockOwner;
@@ -32,8 +33,21 @@ pub struct ShardLocks {
     owners: AtomicU64,
 }
 
+/// How a writer waits for its latches.
+#[derive(Clone, Copy)]
+pub(crate) enum Latching {
+    /// Queues for the locks of transactions too, for at most [`LOCK_WAIT_STEP`].
+    Plain,
+    /// Fails at once at a lock that is not the owner's: a transaction must not wait for locks while it has intents.
+    Transaction {
+        owner: Option<LockOwner>,
+        /// If all transactions latched their reads, a document that everybody reads would let one through at a time.
+        latches_reads: bool,
+    },
+}
+
 /// The right to write some documents. It ends when this is dropped.
-pub(crate) struct Turn {
+pub(super) struct Latches {
     _slots: Vec<HeldSlot<DocumentId>>,
     _locks: Option<OwnLocks>,
 }
@@ -51,7 +65,7 @@ impl Drop for OwnLocks {
 }
 
 impl ShardLocks {
-    /// Whether somebody other than `own` holds the lock of one of these documents. Call it while you hold their slots.
+    /// Whether somebody other than `own` holds the lock of one of these documents. Call it while you hold their latches.
     pub(crate) fn meets(&self, documents: &BTreeSet<DocumentId>, own: Option<LockOwner>) -> bool {
         let table = self.table.lock();
         !table.is_empty() && documents.iter().any(|document| table.is_locked(document, own))
@@ -115,14 +129,33 @@ impl DocumentService {
         LockOwner { began_ms: self.node.clock().now_ms(), node: self.node.id(), number, is_client }
     }
 
-    /// Waits until the caller may write these documents of a shard. It must still wait for their intents.
-    ///
-    /// # Errors
-    /// A problem of the kind `locked` after [`LOCK_WAIT_STEP`].
-    pub(crate) async fn take_turn(&self, shard: ShardId, documents: &BTreeSet<DocumentId>) -> Result<Turn, Problem> {
+    /// Fails with a problem of the kind `locked`.
+    pub(super) async fn latch(
+        &self,
+        shard: ShardId,
+        footprint: &Footprint,
+        latching: Latching,
+    ) -> Result<Latches, Problem> {
+        let Footprint { writes, reads } = footprint;
+        let Latching::Transaction { owner, latches_reads } = latching else {
+            return self.latch_in_queue(shard, writes).await;
+        };
+        let slots = if latches_reads {
+            self.hold_all(&(writes | reads)).await
+        } else {
+            // Writers that wait already come first. Otherwise the intents of readers could keep them waiting for ever.
+            for document in reads {
+                drop(self.hold(document.clone()).await);
+            }
+            self.hold_all(writes).await
+        };
+        if self.locks(shard).meets(writes, owner) { Err(locked()) } else { Ok(Latches { _slots: slots, _locks: None }) }
+    }
+
+    async fn latch_in_queue(&self, shard: ShardId, documents: &BTreeSet<DocumentId>) -> Result<Latches, Problem> {
         let (slots, locks) = (self.hold_all(documents).await, self.locks(shard));
         if !locks.meets(documents, None) {
-            return Ok(Turn { _slots: slots, _locks: None });
+            return Ok(Latches { _slots: slots, _locks: None });
         }
         drop(slots);
         // With a place in the queue, the writer cannot be overtaken for ever.
@@ -130,7 +163,7 @@ impl DocumentService {
         if !locks.acquire(own.owner, documents, None).await? {
             return Err(locked());
         }
-        Ok(Turn { _slots: self.hold_all(documents).await, _locks: Some(own) })
+        Ok(Latches { _slots: self.hold_all(documents).await, _locks: Some(own) })
     }
 }
 

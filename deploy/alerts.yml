@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operating.md explains what to do about each of them.
+# Alert rules for Prometheus. docs/operate/monitoring.md explains what to do about each of them.
 groups:
   - name: skerry
     rules:

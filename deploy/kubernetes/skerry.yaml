@@ -1,4 +1,4 @@
-# Three core nodes. docs/operating.md shows how to create the secrets and the cluster.
+# Three core nodes. docs/operate/deploy.md shows how to create the secrets and the cluster.
 # Each node has a StatefulSet of its own, because the id of a removed node cannot be used again. To replace node 2,
 # create a StatefulSet for node 4, then delete the StatefulSet and the volume of node 2.
 apiVersion: v1

@@ -20,7 +20,7 @@ use skerry_model::{
     VersionId,
 };
 
-const DOCUMENT: &str = include_str!("../../docs/sync.md");
+const DOCUMENT: &str = include_str!("../../docs/reference/sync-protocol.md");
 const BERLIN: ClusterId = ClusterId::from_bytes([1; 16]);
 const MUNICH: ClusterId = ClusterId::from_bytes([2; 16]);
 const AT_BERLIN: Round = Round { timeline: Timeline::from_bytes([3; 16]), number: 1 };
@@ -80,7 +80,7 @@ fn the_documented_messages_are_sent() {
     let listed: String = DOCUMENT.lines().filter_map(|line| line.strip_prefix("    ")).map(str::trim).collect();
     let missing =
         [cbor(&pull()), cbor(&reply(None))].map(hex::encode).into_iter().filter(|sent| !listed.contains(sent));
-    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "docs/sync.md lacks these");
+    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "docs/reference/sync-protocol.md lacks these");
 }
 
 /// The messages that can still be decoded after one of their bytes has changed.

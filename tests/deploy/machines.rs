@@ -92,7 +92,7 @@ fn three_machines_and_two_shops_follow_the_documentation_in_namespaces() {
     let mut recorder = switch.start("tcpdump", &["-i", "any", "-Z", "root", "--immediate-mode", "-w", &at("wires")]);
     until("the recorder", || recorder.said().contains("listening").then_some(()));
 
-    // docs/operating.md, "Several machines".
+    // docs/operate/deploy.md, "Several machines".
     let certificates = at("certs");
     let names = ["1=core-1.example", "2=core-2.example", "3=core-3.example"];
     run(Command::new(BINARIES.skerry).args(["cluster", "cert"]).args(names).args(["--out", &certificates])).unwrap();
@@ -119,7 +119,7 @@ fn three_machines_and_two_shops_follow_the_documentation_in_namespaces() {
     let skerry = |arguments: &[&str]| machines[2].run(&access, BINARIES.skerry, arguments);
     until("the collection", || skerry(&["collection", "create", "items", "--policy", "lww"]).ok());
 
-    // docs/edges.md, "An edge far away".
+    // docs/operate/security.md, "Enrol an edge".
     let shops = [("shop-1", &machines[3]), ("shop-2", &machines[4])];
     let _edges = shops.map(|(name, machine)| {
         let word = skerry(&["token", "create", "--enrol", name, "--may", "write:items"]).unwrap();

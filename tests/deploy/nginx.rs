@@ -1,4 +1,4 @@
-//! Debian's nginx in front of a node, with the configuration of docs/operating.md and without it.
+//! Debian's nginx in front of a node, with the configuration of docs/operate/deploy.md and without it.
 
 use std::net::TcpStream;
 
@@ -41,7 +41,7 @@ impl Nginx {
 
 /// The documented configuration for a node at this URL.
 fn documented(node: &str) -> [String; 2] {
-    let page = include_str!("../../docs/operating.md");
+    let page = include_str!("../../docs/operate/deploy.md");
     let block = page.split("```nginx\n").nth(1).unwrap().split("```").next().unwrap();
     let block = block.replace("http://127.0.0.1:7400", node);
     let (global, server) = block.split_once("# In the block `server`:").unwrap();

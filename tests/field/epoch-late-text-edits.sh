@@ -58,7 +58,7 @@ check "a word is replaced in its entry" "$(body replaced)" "Ann: tea. Bob: milk.
 check "typed words follow replaced ones" "$(body behind)" "1 Ann: three dark rolls and rice. Bo: milk. End"
 check "nothing is stranded" "$(stranded)" 0
 
-# Spaces and punctuation can be lost if both sides have replaced the same words (docs/policies.md, "History").
+# Spaces and punctuation can be lost if both sides have replaced the same words (docs/concepts/policies.md, "History").
 letters() { body "$1" | tr -cd '[:alpha:]'; }
 check "a removal at the edge keeps the new words" "$(letters removed)" AnnteaCarolsixlimesEnd
 check "a removal with ?base= keeps the new words" "$(letters based)" AnnteaCarolsixlimesEnd

@@ -1,4 +1,4 @@
-//! The table of speed: Skerry beside etcd and PouchDB, one system after the other. docs/performance.md explains it.
+//! The table of speed: Skerry beside etcd and PouchDB, one system after the other. See docs/reference/performance.md.
 
 use std::io::Write as _;
 use std::time::Instant;

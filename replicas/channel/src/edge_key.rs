@@ -211,10 +211,12 @@ mod tests {
         key().sign(&"shop-1".parse().unwrap(), CLUSTER, NOW_MS)
     }
 
-    /// The example in docs/sync.md.
+    /// The example in docs/reference/sync-protocol.md.
     #[test]
     fn golden() {
-        let documented = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sync.md")).unwrap();
+        let documented =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/sync-protocol.md"))
+                .unwrap();
         assert!(documented.contains(&jwt()), "{}", jwt());
         assert!(documented.contains(&key().public().to_string()), "{}", key().public());
     }

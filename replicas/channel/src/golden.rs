@@ -1,5 +1,5 @@
-//! Tests that the frames documented in docs/sync.md are exactly the frames that are sent. Other clients were written
-//! against them, so they must not change.
+//! Tests that the frames documented in docs/reference/sync-protocol.md are exactly the frames that are sent.
+//! Other clients were written against them, so they must not change.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -24,14 +24,14 @@ use crate::pull::{Cursor, Position};
 use crate::rights::Rights;
 use crate::subscription::Subscription;
 
-const DOCUMENT: &str = include_str!("../../../docs/sync.md");
+const DOCUMENT: &str = include_str!("../../../docs/reference/sync-protocol.md");
 const TIMELINE: Timeline = Timeline::from_bytes([2; 16]);
 
 #[track_caller]
 fn check(what: &str, bytes: &[u8]) {
     let expected = hex::encode(bytes);
     let listed: String = DOCUMENT.lines().filter_map(|line| line.strip_prefix("    ")).map(str::trim).collect();
-    assert!(listed.contains(&expected), "docs/sync.md lacks {what}: {expected}");
+    assert!(listed.contains(&expected), "docs/reference/sync-protocol.md lacks {what}: {expected}");
 }
 
 fn cbor(message: &impl Serialize) -> Vec<u8> {

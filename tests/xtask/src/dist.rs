@@ -24,7 +24,7 @@ const SHELLS: [(&str, &str); 3] = [
     ("fish", "fish/vendor_completions.d/PROGRAM.fish"),
 ];
 /// Files of the repository and of Debian's package musl, and where they go in the archive.
-const FILES: [(&str, &str); 12] = [
+const FILES: [(&str, &str); 17] = [
     ("README.md", "share/doc/skerry/README.md"),
     ("CHANGELOG.md", "share/doc/skerry/CHANGELOG.md"),
     ("LICENSE-APACHE", "share/doc/skerry/LICENSE-APACHE"),
@@ -34,7 +34,12 @@ const FILES: [(&str, &str); 12] = [
     ("deploy/edge.toml", "share/doc/skerry/edge.toml"),
     ("deploy/alerts.yml", "share/doc/skerry/alerts.yml"),
     ("deploy/dashboard.json", "share/doc/skerry/dashboard.json"),
-    ("docs/operating.md", "share/doc/skerry/operating.md"),
+    ("docs/concepts/guarantees.md", "share/doc/skerry/docs/concepts/guarantees.md"),
+    ("docs/operate/deploy.md", "share/doc/skerry/docs/operate/deploy.md"),
+    ("docs/operate/monitoring.md", "share/doc/skerry/docs/operate/monitoring.md"),
+    ("docs/operate/recovery.md", "share/doc/skerry/docs/operate/recovery.md"),
+    ("docs/operate/security.md", "share/doc/skerry/docs/operate/security.md"),
+    ("docs/reference/limits.md", "share/doc/skerry/docs/reference/limits.md"),
     ("deploy/skerry.service", "lib/systemd/system/skerry.service"),
     ("deploy/skerry-edge.service", "lib/systemd/system/skerry-edge.service"),
 ];

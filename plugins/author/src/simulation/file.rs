@@ -1,4 +1,4 @@
-//! A simulation file: the first document, the edits and the invariants (docs/plugins.md, "Simulate it").
+//! A simulation file: the first document, the edits and the invariants (docs/develop/plugins.md, "Simulate it").
 
 use std::collections::BTreeMap;
 

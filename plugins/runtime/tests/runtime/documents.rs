@@ -106,7 +106,7 @@ fn four_documents_of_the_largest_size_fit() {
     assert!(failed.ends_with("the documents of the conflict are 4194308 bytes, the limit is 4194304"), "{failed}");
 }
 
-/// docs/plugin-contract.md names this size.
+/// docs/reference/plugin-contract.md names this size.
 #[test]
 fn the_fuel_is_enough_for_documents_with_many_small_fields() {
     let about: Value = (0..6_000).map(|at| json!({ "sku": format!("a-{at}"), "qty": at })).collect();

@@ -1,7 +1,8 @@
 //! Follows README.md and the pages in docs/ as a reader would: pastes every shell block, in order, in an empty folder.
-//! Each page is a test. CONTRIBUTING.md describes how a page marks its blocks.
+//! Each page is a test. CONTRIBUTING.md describes how a page marks its blocks. Two more tests check the links.
 
 mod block;
+mod links;
 mod reader;
 
 use std::path::{Path, PathBuf};
@@ -12,8 +13,12 @@ use libtest_mimic::{Arguments, Failed, Trial};
 
 use self::reader::Reader;
 
+/// The folder of the manual, from the root of the repository.
+const BOOK: &str = "docs";
+
 /// The pages whose commands install npm packages. They are ignored if npm is missing or reaches no registry.
-const NPM_PAGES: [&str; 2] = ["docs/plugins.md", "docs/sync.md"];
+const NPM_PAGES: [&str; 3] =
+    ["docs/develop/automerge.md", "docs/develop/plugins.md", "docs/reference/sync-protocol.md"];
 
 /// Held by a page that installs packages: it uses the network of this machine, where `skerry dev` can run only once.
 static NETWORK: Mutex<()> = Mutex::new(());
@@ -27,19 +32,36 @@ fn main() -> ExitCode {
         let needs_npm = NPM_PAGES.contains(&&*name);
         Trial::test(name, move || follow(&root, &page, needs_npm)).with_ignored_flag(needs_npm && !has_npm)
     };
-    let pages = pages(&root).into_iter().map(follow).collect();
-    libtest_mimic::run(&Arguments::from_args(), pages).exit_code()
+    let check = |name: &str, check: fn(&Path) -> Result<(), Failed>| {
+        let root = root.clone();
+        Trial::test(name, move || check(&root))
+    };
+    let mut trials = vec![
+        check("links::every_link_has_a_target", links::check_targets),
+        check("links::the_summary_lists_every_page", links::check_summary),
+        follow("README.md".into()),
+    ];
+    trials.extend(pages(&root, Path::new(BOOK)).into_iter().map(follow));
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
 
-/// Paths from the root of the repository.
-fn pages(root: &Path) -> Vec<PathBuf> {
-    let docs = root.join("docs").read_dir().expect("the folder exists");
-    let mut pages: Vec<_> =
-        docs.map(|page| Path::new("docs").join(page.expect("it is readable").file_name())).collect();
-    pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
-    pages.push("README.md".into());
-    pages.sort();
-    pages
+/// The pages in `folder` and its subfolders, as sorted paths from the root of the repository.
+fn pages(root: &Path, folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in root.join(folder).read_dir().expect("the folder exists") {
+        let path = folder.join(entry.expect("it is readable").file_name());
+        if root.join(&path).is_dir() {
+            found.extend(pages(root, &path));
+        } else if is_markdown(&path) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+fn is_markdown(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "md")
 }
 
 fn follow(root: &Path, page: &Path, downloads: bool) -> Result<(), Failed> {

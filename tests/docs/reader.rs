@@ -17,11 +17,11 @@ use super::block::{Block, Task};
 const PATIENCE: Duration = Duration::from_secs(900);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Stands for Cargo where a page runs or installs the programs of this repository, which the tests have built already.
+/// Stands for Cargo where a page installs, runs or tests the programs of this repository, which are built already.
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
-    "run --release -- "*) shift 3; exec skerry "$@" ;;
-    "build --release") ;;
+    "run -- "*) shift 2; exec skerry "$@" ;;
+    "install --locked --path host" | "install --locked --path replicas/edge" | test) ;;
     *) exec "$REAL_CARGO" "$@" ;;
 esac
 "#;

@@ -133,6 +133,7 @@ pub enum Freshness {
     /// For reads: a node that is cut off from its cluster still answers local reads and shows its metrics.
     Any,
     /// For writes: a node that was cut off must not forward the writes of a sender who has lost access meanwhile.
+    /// A forwarded request does not name its sender, so the leader cannot check it again.
     Recent,
 }
 

@@ -47,7 +47,7 @@
 //! # Forks and restored cores
 //!
 //! The outbox stores each change together with its operation, such as a put or a patch. So the edge can *reapply* the
-//! write: it evaluates the operation again, on newer content. This is necessary in two cases:
+//! write: it evaluates the operation again, on newer content. The main causes are:
 //!
 //! - *Fork*: the core has changes under this edge's name that this folder lacks, because the folder was cloned or
 //!   restored. The edge takes a new incarnation, waits until its feed has reached all that the core had published, and

@@ -308,6 +308,7 @@ pub enum EngineKind {
 #[serde(rename_all = "kebab-case")]
 pub enum World {
     /// The plugin is a [`Resolver`]: it decides what readers see of conflicts.
+    // Includes document resolvers, so that a plugin can become one, and older edges can still read the catalog.
     #[default]
     Resolver,
     /// The plugin is a [`MergePolicy`]: it defines a kind of document and how its states merge.

@@ -20,6 +20,7 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     /// The space that must be free, in bytes: 5 % of the disk, but at least 1 GiB and at most 4 GiB.
+    /// Without the upper bound, much of a large disk would lie idle.
     #[must_use]
     pub fn free_min(self) -> u64 {
         (self.total / 100 * DISK_FREE_PERCENT_MIN).clamp(DISK_FREE_BYTES_MIN, DISK_FREE_BYTES_ENOUGH)

@@ -349,6 +349,7 @@ impl FjallKeyspace {
             written.bytes >= limits::MEMTABLE_FLUSHED_BYTES_MIN && now >= written.since + limits::MEMTABLE_AGE_MAX;
         if is_old || written.overfull >= limits::OVERFULL_COMMITS_MAX {
             *written = Written::nothing(now);
+            // fjall hides this method from its documentation, so the version of fjall is pinned.
             self.keyspace.rotate_memtable()?;
         }
         Ok(())

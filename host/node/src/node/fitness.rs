@@ -1,6 +1,9 @@
 //! Whether a node is fit to lead. It is not while its disk is nearly full or hangs, its clock differs from the clocks of
 //! its peers, or most peers cannot reach it. With a nearly full disk it also takes no writes. It still follows: without
 //! its vote the cluster could lose its quorum.
+//!
+//! An unfit node campaigns if no other node leads: when all disks are full, reads still need a leader. It also accepts
+//! membership changes, so that it can be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -78,6 +78,7 @@ impl Node {
     }
 
     /// Puts submitted changes into records and proposes them. Runs until the node stops.
+    /// One record is in flight at a time: with two, each carries half as many changes and costs the same.
     pub async fn gather(self, shard: Arc<Shard>, mut submissions: mpsc::Receiver<Submission>) {
         let mut next = None;
         while let Some(first) = first(&mut next, &mut submissions).await {

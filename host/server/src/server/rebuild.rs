@@ -3,6 +3,12 @@
 //! If the log lacks entries that the state has applied, the log was rolled back or damaged. The node may have
 //! acknowledged the lost entries, so it must not start. If the state lacks entries that the log has already purged, the
 //! state is copied from a peer.
+//!
+//! A damaged log can open without an error, because fjall silently cuts its journal at the first unreadable record.
+//!
+//! The state is copied before the Raft group starts: openraft refuses a log that is purged beyond the applied entry,
+//! and sends no snapshot to a follower that has all entries. Emptying the log would take back acknowledged entries.
+//! The copy needs no leader, or two nodes of three could wait for each other.
 
 use openraft::RaftLogReader as _;
 use openraft::raft::SnapshotResponse;

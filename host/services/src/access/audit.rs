@@ -1,4 +1,7 @@
 //! The audit log: who has changed the cluster, and from where.
+//!
+//! An entry is a record of its own, because one request can cause many steps. Requests without the necessary rights
+//! get no entry, so that strangers cannot fill the log.
 
 use skerry_model::Scn;
 use skerry_model::problem::Problem;

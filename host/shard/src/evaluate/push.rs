@@ -245,6 +245,8 @@ impl DocumentPush<'_> {
 
     /// Merges all changes to one document into one version. If the result is not a valid document, judges each half of
     /// the changes by itself. So only the invalid changes are refused, and a few of them cost little time.
+    ///
+    /// A version for each change would need a view for each, whose cost grows with the size of the document.
     fn judge_merged(
         &self,
         working: &mut WorkingDocument,

@@ -1,5 +1,7 @@
 //! Begins a new epoch of a document whose past has become much longer than its content: the history of a json document, or
 //! the entries of replicas that are gone in a document of the state engine.
+//!
+//! Within one epoch such an entry cannot be removed, because a merge with an old copy would bring it back.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! The runtime for openraft: tokio, except that a simulation can set a seed from which the random election timers
 //! follow.
+//!
+//! This is a type and not a Cargo feature, so that the simulation needs no second build.
 
 use std::cell::Cell;
 use std::future::Future;

@@ -70,6 +70,7 @@
 //! A document may begin a new *epoch*, and then takes no changes of earlier ones. The core judges a batch only up to the
 //! first such change. If that is the first of the batch, it answers `EpochEnded`, and the edge reapplies its unsent
 //! changes in the same way as after a fork.
+//! If the core refused the change instead, two copies of a folder could both reapply it.
 //!
 //! If the core itself was restored, it may lack changes that it had confirmed. A core that was recovered says so
 //! (`OtherTimeline`), and the edge sends a new hello to learn what is left. If the core does not say so, the sender

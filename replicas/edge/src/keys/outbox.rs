@@ -25,6 +25,7 @@ pub enum Operation {
         /// The patch as JSON.
         patch: Bytes,
         /// The fields that the patch names, as the writer saw them; `None` if there was no document.
+        /// They allow a three-way merge without a copy of the whole document in the outbox.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         seen: Option<View>,
     },

@@ -1,5 +1,7 @@
 //! The rows of a shard: one file for each kind. The first byte of a key is the kind. A value is one format byte,
 //! followed by CBOR.
+//!
+//! Frequent rows and log records are CBOR arrays without field names, because every replica encodes and decodes them.
 
 use bytes::Bytes;
 use serde::Serialize;

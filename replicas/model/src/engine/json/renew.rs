@@ -6,6 +6,8 @@
 //! open, and their candidates keep their types, their writers, their times and their order.
 //!
 //! A replay of several steps needs more than one ancestor, so its result is settled first.
+//!
+//! A new epoch does not wait for a person to settle conflicts, or one forgotten conflict would fill the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Gives unsent operations new numbers, when their edge continues under a new incarnation. The states of the merge policy
 //! stay as they were written. So an operation still acts on what its writer saw: a removal does not remove a later addition,
 //! and a position in a list names the same item.
+//!
+//! An operation is applied again only if its old state does not fit: in a new epoch, under a new name, after a restore
+//! that lost what its writer saw, or after another copy of the folder has sent an operation on the document.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! What a change says about its base. The change writes the annotation to a reserved field and deletes it again. So no
 //! reader sees it, and every release and every Automerge client stores and forwards it like any other operation.
+//!
+//! The message of the change cannot carry it, because older cores refuse an edge's change with another message. A
+//! separate merge change would end open conflicts.
 
 use automerge::legacy::{Key, ObjectId, Op, OpType};
 use automerge::transaction::{Transactable, Transaction};

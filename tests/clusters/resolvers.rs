@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skerry_runtime::standard::{MULTI_VALUE, STOCK};
-use skerry_tests::processes::{Cluster, Edge, http, metric, page, run, until};
+use skerry_tests::processes::{Cluster, Edge, Process, http, metric, page, run, until};
 
 use super::guest::Guest;
 use super::plugins::deploy;
@@ -90,7 +90,9 @@ fn a_fallback_stays_open_until_a_person_or_a_working_resolver_decides() {
     }
     assert_eq!(fallbacks(&cluster), 4.0);
 
-    cluster.cli(&["conflicts", "settle", "items", "rope"]).unwrap();
+    let mut settle =
+        Process::start(BINARIES.skerry, &["conflicts", "settle", "items", "rope", "--url", &url].map(str::to_owned));
+    assert!(settle.ended() && settle.said().contains("the plugin did not decide"), "{}", settle.said());
     let open = about(&url, "rope", "conflicts");
     assert_eq!((&open["fallback"], &open["conflicts"]), (&Value::Null, &json!([])));
     assert_eq!(read(&url, "items", "rope"), Some(two_fields("z")));

@@ -130,6 +130,11 @@ impl Settle {
             output.note(&format!("no conflict is open in {}/{}", self.collection, self.key));
             return Ok(());
         }
+        let accepts_view = self.candidate.is_none() && self.value.is_none() && !self.remove;
+        if let Some(reason) = found.fallback.as_ref().filter(|_| accepts_view) {
+            output
+                .note(&format!("warning: this accepts the latest write; the plugin did not decide: {}", plain(reason)));
+        }
         let settled = settle.keys().cloned().collect();
         let written = patiently("settling", client.settle(&at, &bodies::Settle { settle }, found.etag)).await?;
         let done = Settled { settled, etag: written.stamp.map(|stamp| stamp.etag) };

@@ -106,6 +106,7 @@ fn leases_hold_over_restarts(flaw: Flaw, seeds: u64) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_lease_holds_although_the_follower_that_granted_it_restarts() {
     leases_hold_over_restarts(Flaw::None, SEEDS).unwrap();
     let found = leases_hold_over_restarts(Flaw::NoWaitAfterRestart, SEEDS_FLAWED).unwrap_err();

@@ -1,7 +1,7 @@
 //! V06: a node gets a document, and the leader notes who has it in a later step. A write between the two steps then does
 //! not wait for the node, which keeps an old document.
 //!
-//! A write arrives at each moment while a cache node fetches a document. `host/src/fusion/explored/copies.rs` explores
+//! A write arrives at each moment while a cache node fetches a document. `host/fusion/src/explored/copies.rs` explores
 //! the whole protocol in this way.
 
 use std::time::Duration;

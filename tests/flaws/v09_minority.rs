@@ -126,6 +126,7 @@ fn split(mesh: &Mesh, confirm: Confirm, minority: &[usize], round: &str) -> Resu
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn two_of_five_clusters_confirm_nothing_and_any_two_can_be_lost() {
     let mut mesh = Mesh::start(BINARIES, CITIES.len(), 1);
     mesh.cities[0].cli(&["collection", "create", "ledger", "--policy", "lww"]).unwrap();

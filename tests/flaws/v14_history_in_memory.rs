@@ -69,6 +69,7 @@ async fn read_all(client: &Client, moment: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_node_reads_any_history_with_little_memory() {
     let versions = std::env::var("SKERRY_VERSIONS").map_or(VERSIONS, |count| count.parse().unwrap());
     let long = versions / 4 * 3;

@@ -121,6 +121,7 @@ fn check(create: Create) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_restore_point_over_a_gap_is_refused_with_its_bounds() {
     check(ours).unwrap();
     check(flawed::notes_the_scn).unwrap_err();

@@ -37,6 +37,7 @@ fn objects(world: &World) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn an_idle_cluster_archives_nothing() {
     let mut world = world(Thresholds::default());
     put(&mut world, 0);
@@ -93,6 +94,7 @@ fn writes_are_refused_while_too_many_wait_for_the_archive() {
 
 /// Whole worlds whose core is lost and restored from the store alone, while edges go on.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn lost_clusters_are_restored_from_their_archives() {
     let lose_their_core = (1..).map(Setup::archived).filter(|setup| setup.restored.is_some());
     let run = |setup| run(&setup).unwrap_or_else(|failure| panic!("with SKERRY_ARCHIVED=1: {failure}"));

@@ -71,11 +71,13 @@ fn a_conflict_between_clusters_is_settled_once() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn each_core_needs_its_own_name() {
     find_at_random(Mistake::OneCoreName);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_restore_needs_all_its_rules() {
     find_in(
         Scenario::Restore,
@@ -89,6 +91,7 @@ fn a_move_must_wait_for_the_old_cluster() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn clusters_must_pass_on_what_they_have_received() {
     find_at_random(Mistake::OwnChangesOnly);
 }

@@ -1,4 +1,4 @@
-//! Whole clusters in deterministic simulation (`tests/src/simulation`). `cargo xtask sim` runs more seeds, or replays a
+//! Whole clusters in deterministic simulation (`tests/harness/src/simulation`). `cargo xtask sim` runs more seeds, or replays a
 //! single one.
 
 #[cfg(test)]

@@ -11,8 +11,10 @@ use skerry_tests::simulation::faults::Counts;
 use skerry_tests::simulation::{Failure, Report, Setup, cities, run};
 
 /// The number of seeds in an ordinary test run, and its longest duration. The output says how many of them were run.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 6;
 const MINUTES: u64 = 2;
+/// A run of so many seeds must have every kind of fault.
+const SEEDS_WITH_ALL_FAULTS: u64 = 60;
 /// After this number of seeds a long run prints how far it is.
 const PROGRESS_EVERY: u64 = 100;
 
@@ -50,6 +52,7 @@ fn live(seed: u64) -> Result<Report, Box<Failure>> {
 
 /// The seed decides everything: two runs must deliver the same bytes at the same times.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn one_seed_gives_one_trace() {
     let mut stored = 0;
     for seed in 1..=8 {
@@ -123,7 +126,7 @@ fn every_seed_holds() {
     // The test runner hides the output of tests that pass, except for what they write directly to standard error.
     writeln!(std::io::stderr(), "{said}").expect("standard error is open");
     assert!(held > 0 && answered > 0);
-    if held >= SEEDS {
+    if held >= SEEDS_WITH_ALL_FAULTS {
         assert!(faults.missing().is_empty(), "these faults never happened: {:?}", faults.missing());
         assert!(transactions > 0, "no transaction has committed");
         assert!(snapshots > 0, "no node installed a snapshot");

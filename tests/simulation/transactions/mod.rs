@@ -1,5 +1,5 @@
 //! Transactions in worlds that a test steers. Half of the seeds run random transactions too
-//! (`tests/src/simulation/transactions`).
+//! (`tests/harness/src/simulation/transactions`).
 
 mod keys;
 mod locks;

@@ -104,11 +104,13 @@ fn each_node_and_each_pair_is_killed_after_each_step() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn each_node_and_each_pair_is_paused_after_each_step() {
     try_each_step(Fault::Paused);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn each_node_and_each_pair_is_cut_off_after_each_step() {
     try_each_step(Fault::CutOff);
 }

@@ -12,6 +12,8 @@ mod load;
 mod prebuilt;
 mod rooms;
 mod sim;
+#[cfg(test)]
+mod tiers;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Checks and other tasks for contributors")]

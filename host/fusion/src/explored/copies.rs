@@ -301,6 +301,7 @@ fn no_copy_is_stale() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn every_mistake_is_found() {
     use Mistake::*;
     for mistake in [ReadBeforeLent, StampedOnArrival, FloorNotAwaited, LentBesideClosing] {

@@ -561,21 +561,25 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_read_is_stale_in_one_term() {
     check::<World>(&ONE_TERM);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_read_is_stale_if_records_complete_late() {
     check::<World>(&Limits { late_records: true, ..ONE_TERM });
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_read_is_stale_if_a_clock_is_slow() {
     check::<World>(&Limits { grant: 3, slow_ticks: 1, ..ONE_TERM });
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_read_is_stale_after_a_removal_or_a_restart() {
     check::<World>(&Limits { removal: true, restart: true, sessions: 2, ..ONE_TERM });
 }
@@ -586,6 +590,7 @@ fn no_read_is_stale_after_an_election() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_read_is_stale_after_a_handover() {
     check::<World>(&Limits { handover: true, ..TWO_TERMS });
 }

@@ -165,6 +165,7 @@ fn calendar_booking_keeps_every_booking() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn multi_value_shows_every_latest_value() {
     check_standard(standard::MULTI_VALUE);
 }

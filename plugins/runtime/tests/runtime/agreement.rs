@@ -29,6 +29,7 @@ fn compiled() -> [Vec<CompiledPlugin>; 2] {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn resolvers_agree() {
     let [native, pulley] = compiled();
     let both = native.into_iter().zip(pulley).filter_map(|both| match both {
@@ -55,6 +56,7 @@ fn check_fuel(native: &CompiledPolicy, pulley: &CompiledPolicy, case: u32) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn merge_policies_agree() {
     let [native, pulley] = compiled();
     let replicas: Vec<Writer> = (0..4).map(|at| format!("shop-{at}").parse().unwrap()).collect();

@@ -2,7 +2,7 @@
 //!
 //! The two clusters give a collection different ids, and may have different numbers of shards. So the edge first stores all
 //! its rows under the new ones. Then it follows the new cluster like a restored core (`timeline.rs`): it compares all
-//! documents, and reapplies the changes that the new cluster lacks. `host/src/sync/moves.rs` explains why the edge must wait
+//! documents, and reapplies the changes that the new cluster lacks. `host/services/src/sync/moves.rs` explains why the edge must wait
 //! for this.
 //!
 //! The move is one commit. So it needs as much memory as the documents whose collections get another id.

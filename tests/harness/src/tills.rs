@@ -6,7 +6,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::processes::http_client;
 
 /// `stock` as a resolver of fields, which users have deployed.
-pub const RELEASED_STOCK: &[u8] = include_bytes!("../../plugins/runtime/tests/released/stock.wasm");
+pub const RELEASED_STOCK: &[u8] = include_bytes!("../../../plugins/runtime/tests/released/stock.wasm");
 
 /// A client of one node or edge. Its methods panic if a request fails.
 pub struct Till {

@@ -1,0 +1,6 @@
+//! One short story for each subject, on real processes. The programs `clusters`, `deploy` and `chaos` go into depth.
+
+#[cfg(test)]
+mod operating;
+#[cfg(test)]
+mod writing;

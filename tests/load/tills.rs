@@ -6,36 +6,49 @@ use skerry_tests::processes::{Binaries, Cluster, Edge};
 use skerry_tests::tills::{Till, sync_all};
 
 const FIRST: i64 = 1_000_000;
-/// The sales between two readings of the clock. Both numbers of tills divide it.
+/// The sales between two readings of the clock. They are a whole number of bursts for each till.
 const BATCH: u32 = 1_020;
 const BATCHES: u32 = 10;
+const BURST: u32 = 17;
 
-/// The milliseconds per sale in each batch, and the stock at the end. All tills work at once, and each syncs after
-/// every sale.
+/// The edges get the lowest priority, which they inherit from a thread. Otherwise they would take the processor from the core
+/// node, which in real life has its own.
+fn start_edges(cluster: &Cluster, count: u32) -> Vec<Edge> {
+    let start = || {
+        #[cfg(target_os = "linux")]
+        rustix::process::setpriority_process(None, 19).unwrap();
+        (0..count).map(|number| Edge::start(cluster, &format!("till-{number}"))).collect()
+    };
+    std::thread::scope(|scope| scope.spawn(start).join().unwrap())
+}
+
+/// The milliseconds per sale in each batch, and the stock at the end. All tills work at once, and sync in the
+/// background. After [`BURST`] sales, a till waits for the sync.
 fn measure(count: u32) -> (Vec<f64>, i64) {
     let cluster = Cluster::start(Binaries::release(), 1, 1);
     cluster.cli(&["plugin", "deploy", "stock"]).unwrap();
     cluster.cli(&["collection", "create", "items", "--policy", "plugin:stock"]).unwrap();
     let core = Till::new(&cluster.url(0), "items");
     core.stock_up("rope", FIRST);
-    let edges: Vec<_> = (0..count).map(|number| Edge::start(&cluster, &format!("till-{number}"))).collect();
+    let edges = start_edges(&cluster, count);
     let tills: Vec<_> = edges.iter().map(|edge| Till::new(&edge.url(), "items")).collect();
     sync_all(&tills);
-    let batch = |_| {
+    let batch = |number| {
         let began = Instant::now();
         std::thread::scope(|scope| {
             for till in &tills {
                 scope.spawn(move || {
-                    for _ in 0..BATCH / count {
-                        till.sell("rope", 1);
+                    for _ in 0..BATCH / count / BURST {
+                        (0..BURST).for_each(|_| till.sell("rope", 1));
                         till.sync();
                     }
                 });
             }
         });
+        eprintln!("{count} tills, batch {number} of {BATCHES}: {:.1?}", began.elapsed());
         began.elapsed().as_secs_f64() * 1_000.0 / f64::from(BATCH)
     };
-    ((0..BATCHES).map(batch).collect(), core.stock("rope"))
+    ((1..=BATCHES).map(batch).collect(), core.stock("rope"))
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tills that sell articles over HTTP, under the resolver `stock`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
@@ -23,7 +25,11 @@ impl Till {
         Self {
             server: url.to_owned(),
             url: format!("{url}/v1/collections/{collection}/documents"),
-            client: http_client().build().expect("the client needs no certificates"),
+            // The runtime runs only during requests, so the client does not notice when a server closes an idle connection.
+            client: http_client()
+                .pool_idle_timeout(Duration::from_secs(1))
+                .build()
+                .expect("the client needs no certificates"),
             runtime: Builder::new_current_thread().enable_all().build().expect("a runtime starts"),
         }
     }

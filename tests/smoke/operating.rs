@@ -47,6 +47,7 @@ fn a_log_filter_names_a_module_by_its_path_under_skerry_host() {
         "SKERRY_LOG=off,skerry_host::documents=trace".to_owned(),
         BINARIES.skerry.to_owned(),
         "serve".to_owned(),
+        "--bootstrap".to_owned(),
         format!("--data={}", folder.path().display()),
         format!("--http={address}"),
         format!("--node-addr=127.0.0.1:{}", free_port()),

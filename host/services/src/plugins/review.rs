@@ -15,7 +15,7 @@ use crate::documents::latches::Latching;
 use crate::documents::limits::SCAN_STEP;
 use crate::documents::write_path::{Footprint, Loader};
 use crate::env::executor::compute;
-use crate::evaluate::{Resolvers, review, storage_problem};
+use crate::evaluate::{Resolvers, WorkingDocument, review, storage_problem};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
@@ -149,7 +149,8 @@ impl PluginService {
         let permit = attempt.permit([id], attempt.stored_bytes([id])?).await;
         let (id, collection) = (id.clone(), collection.clone());
         let job = move |loader: &mut Loader| {
-            let working = loader.load(&id)?;
+            // The review does not hand the document back, so it leaves the one in memory to the writers.
+            let (working, _) = WorkingDocument::load(&loader.rows, &loader.context, &collection, &id.1, None)?;
             review(&loader.context, &collection, working)
         };
         let effect = attempt.evaluate(permit, job).await??;

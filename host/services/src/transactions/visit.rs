@@ -51,7 +51,10 @@ impl TransactionService {
                 Ok(write) => write?,
                 Err(_) => break,
             };
-            let Ok(Ok(attempt)) = timeout_at(give_up, write.attempt()).await else { break };
+            let attempt = match timeout_at(give_up, write.attempt()).await {
+                Ok(Err(Refused::Problem(_))) | Err(_) => break,
+                Ok(attempt) => attempt?,
+            };
             if attempt.context.catalog.version != catalog {
                 continue;
             }

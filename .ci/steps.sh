@@ -9,39 +9,26 @@ export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 failed=()
 left_out=()
-# Measurements need an idle machine and a release build. `make_folders` adds files to the repository.
+# Measurements need an idle machine, and long-lived documents a release build. `make_folders` adds files.
 skipped=(--skip measure --skip long_lived --skip make_folders)
 output=$(mktemp)
 trap 'rm -f "$output"' EXIT
 
-# step NAME COMMAND…: runs a step, and stops it at LAST_MINUTE.
-step() {
-    local name=$1 status=0 began=$SECONDS left=$((LAST_MINUTE * 60 - SECONDS))
+# essential NAME COMMAND…: runs a step. It fails if it has not finished at LAST_MINUTE.
+essential() {
+    local name=$1 began=$SECONDS left=$((LAST_MINUTE * 60 - SECONDS))
     shift
-    if ((left <= 0)); then
-        left_out+=("$name")
-        return
-    fi
-    timeout --kill-after=20 "$left" "$@" > >(tee -a "$output") 2>&1 || status=$?
-    if ((status != 0 && SECONDS >= LAST_MINUTE * 60)); then
-        left_out+=("$name (stopped half-way)")
-    elif ((status != 0)); then
+    if ((left <= 0)) || ! timeout --kill-after=20 "$left" "$@" > >(tee -a "$output") 2>&1; then
+        ((SECONDS < LAST_MINUTE * 60)) || name+=" (out of time)"
         failed+=("$name")
     fi
     echo "--- $name: $((SECONDS - began)) s"
 }
 
-# essential NAME COMMAND…: runs a step that must finish.
-essential() {
-    local before=${#left_out[@]}
-    step "$@"
-    ((${#left_out[@]} == before)) || failed+=("$1 (out of time)")
-}
-
-# further NAME COMMAND…: runs an optional step, unless LAST_START_MINUTE has passed.
+# further NAME COMMAND…: the same, but leaves the step out if LAST_START_MINUTE has passed.
 further() {
     if ((SECONDS < LAST_START_MINUTE * 60)); then
-        step "$@"
+        essential "$@"
     else
         left_out+=("$1")
     fi
@@ -74,8 +61,6 @@ pypi() {
 # report: repeats the failed tests, because a viewer may keep only the end of a long output. Fails if a step has failed.
 report() {
     sed -n '/^failures:$/,/^test result/p' "$output" | cut -c1-400 | tail -n 120
-    # A step that was stopped half-way has no exit code of its own.
-    ! grep '^test .* FAILED$' "$output" || failed+=("the tests above")
     echo "skipped tests: ${skipped[*]}"
     printf 'left out: %s\n' "${left_out[@]:-nothing}"
     printf 'failed: %s\n' "${failed[@]:-nothing}"

@@ -50,6 +50,7 @@ fn an_idle_cluster_archives_nothing() {
 
 /// The nodes purge their logs all the time, but keep what is not archived.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_store_that_fails_for_an_hour_leaves_no_gap() {
     let thresholds = Thresholds { entries_between: 5, entries_kept: 0, purge_entries_min: 1, ..Thresholds::default() };
     let mut world = world(thresholds);

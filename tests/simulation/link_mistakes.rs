@@ -46,6 +46,7 @@ fn a_held_document_is_not_confirmed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn edges_must_wait_for_held_documents() {
     find_in(Scenario::HeldAfterRestore, &[Mistake::HeldLookedUp]);
 }

@@ -1,5 +1,5 @@
-//! Whole clusters in deterministic simulation (`tests/harness/src/simulation`). `cargo xtask sim` runs more seeds, or replays a
-//! single one.
+//! Whole clusters in deterministic simulation (`tests/harness/src/simulation`). `cargo xtask sim` runs more seeds, or
+//! replays a single one.
 
 #[cfg(test)]
 mod archive;

@@ -40,7 +40,7 @@ pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics) -> Rout
         node,
         service,
         metrics,
-        frames: Frames::new(),
+        frames: Frames::default(),
     })
 }
 

@@ -124,11 +124,13 @@ impl<F: Clone> HeldFrames<F> {
     }
 }
 
-impl Frames {
-    pub fn new() -> Self {
+impl Default for Frames {
+    fn default() -> Self {
         Self { arriving: HeldFrames::shared(), answers: HeldFrames::shared() }
     }
+}
 
+impl Frames {
     /// The part of a frame that has arrived so far. `length` is the length of the complete frame.
     pub fn arriving(&self, digest: &str, length: usize) -> FramePart {
         let mut arriving = self.arriving.lock();
@@ -193,7 +195,7 @@ mod tests {
 
     #[test]
     fn parts_may_repeat_and_overlap() {
-        let frames = Frames::new();
+        let frames = Frames::default();
         let part = frames.arriving("d", 6);
         part.add(0, b"abc");
         part.add(1, b"bcd");
@@ -207,7 +209,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_frame_stays_only_while_it_is_used() {
-        let frames = Frames::new();
+        let frames = Frames::default();
         let (used, unused) = (frames.keep(b"used"), frames.keep(b"unused"));
         frames.arriving("unused", 6).add(0, b"abc");
         tokio::time::advance(FRAME_UNUSED_MAX / 2).await;
@@ -221,7 +223,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_answer_stays_while_a_slow_line_carries_it() {
-        let frames = Frames::new();
+        let frames = Frames::default();
         let long = frames.keep(&vec![0; 1 << 20]);
         tokio::time::advance(2 * FRAME_UNUSED_MAX).await;
         frames.keep(b"new");
@@ -230,7 +232,7 @@ mod tests {
 
     #[test]
     fn the_largest_frame_fits() {
-        let frames = Frames::new();
+        let frames = Frames::default();
         let length = skerry_channel::limits::FRAME_BYTES_MAX;
         frames.arriving("d", length).add(0, b"abc");
         assert_eq!(frames.arriving("d", length).received(), 3);

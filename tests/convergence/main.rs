@@ -12,6 +12,8 @@ mod rejoin;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]
+mod revisions;
+#[cfg(test)]
 mod sales;
 #[cfg(test)]
 mod states;

@@ -16,6 +16,7 @@ use skerry_host::shard::catalog::{Catalog, CatalogStep};
 use skerry_host::shard::format::Format;
 use skerry_host::shard::intents::Intents;
 use skerry_host::shard::keys::fold;
+use skerry_host::shard::keys::head::Head;
 use skerry_host::shard::keys::header::{self, Header};
 use skerry_host::shard::keys::horizon::Horizon;
 use skerry_host::shard::read;
@@ -225,10 +226,14 @@ impl Core {
     /// The epoch of a document.
     #[must_use]
     pub fn epoch(&self, at: &Address) -> Epoch {
+        self.head(at).map_or(Epoch::default(), |head| head.epoch)
+    }
+
+    #[must_use]
+    pub fn head(&self, at: &Address) -> Option<Head> {
         let shard = &self.shards[usize::from(shard_of(&at.collection, &at.key, self.count()).get())];
         let collection = shard.catalog.collection(&at.collection).expect("the collection exists");
-        let head = read::head(&*shard.rows, collection.id, &at.key).expect("simulated storage works");
-        head.map_or(Epoch::default(), |head| head.epoch)
+        read::head(&*shard.rows, collection.id, &at.key).expect("simulated storage works")
     }
 
     /// The number of rows of all shards.

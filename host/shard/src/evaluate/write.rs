@@ -144,8 +144,9 @@ fn strict(
         }
     };
     if collection.shared().is_some() {
+        let last = working.revision.max(working.head().map_or(0, |head| head.linked_revision()));
         // With the time in it, a revision is also higher than those that a lost or restored home has given out.
-        working.revision = working.revision.saturating_add(1).max(Scn::at_millis(context.now_ms).bits());
+        working.revision = last.saturating_add(1).max(Scn::at_millis(context.now_ms).bits());
     }
     let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
     working.push(&context.core, context.time_ms(), new, None);

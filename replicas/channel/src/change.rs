@@ -105,10 +105,33 @@ impl Change {
     /// # Errors
     /// [`Error::TooLarge`].
     pub fn encode(&self) -> Result<Bytes, Error> {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("encoding to memory cannot fail");
-        check_size(bytes.len())?;
-        Ok(bytes.into())
+        encode(self)
+    }
+
+    /// Encodes the frame of a change that the core must refuse if the document exists. An older core ignores this
+    /// condition.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`].
+    pub fn encode_create_only(&self) -> Result<Bytes, Error> {
+        #[derive(Serialize)]
+        struct Conditional<'a> {
+            #[serde(flatten)]
+            change: &'a Change,
+            create_only: bool,
+        }
+        encode(&Conditional { change: self, create_only: true })
+    }
+
+    /// Whether a frame has the condition of [`Self::encode_create_only`].
+    #[must_use]
+    pub fn is_create_only(frame: &[u8]) -> bool {
+        #[derive(Deserialize)]
+        struct Condition {
+            #[serde(default)]
+            create_only: bool,
+        }
+        ciborium::from_reader(frame).is_ok_and(|condition: Condition| condition.create_only)
     }
 
     /// Decodes a change frame.
@@ -119,6 +142,13 @@ impl Change {
         check_size(bytes.len())?;
         ciborium::from_reader(bytes).map_err(|error| Error::Decode(error.to_string()))
     }
+}
+
+fn encode(frame: &impl Serialize) -> Result<Bytes, Error> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(frame, &mut bytes).expect("encoding to memory cannot fail");
+    check_size(bytes.len())?;
+    Ok(bytes.into())
 }
 
 fn check_size(bytes: usize) -> Result<(), Error> {

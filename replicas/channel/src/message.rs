@@ -11,6 +11,7 @@ use skerry_model::document::View;
 use skerry_model::engine::{Delta, Version};
 use skerry_model::limits::{COLLECTIONS_MAX, TEXT_FIELDS_MAX};
 use skerry_model::policy::{Policy, World};
+use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, CollectionName, DocumentKey, Epoch, Incarnation, Nonce, Origin,
@@ -221,6 +222,16 @@ pub struct Push {
     pub changes: Vec<Bytes>,
 }
 
+impl Push {
+    /// A batch that continues no chain. The core takes nothing, and responds with its [`SequenceRuns`] for the replica.
+    #[must_use]
+    pub fn probe(replica: Origin, timeline: Timeline, shard: ShardId) -> Self {
+        let incarnation = Incarnation { number: 0, nonce: Nonce::from_bytes([0; 16]) };
+        let (before, changes) = (Chain::start(&replica, &incarnation, shard), vec![Bytes::new()]);
+        Self { replica, incarnation, timeline, shard, first: 2, before, after: None, secret: None, changes }
+    }
+}
+
 /// The core's decision on one change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
@@ -239,6 +250,15 @@ pub struct Refusal {
     pub kind: String,
     /// One sentence.
     pub detail: String,
+}
+
+impl Refusal {
+    /// The refusal of a [create-only](crate::change::Change::encode_create_only) change.
+    #[must_use]
+    pub fn already_exists() -> Self {
+        let detail = "the write had If-None-Match: *, but another document with this key exists already";
+        Self { kind: ProblemKind::PreconditionFailed.name().to_owned(), detail: detail.to_owned() }
+    }
 }
 
 /// How far the core has taken the changes of one incarnation.

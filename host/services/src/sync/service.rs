@@ -165,7 +165,11 @@ impl SyncService {
     }
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
-        self.admit(&push.replica)?;
+        match self.admit(&push.replica) {
+            // A probe changes nothing. It may come from an edge that was enrolled with a copy of the paused one's folder.
+            Err(problem) if problem.kind == ProblemKind::Paused && is_probe(&push) => self.check_restored()?,
+            admitted => admitted?,
+        }
         let count = push.changes.len();
         if count == 0 || count > PUSH_CHANGES_MAX {
             let detail = format!("the push has {count} changes, but must have from 1 to {PUSH_CHANGES_MAX}");
@@ -430,6 +434,10 @@ impl SyncService {
 /// create rows for any number of names.
 pub(super) fn may_leave_rows(sender: &Principal) -> bool {
     matches!(sender.proof, Proof::Edge(_)) || sender.rights.allow_some_writes()
+}
+
+fn is_probe(push: &Push) -> bool {
+    *push == Push { secret: push.secret, ..Push::probe(push.replica.clone(), push.timeline, push.shard) }
 }
 
 /// Moves cursors past entries of the feed that are outside the subscription: those in `empty` batches, and those that a watcher

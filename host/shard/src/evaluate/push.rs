@@ -95,7 +95,7 @@ pub fn judge_documents(
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
         let resolver = context.resolver(&collection.policy)?;
-        let document = DocumentPush { context, collection, author: &author, resolver: resolver.as_ref() };
+        let document = DocumentPush { context, push, collection, author: &author, resolver: resolver.as_ref() };
         for (at, change) in &changes {
             if !can_take(context, collection, &working, change)? {
                 judged.ended = Some(judged.ended.map_or(*at, |first| first.min(*at)));
@@ -210,6 +210,7 @@ struct MergedChanges {
 
 struct DocumentPush<'a> {
     context: &'a Context,
+    push: &'a Push,
     collection: &'a Collection,
     author: &'a Author,
     resolver: Option<&'a Arc<dyn Resolver>>,
@@ -227,7 +228,18 @@ impl DocumentPush<'_> {
         {
             return Ok(vec![(*at, Verdict::Accepted)]);
         }
-        self.judge_merged(working, changes)
+        // The condition of a create-only change sees the changes before it, which may have deleted the document.
+        let is_create_only = |(at, _): &(usize, Change)| Change::is_create_only(&self.push.changes[*at]);
+        let mut verdicts = Vec::with_capacity(changes.len());
+        for mut run in changes.chunk_by(|_, next| !is_create_only(next)) {
+            if working.exists && is_create_only(&run[0]) {
+                verdicts.push((run[0].0, Verdict::Refused(Refusal::already_exists())));
+                // The engine refuses the later changes that build on this one.
+                run = &run[1..];
+            }
+            verdicts.extend(self.judge_merged(working, run)?);
+        }
+        Ok(verdicts)
     }
 
     /// Creates a document from its first change without a merge, if the engine can. Returns whether it did.

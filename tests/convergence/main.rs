@@ -6,6 +6,8 @@ mod clocks;
 #[cfg(test)]
 mod copies;
 #[cfg(test)]
+mod create_only;
+#[cfg(test)]
 mod epochs;
 #[cfg(test)]
 mod rejoin;

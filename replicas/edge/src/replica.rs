@@ -44,18 +44,11 @@
 //! the pending changes that they contain as covered, computes the views with the other pending changes, and stages the
 //! new cursor.
 //!
-//! # Forks and restored cores
+//! # Rebasing
 //!
 //! The outbox stores each change together with its operation, such as a put or a patch. So the edge can *reapply* the
-//! write: it evaluates the operation again, on newer content. The main causes are:
-//!
-//! - *Fork*: the core has changes under this edge's name that this folder lacks, because the folder was cloned or
-//!   restored. The edge takes a new incarnation, waits until its feed has reached all that the core had published, and
-//!   reapplies the unsent changes that the core does not have (`fork.rs`).
-//! - *Restored core*: the core was restored from older data and is on a new timeline. The edge copies its content, and
-//!   then reapplies the unsent changes. Documents with such changes keep their view until then. Acknowledged
-//!   changes that the core has lost are stranded or sent again, as the core's operator chose (`timeline.rs`). An edge
-//!   that moves to a linked cluster does the same (`moving.rs`).
+//! write: it evaluates the operation again, on newer content. It does so when a change no longer fits the core's history,
+//! for example because this folder was copied or the core was restored. `rebase/mod.rs` lists all causes.
 //!
 //! Until a shard's content has arrived, the edge sends no changes of that shard. Local reads and writes continue.
 //!
@@ -78,7 +71,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use skerry_channel::message::{Catalog, Refusal};
+use skerry_channel::message::Catalog;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::push::sender::{Acknowledged, Sender};
 use skerry_channel::subscription::Subscription;
@@ -105,37 +98,37 @@ mod audit;
 mod base;
 mod decider;
 mod document;
-mod fork;
 mod history;
 mod install;
 mod kept;
 pub(crate) mod known;
 mod live;
-mod moving;
 mod outbox;
 mod progress;
+mod push;
 mod read;
-mod restate;
+mod rebase;
 mod shown;
 mod stranded;
 mod subscribe;
 mod time;
-mod timeline;
 mod upkeep;
 mod write;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use self::timeline::ChangeId;
 use audit::Audit;
 pub use install::{Installed, Welcomed};
 use kept::RunningTime;
 use known::{ClusterView, SharedClusterView};
 use live::LiveDocuments;
-pub use outbox::PushOutcome;
+use outbox::{Outbox, PendingChange, PendingPhase};
 pub use progress::Progress;
+pub use push::PushOutcome;
 pub use read::Reader;
+pub use rebase::classify::ChangeId;
+pub(crate) use rebase::classify::Findings;
 pub use stranded::{BadId, Retried, StrandedChange, StrandedId};
 use subscribe::UnwantedDocuments;
 use time::LatestTime;
@@ -280,8 +273,7 @@ pub struct Replica {
     shared: SharedClusterView,
     engines: BTreeMap<CollectionId, Arc<dyn Engine>>,
     shards: BTreeMap<ShardId, Shard>,
-    /// Changes that the published state may not contain yet, in the order in which they were written.
-    pending: BTreeMap<DocumentId, Vec<PendingChange>>,
+    outbox: Outbox,
     live: LiveDocuments,
     /// Documents whose provisional view must be computed again.
     stale: BTreeSet<DocumentId>,
@@ -319,16 +311,8 @@ struct Shard {
     joining: Option<FeedPosition>,
     /// The sequence number of the next change under the present incarnation.
     next_sequence: u64,
-    /// The number of changes in the outbox.
-    waiting: u64,
-    /// The size of their rows' values, in bytes.
-    waiting_bytes: usize,
-    /// No change in the outbox has a lower position. Scans begin here, because a database is slow to skip deleted rows.
-    waiting_from: u64,
     /// How many documents the present copy still has to bring, as the core counted them.
     to_copy: u64,
-    /// The document of each accepted change that is still pending, by the change's position.
-    accepted: BTreeMap<u64, DocumentId>,
 }
 
 impl Shard {
@@ -336,21 +320,6 @@ impl Shard {
     fn may_send(&self) -> bool {
         !self.standing.returning && self.standing.reapply_after.is_none()
     }
-}
-
-/// A change that the published state may not contain yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct PendingChange {
-    slot: OutboxSlot,
-    phase: PendingPhase,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum PendingPhase {
-    /// The change is in the outbox: this edge has no verdict on it yet.
-    Waiting,
-    /// The core has accepted the change, but the feed has not brought it yet.
-    Accepted,
 }
 
 /// The state of an edge in numbers, for people.
@@ -491,7 +460,7 @@ impl Replica {
             known,
             engines: BTreeMap::new(),
             shards: BTreeMap::new(),
-            pending: BTreeMap::new(),
+            outbox: Outbox::default(),
             live: LiveDocuments::new(),
             stale: BTreeSet::new(),
             unsettled: BTreeSet::new(),
@@ -531,7 +500,7 @@ impl Replica {
         if let Some(home) = self.identity.home {
             self.load_shards(home)?;
         }
-        self.load_pending()?;
+        self.outbox = Outbox::load(&self.table)?;
         let mut stranded = 0;
         self.table.for_each(keys::stranded::ROWS.all(), |_, _| {
             stranded += 1;
@@ -545,34 +514,6 @@ impl Replica {
         })?;
         self.withheld = withheld;
         self.load_upkeep()
-    }
-
-    fn load_pending(&mut self) -> Result<(), Error> {
-        let Self { table, shards, pending, identity, .. } = self;
-        for (rows, phase) in
-            [(keys::accepted::ROWS, PendingPhase::Accepted), (keys::outbox::ROWS, PendingPhase::Waiting)]
-        {
-            table.for_each(rows.all(), |key, value| {
-                let (slot, entry) = (rows.decode_key(&key)?, rows.decode(&value)?);
-                let change = entry.change()?;
-                let place = DocumentId { collection: change.collection, key: change.key };
-                match (shards.get_mut(&slot.shard), phase) {
-                    (None, _) => {}
-                    (Some(shard), PendingPhase::Accepted) => drop(shard.accepted.insert(slot.position, place.clone())),
-                    (Some(shard), PendingPhase::Waiting) => {
-                        shard.waiting += 1;
-                        shard.waiting_bytes += value.len();
-                        if entry.incarnation == identity.incarnation {
-                            shard.next_sequence = shard.next_sequence.max(change.sequence + 1);
-                        }
-                    }
-                }
-                pending.entry(place).or_default().push(PendingChange { slot, phase });
-                Ok::<_, Error>(())
-            })?;
-        }
-        pending.values_mut().for_each(|list| list.sort_by_key(|pending| pending.slot.position));
-        Ok(())
     }
 
     /// Deletes what the core has confirmed, because that was for chains under another name.
@@ -622,11 +563,7 @@ impl Replica {
             standing: FeedPosition::new(cursor, CopyMode::First),
             joining: None,
             next_sequence: 1,
-            waiting: 0,
-            waiting_bytes: 0,
-            waiting_from: 0,
             to_copy: 0,
-            accepted: BTreeMap::new(),
         }
     }
 
@@ -687,8 +624,8 @@ impl Replica {
         Counts {
             incarnation: self.identity.incarnation.number,
             documents: self.tally.documents,
-            unsent: self.shards.values().map(|shard| shard.waiting).sum(),
-            unsent_bytes: self.unsent_bytes(),
+            unsent: self.shards.keys().map(|id| self.outbox.waiting_count(*id)).sum(),
+            unsent_bytes: self.outbox.waiting_bytes(),
             stranded: self.stranded,
             copied: !self.shards.is_empty() && self.shards.values().all(copied) && self.subscribed.joining.is_none(),
             to_copy: self.shards.values().map(|shard| shard.to_copy).sum(),
@@ -698,10 +635,6 @@ impl Replica {
             divergences: self.audit.divergences,
             withheld: self.withheld.len() as u64,
         }
-    }
-
-    fn unsent_bytes(&self) -> usize {
-        self.shards.values().map(|shard| shard.waiting_bytes).sum()
     }
 
     fn author(&self) -> Author {
@@ -717,64 +650,7 @@ impl Replica {
         }
     }
 
-    /// Adds a change to the outbox and to the pending changes.
     fn put_waiting(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {
-        let row = keys::outbox::ROWS.encode(entry);
-        if let Some(shard) = self.shards.get_mut(&slot.shard) {
-            shard.waiting += 1;
-            shard.waiting_bytes += row.len();
-            shard.waiting_from = shard.waiting_from.min(slot.position);
-        }
-        self.table.put(keys::outbox::ROWS.key(slot), row);
-        self.pending.entry(place.clone()).or_default().push(PendingChange { slot, phase: PendingPhase::Waiting });
-    }
-
-    /// Overwrites a change in the outbox. `row_bytes` is the size of the old value.
-    fn replace_waiting(&mut self, slot: OutboxSlot, row_bytes: usize, entry: &OutboxEntry) {
-        let row = keys::outbox::ROWS.encode(entry);
-        if let Some(shard) = self.shards.get_mut(&slot.shard) {
-            shard.waiting_bytes = shard.waiting_bytes.saturating_sub(row_bytes) + row.len();
-        }
-        self.table.put(keys::outbox::ROWS.key(slot), row);
-    }
-
-    /// Removes a change from the outbox. It remains in the list of pending changes.
-    fn take_waiting(&mut self, slot: OutboxSlot, row_bytes: usize) {
-        self.table.delete(keys::outbox::ROWS.key(slot));
-        if let Some(shard) = self.shards.get_mut(&slot.shard) {
-            shard.waiting = shard.waiting.saturating_sub(1);
-            shard.waiting_bytes = shard.waiting_bytes.saturating_sub(row_bytes);
-        }
-    }
-
-    /// Keeps a refused change until a person retries or discards it.
-    fn strand(&mut self, slot: OutboxSlot, entry: OutboxEntry, refusal: Refusal) {
-        tracing::warn!(
-            shard = slot.shard.get(),
-            position = slot.position,
-            kind = refusal.kind,
-            detail = refusal.detail,
-            "a change was refused and is stranded"
-        );
-        let place = entry.place().ok();
-        let collection = place.and_then(|place| {
-            let known = self.known.by_id(place.collection).map(|collection| collection.name.clone());
-            known.or_else(|| self.identity.deleted.get(&place.collection).cloned())
-        });
-        let stranded = keys::stranded::Stranded { entry, refusal, collection };
-        self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
-        self.stranded += 1;
-    }
-
-    fn forget_pending(&mut self, place: &DocumentId, slot: OutboxSlot) {
-        if let Some(shard) = self.shards.get_mut(&slot.shard) {
-            shard.accepted.remove(&slot.position);
-        }
-        if let Some(list) = self.pending.get_mut(place) {
-            list.retain(|pending| pending.slot != slot);
-            if list.is_empty() {
-                self.pending.remove(place);
-            }
-        }
+        self.outbox.put(&mut self.table, place, PendingChange::waiting(slot), entry);
     }
 }

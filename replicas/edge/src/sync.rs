@@ -21,7 +21,7 @@ use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
-use crate::replica::{ChangeId, Counts, Installed, PushOutcome, Replica, Resolvers, Welcomed};
+use crate::replica::{ChangeId, Counts, Findings, Installed, PushOutcome, Replica, Resolvers, Welcomed};
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -157,23 +157,48 @@ impl Exchange {
                 return Err(Error::OutOfPlace { question: "hello" });
             }
         };
-        if welcome.restored.as_ref().is_some_and(|restored| restored.linked.is_some()) {
+        if let Some(restored) = &welcome.restored {
             let welcomed_ms = self.clock.counted_ms();
-            let contained = self.look_up(name, welcome.clone()).await?;
-            // The lookup has taken some time, which must not count as a difference of the clocks.
+            let mut findings = self.probe(welcome.clone()).await?;
+            if restored.linked.is_some() {
+                findings.contained = self.look_up(name, welcome.clone()).await?;
+            }
+            // The questions have taken some time, which must not count as a difference of the clocks.
             let waited_ms = self.clock.counted_ms().saturating_sub(welcomed_ms);
             let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
             let (sent_ms, is_move) = (sent_ms.saturating_add(waited_ms), welcome.is_move());
             let follow = move |replica: &mut Replica| match is_move && replica.hello().incarnation != incarnation {
                 // The old cluster has closed only the chains up to the incarnation in the hello.
                 true => Ok(Welcomed::OtherTimeline(welcome.timeline)),
-                false => replica.welcomed_after_lookup(welcome, sent_ms, &contained),
+                false => replica.welcomed_with(welcome, sent_ms, &findings),
             };
             self.check_welcome(self.owner.run(follow).await?)?;
             // Only the next hello finds out whether the edge's name is free in the new cluster.
             return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }
         self.check_welcome(self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await?)
+    }
+
+    /// Asks a restored core how far it has come with earlier incarnations and names of this edge.
+    async fn probe(&self, welcome: Welcome) -> Result<Findings, Error> {
+        let mut findings = Findings::default();
+        for probe in self.owner.run(move |replica| replica.probes(&welcome)).await? {
+            let chain = (probe.replica.clone(), probe.shard);
+            match self.core.exchange(&Request::Push(probe), Duration::ZERO).await {
+                Ok(Answer::Pushed(Pushed::Fork { runs, .. } | Pushed::Elsewhere { runs, .. })) => {
+                    findings.runs.insert(chain, runs);
+                }
+                Ok(Answer::Pushed(Pushed::OtherTimeline { timeline })) => {
+                    return Err(Error::OtherTimeline { timeline });
+                }
+                // The edge may no longer write under that name. The changes stay in doubt.
+                Ok(Answer::Refused(_)) => {}
+                Err(core_client::Error::Status { status: status @ 400..500, .. }) if !matches!(status, 408 | 429) => {}
+                Ok(_) => return Err(Error::OutOfPlace { question: "push" }),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(findings)
     }
 
     /// Asks a restored core about the changes that its watermarks lack. Returns those that its documents contain.

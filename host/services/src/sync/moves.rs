@@ -1,7 +1,8 @@
 //! An edge moves from one linked cluster to another.
 //!
 //! The edge asks its new cluster which of its changes the documents contain, and writes the others again
-//! (`replicas/edge/src/replica/moving.rs`). That answer must stay true, or a change would count twice. So the edge waits until
+//! (`replicas/edge/src/replica/rebase/moving.rs`). That answer must stay true, or a change would count twice. So the edge
+//! waits until
 //!
 //! 1. the old cluster has closed its chains, so that it takes no push that is still on its way;
 //! 2. the new cluster has got everything that the old one had then.

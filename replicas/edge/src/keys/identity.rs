@@ -85,6 +85,14 @@ impl Identity {
         self.home.map_or_else(name, |home| Writer::edge(&self.replica, home.cluster))
     }
 
+    /// The author of the changes of an incarnation.
+    pub(crate) fn author_of(&self, incarnation: &Incarnation) -> Writer {
+        let (name, home) = (self.writer(incarnation), self.home.map(|home| home.cluster));
+        self.former_cluster(incarnation)
+            .or(home)
+            .map_or_else(|| name.clone().into(), |cluster| Writer::edge(name, cluster))
+    }
+
     /// The identity after the folder has taken another name.
     pub(crate) fn anew(self, replica: Origin, incarnation: Incarnation) -> Self {
         let mut former = self.former;

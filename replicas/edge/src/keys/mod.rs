@@ -291,18 +291,7 @@ mod testing {
     use super::*;
 
     pub(crate) fn entry() -> OutboxEntry {
-        let (incarnation, change) = (incarnation(), "frame".into());
-        let operation = Operation::Delete;
-        OutboxEntry {
-            incarnation,
-            change,
-            operation,
-            seen: None,
-            covered: false,
-            replayed: false,
-            recreates: false,
-            withdrawn: None,
-        }
+        OutboxEntry::new(incarnation(), "frame".into(), Operation::Delete)
     }
 
     pub(crate) fn place() -> DocumentId {

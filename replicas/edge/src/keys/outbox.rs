@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
-use skerry_channel::change::Change;
+use skerry_channel::change::{Change, Original};
 use skerry_channel::push::sender::UnsentChange;
 use skerry_model::Incarnation;
 use skerry_model::document::View;
@@ -75,6 +75,16 @@ pub(crate) struct OutboxEntry {
     /// Set after a fork if the change must not be sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) withdrawn: Option<Withdrawal>,
+    /// Whether the write had `If-None-Match: *`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) create_only: bool,
+    /// The position of an earlier create-only write to the document that was stranded. This change may belong to that
+    /// document, so it must not be merged by content into another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lost_creation: Option<u64>,
+    /// The change that a restore had lost, if this is its retry. Another restore may bring it back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retry_of: Option<Original>,
 }
 
 /// Why a change is not sent again after a fork, although the core does not have it under its number. Later changes to the
@@ -89,6 +99,22 @@ pub(crate) enum Withdrawal {
 }
 
 impl OutboxEntry {
+    pub(crate) fn new(incarnation: Incarnation, change: Bytes, operation: Operation) -> Self {
+        Self {
+            incarnation,
+            change,
+            operation,
+            seen: None,
+            covered: false,
+            replayed: false,
+            recreates: false,
+            withdrawn: None,
+            create_only: false,
+            lost_creation: None,
+            retry_of: None,
+        }
+    }
+
     pub(crate) fn change(&self) -> Result<Change, Error> {
         Change::decode(&self.change).map_err(|error| Error { row: ROWS.name, reason: error.to_string() })
     }
@@ -119,16 +145,7 @@ mod tests {
 
     #[track_caller]
     fn check(operation: Operation, expected: &str) {
-        let entry = OutboxEntry {
-            incarnation: incarnation(),
-            change: "frame".into(),
-            operation,
-            seen: None,
-            covered: false,
-            withdrawn: None,
-            replayed: false,
-            recreates: false,
-        };
+        let entry = OutboxEntry::new(incarnation(), "frame".into(), operation);
         check_golden(&ROWS.encode(&entry), expected);
         assert_eq!(ROWS.decode(&ROWS.encode(&entry)).unwrap(), entry);
     }

@@ -15,6 +15,9 @@ pub(crate) struct Stranded {
     /// The name of the collection, which may have been deleted since. `None` if the edge did not know it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) collection: Option<CollectionName>,
+    /// If a restore has stranded the change: whether the core had it after the last restore. `None` if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) in_core: Option<bool>,
 }
 
 pub(crate) const ROWS: Rows<OutboxSlot, Stranded> = Rows::new(RowKind::Stranded, "stranded");
@@ -28,7 +31,7 @@ mod tests {
     fn golden() {
         let entry = entry();
         let refusal = Refusal { kind: "collection-gone".to_owned(), detail: "It is gone.".to_owned() };
-        let stranded = Stranded { entry, refusal, collection: None };
+        let stranded = Stranded { entry, refusal, collection: None, in_core: None };
         check_golden(&ROWS.key(slot()), "4200020000000000000102");
         check_golden(
             &ROWS.encode(&stranded),

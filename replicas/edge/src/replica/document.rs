@@ -98,28 +98,46 @@ impl Replica {
         let (head, mut document) = self.published(place, engine)?;
         let epoch = head.map(|head| head.epoch);
         let waiting = self.pending_of(place)?;
-        if self.is_held(place) || !merge_together(&mut document, epoch, &waiting)? {
-            for (pending, entry) in &waiting {
-                self.merge_pending((&mut document, epoch), place, *pending, entry)?;
+        let (checked, rest) = waiting.split_at(up_to_last_creation(&waiting));
+        let mut is_key_taken = false;
+        for (pending, entry) in checked {
+            self.merge_pending((&mut document, epoch), place, *pending, entry, &mut is_key_taken)?;
+        }
+        if self.is_held(place) || !merge_together(&mut document, epoch, rest)? {
+            for (pending, entry) in rest {
+                self.merge_pending((&mut document, epoch), place, *pending, entry, &mut is_key_taken)?;
             }
         }
         Ok(document)
     }
 
-    /// Merges a pending change into a document, which is `None` or of an epoch.
+    /// Merges a pending change into a document, which is `None` or of an epoch. `is_key_taken` says whether the last
+    /// create-only write has found another document. Then readers see that document, and no blend of the two.
     fn merge_pending(
         &self,
         (document, present): (&mut Box<dyn MergeDocument>, Option<Epoch>),
         place: &DocumentId,
         pending: PendingChange,
         entry: &OutboxEntry,
+        is_key_taken: &mut bool,
     ) -> Result<PendingMerge, Error> {
         let Change { delta, epoch, .. } = entry.change()?;
+        if entry.create_only {
+            let is_other_epoch = present.is_some_and(|present| present != epoch);
+            let is_own = || match is_other_epoch {
+                true => entry.covered || pending.phase == PendingPhase::Accepted,
+                false => matches!(document.scratch().merge(&delta), Ok(false)),
+            };
+            *is_key_taken = document.view(Chooser::Lww).is_ok_and(|viewed| viewed.view.is_some()) && !is_own();
+        }
+        let may_reapply = !*is_key_taken && entry.lost_creation.is_none();
         if self.waits_for_core(pending) {
             match self.has_restored(pending.slot.shard, place) {
                 // The change will be reapplied once all of the restored core's content has arrived. Until then its
                 // operation is evaluated for the view alone.
-                true if self.reapply_for_view(place, document, entry)? => return Ok(PendingMerge::Added),
+                true if may_reapply && self.reapply_for_view(place, document, entry)? => {
+                    return Ok(PendingMerge::Added);
+                }
                 true => return Ok(PendingMerge::Refused),
                 // The published document is still the lost core's. It contains each change whose delta is no longer
                 // stored (see `Replica::keep`).
@@ -133,9 +151,14 @@ impl Replica {
                 PendingPhase::Accepted => PendingMerge::Had,
                 PendingPhase::Waiting if entry.covered => PendingMerge::Had,
                 // The change will be reapplied once the core has refused it. Until then this is done for the view alone.
-                PendingPhase::Waiting if self.reapply_for_view(place, document, entry)? => PendingMerge::Added,
+                PendingPhase::Waiting if may_reapply && self.reapply_for_view(place, document, entry)? => {
+                    PendingMerge::Added
+                }
                 PendingPhase::Waiting => PendingMerge::Refused,
             });
+        }
+        if entry.create_only && *is_key_taken {
+            return Ok(PendingMerge::Refused);
         }
         match document.merge(&delta) {
             Ok(true) => Ok(PendingMerge::Added),
@@ -143,6 +166,8 @@ impl Replica {
             Err(engine::Error::Unavailable { .. }) => Ok(PendingMerge::NotNow),
             // The lost core had acknowledged the change. Its operation will be reapplied.
             Err(_) if entry.replayed => Ok(PendingMerge::Refused),
+            // The change builds on the creation that has lost.
+            Err(_) if !may_reapply => Ok(PendingMerge::Refused),
             Err(error) => {
                 tracing::warn!(
                     collection = place.collection.get(), key = %place.key, position = pending.slot.position, %error,
@@ -155,21 +180,7 @@ impl Replica {
 
     /// The pending changes of a document with their rows, in order.
     pub(super) fn pending_of(&self, place: &DocumentId) -> Result<Vec<(PendingChange, OutboxEntry)>, Error> {
-        let pending = self.pending.get(place).into_iter().flatten();
-        pending.map(|pending| Ok((*pending, self.entry(*pending)?))).collect()
-    }
-
-    /// The row of a pending change.
-    pub(super) fn entry(&self, pending: PendingChange) -> Result<OutboxEntry, Error> {
-        let key = match pending.phase {
-            PendingPhase::Waiting => keys::outbox::ROWS.key(pending.slot),
-            PendingPhase::Accepted => keys::accepted::ROWS.key(pending.slot),
-        };
-        let row = self.table.get(&key)?.expect("a pending change has its row: both are staged together");
-        Ok(match pending.phase {
-            PendingPhase::Waiting => keys::outbox::ROWS.decode(&row)?,
-            PendingPhase::Accepted => keys::accepted::ROWS.decode(&row)?,
-        })
+        self.outbox.of(place).iter().map(|pending| Ok((*pending, pending.entry(&self.table)?))).collect()
     }
 
     /// The view of a merged document under the collection's policy.
@@ -240,16 +251,18 @@ impl Replica {
         }
         self.changed.insert(place.clone());
         let epoch = head.map(|head| head.epoch);
-        let (mut adds, mut tried) = (false, false);
+        let (mut adds, mut tried, mut is_key_taken) = (false, false, false);
         let mut waiting = self.pending_of(place)?.into_iter();
+        let unconditional = waiting.len() - up_to_last_creation(waiting.as_slice());
         while let Some((pending, entry)) = waiting.next() {
-            match self.merge_pending((&mut document, epoch), place, pending, &entry)? {
+            match self.merge_pending((&mut document, epoch), place, pending, &entry, &mut is_key_taken)? {
                 PendingMerge::Added => {
                     adds = true;
                     // The core publishes pending changes in their order, so it seldom has one behind the first that is
                     // missing. The others are therefore merged in one step. A change that the core does have is found
                     // when its document comes again.
                     if !is_held
+                        && waiting.len() <= unconditional
                         && !std::mem::replace(&mut tried, true)
                         && merge_together(&mut document, epoch, waiting.as_slice())?
                     {
@@ -299,21 +312,16 @@ impl Replica {
     /// the outbox until its verdict.
     pub(super) fn mark_covered(&mut self, place: &DocumentId, pending: PendingChange, entry: OutboxEntry) {
         match pending.phase {
-            PendingPhase::Accepted => {
-                self.table.delete(keys::accepted::ROWS.key(pending.slot));
-                self.keep(place.collection, pending.slot, &entry);
-                self.forget_pending(place, pending.slot);
-            }
+            PendingPhase::Accepted => self.keep(place, pending.slot, &entry),
             // While a restored core is copied, the published state may still be the lost core's.
             PendingPhase::Waiting if !entry.covered && !self.is_returning(pending.slot.shard) => {
-                let covered = OutboxEntry { covered: true, ..entry };
-                self.table.put(keys::outbox::ROWS.key(pending.slot), keys::outbox::ROWS.encode(&covered));
+                self.put_waiting(place, pending.slot, &OutboxEntry { covered: true, ..entry });
             }
             PendingPhase::Waiting => {}
         }
     }
 
-    fn is_returning(&self, shard: ShardId) -> bool {
+    pub(super) fn is_returning(&self, shard: ShardId) -> bool {
         self.shards.get(&shard).is_some_and(|shard| shard.standing.returning)
     }
 
@@ -324,7 +332,7 @@ impl Replica {
 
     /// Whether a document has such a change.
     fn is_held(&self, place: &DocumentId) -> bool {
-        self.pending.get(place).is_some_and(|list| list.iter().any(|pending| self.waits_for_core(*pending)))
+        self.outbox.of(place).iter().any(|pending| self.waits_for_core(*pending))
     }
 
     /// Whether the published state of a document is already the restored core's. The copy follows the order of
@@ -376,6 +384,11 @@ enum PendingMerge {
     /// The change cannot be merged: it builds on a refused one, or another copy of this folder has used its number. The
     /// core's verdict will follow.
     Refused,
+}
+
+/// The number of changes up to the last create-only write. They are merged one by one, to check each condition.
+fn up_to_last_creation(pending: &[(PendingChange, OutboxEntry)]) -> usize {
+    pending.iter().rposition(|(_, entry)| entry.create_only).map_or(0, |last| last + 1)
 }
 
 /// Merges pending changes in one step, since each merge costs as much as the document is large. If that fails, or if a

@@ -8,20 +8,17 @@ use skerry_channel::limits::MANIFEST_ENTRIES_MAX;
 use skerry_channel::message::{Batch, Catalog, Collection, Document, Manifest, MergeState, Pull, Welcome};
 use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
 use skerry_channel::subscription::Subscription;
-use skerry_model::document::View;
 use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
 use skerry_model::ids::shard_of;
 use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
 use skerry_store::{KeyRange, Limit};
 
 use super::history::History;
-use super::restate::patches_removed;
-use super::timeline::ChangeId;
-use super::{Error, PendingChange, PendingPhase, Replica};
+use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::head::Head;
 use crate::keys::identity::KnownCluster;
-use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::keys::outbox::OutboxEntry;
 use crate::keys::provisional::Provisional;
 use crate::keys::{self, DocumentId};
 use crate::limits;
@@ -164,6 +161,16 @@ impl Replica {
         sent_ms: u64,
         contained: &BTreeSet<ChangeId>,
     ) -> Result<Welcomed, Error> {
+        self.welcomed_with(welcome, sent_ms, &Findings { contained: contained.clone(), ..Findings::default() })
+    }
+
+    /// Like [`Self::welcomed_after_lookup`], and with the responses to [`Self::probes`].
+    pub(crate) fn welcomed_with(
+        &mut self,
+        welcome: Welcome,
+        sent_ms: u64,
+        findings: &Findings,
+    ) -> Result<Welcomed, Error> {
         let found = KnownCluster { cluster: welcome.cluster, timeline: welcome.timeline, shards: welcome.shards };
         let before = self.identity.clone();
         match self.identity.home {
@@ -174,7 +181,7 @@ impl Replica {
             Some(own) if own.timeline != found.timeline => {
                 let Some(restored) = &welcome.restored else { return Ok(Welcomed::OtherTimeline(found.timeline)) };
                 self.set_clock(sent_ms, welcome.now_ms);
-                self.follow(found, (restored, contained), welcome.catalog)?;
+                self.follow(found, restored, findings, welcome.catalog)?;
                 if restored.linked.is_some_and(|linked| linked.is_name_removed) {
                     self.leave_name(&before.replica)?;
                 }
@@ -435,11 +442,9 @@ impl Replica {
             return Ok(());
         }
         self.set_position(CursorRole::Main, id, FeedPosition { accepted: None, ..standing });
-        let is_accepted = |pending: &PendingChange| pending.slot.shard == id && pending.phase == PendingPhase::Accepted;
-        let places = self.shards.get_mut(&id).map(|shard| std::mem::take(&mut shard.accepted)).unwrap_or_default();
-        for place in places.into_values().collect::<BTreeSet<_>>() {
-            let list = self.pending.get(&place).cloned().unwrap_or_default();
-            for pending in list.into_iter().filter(is_accepted) {
+        for place in self.outbox.documents_with_accepted(id) {
+            let accepted = self.outbox.of(&place).iter().filter(|pending| pending.phase == PendingPhase::Accepted);
+            for pending in accepted.copied().collect::<Vec<_>>() {
                 self.release_change(&place, pending)?;
             }
             self.rebuild(&place)?;
@@ -449,10 +454,7 @@ impl Replica {
 
     /// Removes an accepted change from the pending ones, and keeps its operation for a while.
     pub(super) fn release_change(&mut self, place: &DocumentId, pending: PendingChange) -> Result<(), Error> {
-        let entry = self.entry(pending)?;
-        self.keep(place.collection, pending.slot, &entry);
-        self.table.delete(keys::accepted::ROWS.key(pending.slot));
-        self.forget_pending(place, pending.slot);
+        self.keep(place, pending.slot, &pending.entry(&self.table)?);
         Ok(())
     }
 
@@ -610,8 +612,8 @@ impl Replica {
             return Ok(None);
         }
         let (mut covered, mut came, mut stays) = (Vec::new(), 0, false);
-        for pending in self.pending.get(place).into_iter().flatten() {
-            let entry = self.entry(*pending)?;
+        for pending in self.outbox.of(place) {
+            let entry = pending.entry(&self.table)?;
             if entry.replayed {
                 return Ok(None);
             }
@@ -743,58 +745,7 @@ impl Replica {
             let shard = self.shards.get(&pending.slot.shard);
             pending.phase == PendingPhase::Waiting && shard.is_some_and(|shard| shard.sender.is_waiting())
         };
-        self.pending.get(place).is_some_and(|pending| pending.iter().any(is_sent))
-    }
-
-    /// Restates unsent operations before the history that they belong to is deleted. `next` is the view in the next epoch.
-    /// Edits of texts become PUTs, because their positions would mean nothing there. A patch inside a removed object
-    /// becomes a PUT too, so that the whole object comes back. If others have changed the document, a delete has no effect,
-    /// because it must not remove changes that its writer has not seen.
-    fn restate_unsent(
-        &mut self,
-        collection: &Collection,
-        place: &DocumentId,
-        next: Option<&View>,
-    ) -> Result<(), Error> {
-        let Some(engine) = self.engines.get(&place.collection).cloned() else { return Ok(()) };
-        let is_restated = |entry: &OutboxEntry, next: Option<&View>| match entry.operation {
-            Operation::Operate { .. } => !engine.delta_is_everything(),
-            Operation::Delete => true,
-            _ => patches_removed(&entry.operation, next),
-        };
-        let pending = self.pending_of(place)?;
-        if !pending.iter().any(|(_, entry)| is_restated(entry, next)) {
-            return Ok(());
-        }
-        // If the old document is damaged, the operations are applied as they are.
-        let Ok((_, mut document)) = self.published(place, engine.as_ref()) else { return Ok(()) };
-        // The view after the last patch that became a PUT. Later patches to the same objects stay patches.
-        let mut brought_back = None;
-        for (pending, entry) in pending {
-            let is_restated =
-                is_restated(&entry, next) && (brought_back.is_none() || is_restated(&entry, brought_back.as_ref()));
-            let view = |document: &dyn MergeDocument| self.outcome(collection, &place.key, document).ok()?.viewed.view;
-            let seen = if is_restated { view(document.as_ref()) } else { None };
-            // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
-            // document what the writer saw.
-            let is_new = document.merge(&entry.change()?.delta).unwrap_or(false);
-            let operation = match entry.operation {
-                Operation::Delete if seen.as_ref() != next => Operation::Nothing,
-                Operation::Operate { .. } | Operation::Patch { .. } if is_new && is_restated => {
-                    let Some(document) = view(document.as_ref()) else { continue };
-                    if let Operation::Patch { .. } = entry.operation {
-                        brought_back = Some(document.clone());
-                    }
-                    Operation::Put { document, seen }
-                }
-                _ => continue,
-            };
-            if pending.phase == PendingPhase::Waiting {
-                let bytes = keys::outbox::ROWS.encode(&entry).len();
-                self.replace_waiting(pending.slot, bytes, &OutboxEntry { operation, ..entry });
-            }
-        }
-        Ok(())
+        self.outbox.of(place).iter().any(is_sent)
     }
 
     /// Stored documents between the two cursors of a copy that the copy does not contain: the core has deleted them.

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 use skerry_channel::change::Change;
+use skerry_model::ShardId;
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
-use skerry_model::{CollectionId, ShardId};
 use skerry_store::{Direction, KeyRange, Limit};
 
 use super::{Error, Replica};
 use crate::keys::outbox::OutboxEntry;
-use crate::keys::{self, OutboxSlot};
+use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits;
 use crate::table::Table;
 
@@ -41,17 +41,19 @@ impl Replica {
         self.kept_bytes_max = bytes.min(limits::KEPT_BYTES_MAX);
     }
 
-    /// Keeps the operation of an acknowledged change, so that it can be reapplied.
-    pub(super) fn keep(&mut self, collection: CollectionId, slot: OutboxSlot, entry: &OutboxEntry) {
+    /// Takes an acknowledged change out of the outbox, and keeps its operation so that it can be reapplied.
+    pub(super) fn keep(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {
+        self.outbox.remove(&mut self.table, place, slot);
         let now = self.running.at(self.clock.counted_ms());
         // The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges
         // with later changes instead of replacing them.
-        let names_base = self.engines.get(&collection).is_some_and(|engine| !engine.delta_is_everything());
+        let names_base = self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything());
         let row = keys::kept::ROWS.encode(&OutboxEntry {
             change: if names_base { entry.change.clone() } else { without_delta(entry) },
             covered: true,
             replayed: false,
             withdrawn: None,
+            lost_creation: None,
             ..entry.clone()
         });
         self.tally.kept_bytes += row.len() as u64;

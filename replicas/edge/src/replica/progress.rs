@@ -30,7 +30,7 @@ impl Replica {
     pub fn progress(&self, at: &Address) -> Result<Progress, RequestError> {
         let collection = self.known.collection(&at.collection)?.id;
         let place = DocumentId { collection, key: at.key.clone() };
-        let pending = self.pending.get(&place).map(Vec::as_slice).unwrap_or_default();
+        let pending = self.outbox.of(&place);
         let stored = pending.iter().filter(|pending| pending.phase == PendingPhase::Waiting).count();
         let mut stranded = 0;
         self.table.for_each(keys::stranded::ROWS.all(), |_, row| {

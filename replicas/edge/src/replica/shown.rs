@@ -23,7 +23,7 @@ pub(crate) struct Shown {
     identity: Vec<u8>,
     /// The published version: this one, or the one below a provisional view.
     published: Option<VersionId>,
-    state: VersionState,
+    pub(super) state: VersionState,
 }
 
 impl From<Head> for Shown {

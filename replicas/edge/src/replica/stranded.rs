@@ -1,19 +1,16 @@
 //! Stranded changes: people can list them, retry them, or discard them. Nothing else removes them.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use skerry_channel::message::{Collection, Refusal};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey, ShardId};
 use skerry_store::{Direction, KeyRange, Limit};
 
-use super::fork::{ReapplyOn, ReapplyResult};
-use super::{Error, Replica, RequestError, stored_value};
-use crate::keys::outbox::Operation;
+use super::{Error, PendingPhase, Replica, RequestError, stored_value};
+use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::keys::stranded::Stranded;
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits::STRANDED_PAGE_BYTES;
@@ -88,7 +85,7 @@ pub struct StrandedChange {
 pub enum Retried {
     /// The operation was applied to the present document, and is in the outbox as a new change.
     MadeAgain,
-    /// The operation would change nothing. It is no longer listed.
+    /// The operation would change nothing, or the core has the change after all. It is no longer listed.
     Moot,
 }
 
@@ -117,17 +114,17 @@ impl Replica {
         Ok(found.ok_or_else(|| unknown(id))?)
     }
 
-    /// The documents of a shard with changes that are stranded because a restored core lacks them.
-    pub(super) fn stranded_by_restore(&self, shard: ShardId) -> Result<BTreeSet<DocumentId>, Error> {
-        let mut places = BTreeSet::new();
-        self.table.for_each(keys::stranded::ROWS.within(&shard), |_, row| {
-            let Stranded { entry, refusal, .. } = keys::stranded::ROWS.decode(&row)?;
-            if refusal.kind == RESTORED {
-                places.insert(entry.place()?);
+    /// The changes of a shard that are stranded because the core was restored.
+    pub(super) fn stranded_by_restore(&self, shard: ShardId) -> Result<Vec<(OutboxSlot, Stranded)>, Error> {
+        let mut found = Vec::new();
+        self.table.for_each(keys::stranded::ROWS.within(&shard), |key, row| {
+            let stranded = keys::stranded::ROWS.decode(&row)?;
+            if stranded.refusal.kind == RESTORED {
+                found.push((keys::stranded::ROWS.decode_key(&key)?, stranded));
             }
             Ok::<_, Error>(())
         })?;
-        Ok(places)
+        Ok(found)
     }
 
     fn stranded_in(&self, range: &KeyRange, limit: usize) -> Result<Vec<StrandedChange>, Error> {
@@ -135,7 +132,7 @@ impl Replica {
             |(key, value)| {
                 let (slot, stranded) = (keys::stranded::ROWS.decode_key(&key)?, keys::stranded::ROWS.decode(&value)?);
                 let present = self.collection_of(&stranded)?.map(|known| known.name.clone());
-                let Stranded { entry, refusal, collection } = stranded;
+                let Stranded { entry, refusal, collection, .. } = stranded;
                 let change = entry.change()?;
                 Ok(StrandedChange {
                     id: slot.into(),
@@ -152,7 +149,7 @@ impl Replica {
 
     /// The collection of a stranded change, if it still exists. The id alone does not tell, because a restored core gives the
     /// ids of lost collections to new ones.
-    fn collection_of(&self, stranded: &Stranded) -> Result<Option<Arc<Collection>>, Error> {
+    pub(super) fn collection_of(&self, stranded: &Stranded) -> Result<Option<Arc<Collection>>, Error> {
         let is_same = |known: &&Arc<Collection>| match &stranded.collection {
             Some(name) => *name == known.name,
             None => stranded.refusal.kind != COLLECTION_GONE,
@@ -160,40 +157,61 @@ impl Replica {
         Ok(self.known.by_id(stranded.entry.place()?.collection).filter(is_same).cloned())
     }
 
-    /// Applies the operation of a stranded change to the document as readers see it now, and puts it into the outbox as
-    /// a new change. If that fails, the change stays stranded.
-    ///
-    /// # Errors
-    /// [`RequestError`].
-    pub fn retry_stranded(&mut self, id: StrandedId) -> Result<Retried, RequestError> {
-        let stranded = self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
-        let (collection, entry) = (self.collection_of(&stranded)?, stranded.entry);
-        let change = entry.change()?;
-        let Some(collection) = collection else {
-            let detail = format!("the collection of change {id} was deleted: export the change and write it elsewhere");
-            return Err(Problem::new(ProblemKind::CollectionNotFound, detail).into());
-        };
-        // The limits for other writes apply too.
-        let at = Address { collection: collection.name.clone(), key: change.key.clone() };
-        self.target(&at)?;
-        let place = DocumentId { collection: change.collection, key: change.key };
-        match self.reapply(id.shard, &place, (None, ReapplyOn::Present), &entry, self.now_ms())? {
-            ReapplyResult::Made(document, made) => {
-                self.outcome(&collection, &place.key, document.as_ref())?;
-                self.enqueue(id.shard, &place, &made);
-                self.unstrand(id);
-                self.rebuild(&place)?;
-                Ok(Retried::MadeAgain)
-            }
-            ReapplyResult::Moot => {
-                self.unstrand(id);
-                Ok(Retried::Moot)
-            }
-            ReapplyResult::Stranded(refusal) => {
-                let detail = format!("the change cannot be retried: {}", refusal.detail);
-                Err(Problem::new(ProblemKind::Refused, detail).into())
-            }
+    /// Takes a change out of the outbox, and keeps it until a person retries or discards it.
+    pub(super) fn strand(&mut self, slot: OutboxSlot, entry: OutboxEntry, mut reason: Refusal) -> Result<(), Error> {
+        let place = entry.place()?;
+        self.outbox.remove(&mut self.table, &place, slot);
+        if entry.create_only {
+            self.mark_lost_creation(&place, slot.position)?;
         }
+        // The core can only say that the change builds on one that it lacks.
+        if let Some(position) = entry.lost_creation.filter(|_| reason.kind == ProblemKind::Refused.name()) {
+            let Problem { kind, detail, .. } = follows_lost_creation(slot.shard, position);
+            reason = refusal(kind.name(), &detail);
+        }
+        tracing::warn!(
+            shard = slot.shard.get(),
+            position = slot.position,
+            kind = reason.kind,
+            detail = reason.detail,
+            "a change was refused and is stranded"
+        );
+        let known = self.known.by_id(place.collection).map(|collection| collection.name.clone());
+        let collection = known.or_else(|| self.identity.deleted.get(&place.collection).cloned());
+        let stranded = Stranded { entry, refusal: reason, collection, in_core: None };
+        self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
+        self.stranded += 1;
+        Ok(())
+    }
+
+    /// Sets [`OutboxEntry::lost_creation`] in the changes from `position` up to the next create-only write.
+    fn mark_lost_creation(&mut self, place: &DocumentId, position: u64) -> Result<(), Error> {
+        let later = self.outbox.of(place).iter().filter(|pending| pending.slot.position > position);
+        for pending in later.copied().collect::<Vec<_>>() {
+            let entry = pending.entry(&self.table)?;
+            if entry.create_only {
+                break;
+            }
+            self.outbox.put(&mut self.table, place, pending, &OutboxEntry { lost_creation: Some(position), ..entry });
+        }
+        Ok(())
+    }
+
+    /// Strands all unsent changes of some documents.
+    pub(super) fn strand_unsent(&mut self, of: impl Fn(&DocumentId) -> bool, reason: &Refusal) -> Result<(), Error> {
+        let unsent = self.outbox.all(PendingPhase::Waiting).filter(|(place, _)| of(place));
+        for pending in unsent.map(|(_, pending)| pending).collect::<Vec<_>>() {
+            self.strand(pending.slot, pending.entry(&self.table)?, reason.clone())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_in_core(&mut self, slot: OutboxSlot, in_core: Option<bool>) -> Result<(), Error> {
+        if let Some(stranded) = self.stranded_row(slot.into())? {
+            self.table
+                .put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&Stranded { in_core, ..stranded }));
+        }
+        Ok(())
     }
 
     /// Deletes a stranded change.
@@ -207,16 +225,26 @@ impl Replica {
         Ok(())
     }
 
-    fn stranded_row(&self, id: StrandedId) -> Result<Option<Stranded>, Error> {
+    pub(super) fn stranded_row(&self, id: StrandedId) -> Result<Option<Stranded>, Error> {
         stored_value(&self.table, &keys::stranded::ROWS, OutboxSlot::from(id))
     }
 
-    fn unstrand(&mut self, id: StrandedId) {
+    pub(super) fn unstrand(&mut self, id: StrandedId) {
         self.table.delete(keys::stranded::ROWS.key(OutboxSlot::from(id)));
         self.stranded = self.stranded.saturating_sub(1);
     }
 }
 
-fn unknown(id: StrandedId) -> Problem {
+pub(super) fn refusal(kind: &str, detail: &str) -> Refusal {
+    Refusal { kind: kind.to_owned(), detail: detail.to_owned() }
+}
+
+pub(super) fn follows_lost_creation(shard: ShardId, position: u64) -> Problem {
+    let detail =
+        format!("the change follows the create-only write {}, which was stranded", StrandedId { shard, position });
+    Problem::new(ProblemKind::PreconditionFailed, detail)
+}
+
+pub(super) fn unknown(id: StrandedId) -> Problem {
     Problem::new(ProblemKind::StrandedNotFound, format!("this edge has no stranded change {id}"))
 }

@@ -222,10 +222,10 @@ impl Replica {
             return Ok(true);
         }
         // Documents that the core has never published have no head.
-        for place in self.pending.keys().cloned().collect::<Vec<_>>() {
+        for place in self.outbox.documents().cloned().collect::<Vec<_>>() {
             self.delete_if_unwanted(&place)?;
         }
-        if !self.pending.keys().any(|place| self.is_unwanted(place)) {
+        if !self.outbox.documents().any(|place| self.is_unwanted(place)) {
             self.subscribed.leaving = false;
             self.put_subscribed();
         }
@@ -234,7 +234,7 @@ impl Replica {
 
     /// Deletes a document if it is outside the subscription and has no unsent changes.
     pub(super) fn delete_if_unwanted(&mut self, place: &DocumentId) -> Result<(), Error> {
-        let pending = self.pending.get(place).cloned().unwrap_or_default();
+        let pending = self.outbox.of(place).to_vec();
         if !self.is_unwanted(place) || pending.iter().any(|pending| pending.phase == PendingPhase::Waiting) {
             return Ok(());
         }

@@ -7,6 +7,7 @@ mod durability;
 mod forks;
 mod plugins;
 mod random;
+mod script;
 mod stranded;
 mod subscribe;
 mod sync;

@@ -78,14 +78,11 @@ impl Replica {
             (Some(old), Some(new)) => old.policy != new.policy || old.plugin != new.plugin,
             (None, _) | (_, None) => false,
         };
-        self.stale.extend(self.pending.keys().filter(|place| changed(place.collection)).cloned());
+        self.stale.extend(self.outbox.documents().filter(|place| changed(place.collection)).cloned());
         // The core has deleted accepted changes with their collection, and will refuse the waiting ones.
-        let orphans = self.pending.iter().filter(|(place, _)| known.by_id(place.collection).is_none());
-        let accepted: Vec<_> = orphans
-            .flat_map(|(place, list)| list.iter().map(|pending| (place.clone(), *pending)))
-            .filter(|(_, pending)| pending.phase == PendingPhase::Accepted)
-            .collect();
-        for (place, pending) in accepted {
+        let orphans =
+            self.outbox.all(PendingPhase::Accepted).filter(|(place, _)| known.by_id(place.collection).is_none());
+        for (place, pending) in orphans.map(|(place, pending)| (place.clone(), pending)).collect::<Vec<_>>() {
             self.release_change(&place, pending)?;
         }
         let wanted: BTreeSet<_> = known.collections().filter_map(|collection| collection.plugin).collect();

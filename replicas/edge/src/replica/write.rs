@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_bytes::ByteArray;
 use serde_json::{Map, Value};
-use skerry_channel::change::{self, Change, Original};
+use skerry_channel::change::{self, Change};
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
@@ -14,14 +14,16 @@ use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Settlement, Vers
 use skerry_model::ids::shard_of;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
-use skerry_model::request::{Address, Conflicts, DocumentChange, ETag, OpenConflict, WriteRequest, Written};
+use skerry_model::request::{
+    Address, Conflicts, DocumentChange, ETag, Match, OpenConflict, VersionState, WriteRequest, Written,
+};
 use skerry_model::{DocumentKey, Epoch, ShardId};
 
 use super::base::PastVersion;
 use super::document::object;
 use super::known::policy_text;
 use super::read::document_not_found;
-use super::restate::{named_view, whole_seen};
+use super::rebase::restate::{named_view, whole_seen};
 use super::shown::Shown;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
 use crate::keys::head::Head;
@@ -32,7 +34,7 @@ use crate::limits;
 /// The document that a write goes to.
 pub(super) struct WriteTarget {
     collection: Arc<Collection>,
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     place: DocumentId,
     shard: ShardId,
 }
@@ -76,12 +78,12 @@ impl Replica {
         let version = base.as_ref().map(|base| &base.version);
         let evaluated = self.evaluate(target.shard, scratch, &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
-        self.stage_write(&target, shown.as_ref(), evaluated)
+        self.stage_write(&target, shown.as_ref(), evaluated, request.conditions.if_none_match == Some(Match::Any))
     }
 
     /// Only the core can replace a long history. So a history that unsent changes have filled needs a sync.
     fn with_advice_to_sync(&self, place: &DocumentId, problem: Problem) -> Problem {
-        if problem.kind != ProblemKind::HistoryFull || !self.pending.contains_key(place) {
+        if problem.kind != ProblemKind::HistoryFull || self.outbox.of(place).is_empty() {
             return problem;
         }
         Problem { detail: format!("{}; the document has unsent changes: sync first", problem.detail), ..problem }
@@ -112,7 +114,7 @@ impl Replica {
             )));
         }
         self.known.check_right_to_write(at)?;
-        let (found, max) = (self.unsent_bytes(), limits::OUTBOX_BYTES_MAX);
+        let (found, max) = (self.outbox.waiting_bytes(), limits::OUTBOX_BYTES_MAX);
         if found >= max {
             let detail = format!("the outbox has {found} bytes of unsent changes, the limit is {max}: sync first");
             return Err(Problem::new(ProblemKind::Overloaded, detail));
@@ -155,6 +157,7 @@ impl Replica {
         target: &WriteTarget,
         shown: Option<&Shown>,
         evaluated: EvaluatedWrite,
+        create_only: bool,
     ) -> Result<Written, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
         let EvaluatedWrite { document, delta, operation, seen, time_ms } = evaluated;
@@ -164,8 +167,11 @@ impl Replica {
         };
         let head = self.head(&target.place)?;
         let present = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
-        let epoch = self.past_epoch(&target.place)?.unwrap_or(present);
-        let change = self.frame(target.shard, &target.place, epoch, time_ms, delta, None)?;
+        // A write to a committed view builds on no unsent change.
+        let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
+        let epoch = self.past_epoch(&target.place)?.filter(|_| !is_committed).unwrap_or(present);
+        let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
+        let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
         let outcome = self.outcome(&target.collection, &target.place.key, document.as_ref())?;
         let operation = match (operation, &outcome.viewed.view) {
             // The change will be reapplied, and positions in texts may have changed by then.
@@ -175,16 +181,11 @@ impl Replica {
             (operation, _) => operation,
         };
         let recreates = self.recreates(&target.place, head.as_ref(), shown)?;
-        let incarnation = self.identity.incarnation;
         let entry = OutboxEntry {
-            incarnation,
-            change,
-            operation,
             seen,
-            covered: false,
-            replayed: false,
             recreates,
-            withdrawn: None,
+            create_only,
+            ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
         self.enqueue(target.shard, &target.place, &entry);
         let base = head.map(|head| head.version);
@@ -202,9 +203,9 @@ impl Replica {
     /// The epoch of the last unsent change to a document. A later change builds on it, and belongs to the same epoch, even if
     /// the document has come in the next one. Then the core refuses both, and both are reapplied.
     fn past_epoch(&self, place: &DocumentId) -> Result<Option<Epoch>, Error> {
-        let last = self.pending.get(place).and_then(|pending| pending.last());
+        let last = self.outbox.of(place).last();
         let last = last.filter(|pending| pending.phase == PendingPhase::Waiting);
-        let entry = last.map(|pending| self.entry(*pending)).transpose()?.filter(|entry| !entry.covered);
+        let entry = last.map(|pending| pending.entry(&self.table)).transpose()?.filter(|entry| !entry.covered);
         Ok(entry.map(|entry| entry.change()).transpose()?.map(|change| change.epoch))
     }
 
@@ -214,31 +215,12 @@ impl Replica {
         if head.view.is_none() || shown.is_none_or(|shown| shown.view.is_none()) {
             return Ok(true);
         }
-        let before = self.pending.get(place).and_then(|pending| pending.last());
-        Ok(before.map(|before| self.entry(*before)).transpose()?.is_some_and(|before| before.recreates))
+        let before = self.outbox.of(place).last();
+        Ok(before.map(|before| before.entry(&self.table)).transpose()?.is_some_and(|before| before.recreates))
     }
 
     pub(super) fn next_sequence(&self, shard: ShardId) -> u64 {
         self.shards.get(&shard).map_or(1, |shard| shard.next_sequence)
-    }
-
-    /// Encodes a change with the shard's next sequence number.
-    pub(super) fn frame(
-        &self,
-        shard: ShardId,
-        place: &DocumentId,
-        epoch: Epoch,
-        time_ms: i64,
-        delta: Delta,
-        original: Option<Original>,
-    ) -> Answer<bytes::Bytes> {
-        let sequence = self.next_sequence(shard);
-        let DocumentId { collection, key } = place.clone();
-        let change = Change { sequence, collection, key, epoch, time_ms, delta, original };
-        change.encode().map_err(|error| match error {
-            change::Error::TooLarge { .. } => Problem::new(ProblemKind::TooLarge, error.to_string()),
-            change::Error::Decode(_) => Problem::new(ProblemKind::Internal, error.to_string()),
-        })
     }
 
     /// Adds a change at the end of the outbox.
@@ -289,6 +271,14 @@ impl Replica {
             notes: open.notes,
         })
     }
+}
+
+pub(super) fn frame(change: &Change, create_only: bool) -> Answer<bytes::Bytes> {
+    let frame = if create_only { change.encode_create_only() } else { change.encode() };
+    frame.map_err(|error| match error {
+        change::Error::TooLarge { .. } => Problem::new(ProblemKind::TooLarge, error.to_string()),
+        change::Error::Decode(_) => Problem::new(ProblemKind::Internal, error.to_string()),
+    })
 }
 
 pub(super) fn json(value: &impl serde::Serialize) -> bytes::Bytes {

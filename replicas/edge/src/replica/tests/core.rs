@@ -5,29 +5,30 @@ use std::sync::Arc;
 
 use skerry_channel::change::Change;
 use skerry_channel::message::{
-    Batch, Catalog, ChainProgress, Collection, Document, Hello, MergeState, Pull, Pulled, Push, Pushed, Refusal,
-    Restored, Verdict, Welcome,
+    Batch, Catalog, ChainProgress, Collection, Document, Hello, LinkedRestore, MergeState, Pull, Pulled, Push, Pushed,
+    Refusal, Restored, SequenceRuns, Verdict, Welcome,
 };
 use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::push::reapplied::{self, Reapplied};
 use skerry_channel::push::receiver::{Judgement, Watermark, judge};
 use skerry_channel::push::sender::Confirmed;
 use skerry_channel::rights::Rights;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::{self, StateEngine};
-use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, Write, WriteContext};
+use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, Version, Write, WriteContext};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{Chooser, Policy, Resolver};
 use skerry_model::problem::ProblemKind;
+use skerry_model::request::Address;
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, Incarnation, Nonce, Ordinal, Origin, PluginDigest,
     Scn, ShardId, Timeline, VersionId, Writer,
 };
 
-const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
-
 type Place = (CollectionId, DocumentKey);
 
 pub(crate) struct Core {
+    cluster: ClusterId,
     pub(crate) timeline: Timeline,
     /// Whether edges send changes again that this core has lost.
     replay: bool,
@@ -47,11 +48,13 @@ pub(crate) struct Core {
     /// The feed does not reach back further than this.
     floor: VersionId,
     watermarks: BTreeMap<(Origin, ShardId), Watermark>,
+    reapplied: BTreeMap<(Origin, ShardId), Vec<Reapplied>>,
     documents: BTreeMap<Place, CoreDocument>,
 }
 
 struct CoreDocument {
     document: Box<dyn MergeDocument>,
+    epoch: Epoch,
     version: VersionId,
     log: Vec<(VersionId, Delta)>,
 }
@@ -59,6 +62,7 @@ struct CoreDocument {
 impl Core {
     pub(crate) fn new(shards: u16) -> Self {
         let mut core = Self {
+            cluster: ClusterId::from_bytes([1; 16]),
             timeline: Timeline::from_bytes([2; 16]),
             replay: false,
             now_ms: 1_000_000,
@@ -72,6 +76,7 @@ impl Core {
             last: 0,
             floor: VersionId::ZERO,
             watermarks: BTreeMap::new(),
+            reapplied: BTreeMap::new(),
             documents: BTreeMap::new(),
         };
         core.set_collection(1, "items", Policy::Lww, None);
@@ -110,6 +115,7 @@ impl Core {
     pub(crate) fn restored(&self, timeline: u8, replay: bool) -> Self {
         let held = |held: &CoreDocument| CoreDocument {
             document: held.document.scratch(),
+            epoch: held.epoch,
             version: held.version,
             log: held.log.clone(),
         };
@@ -119,9 +125,33 @@ impl Core {
             catalog: self.catalog.clone(),
             resolver: self.resolver.clone(),
             watermarks: self.watermarks.clone(),
+            reapplied: self.reapplied.clone(),
             documents: self.documents.iter().map(|(place, document)| (place.clone(), held(document))).collect(),
             ..*self
         }
+    }
+
+    /// A linked cluster that has got all documents of this one.
+    pub(crate) fn linked(&self) -> Self {
+        let mut linked = Self { cluster: ClusterId::from_bytes([9; 16]), ..self.restored(99, false) };
+        linked.watermarks.clear();
+        linked.reapplied.clear();
+        linked.catalog.collections.iter_mut().for_each(|shared| shared.birth = Some(Nonce::from_bytes([1; 16])));
+        linked
+    }
+
+    pub(crate) fn includes(&self, at: &Address, version: &Version) -> bool {
+        self.scratch(&(CollectionId::new(1), at.key.clone())).includes(version)
+    }
+
+    /// Replaces the history of a JSON document by one change.
+    pub(crate) fn begin_epoch(&mut self, key: &str) {
+        let (place, content) = ((CollectionId::new(1), key.parse().unwrap()), self.view(key).unwrap());
+        let ended = self.documents.remove(&place).unwrap().epoch;
+        // With the same time and content, the change would be the first one of the old history.
+        self.now_ms += 1_000;
+        self.write(key, &super::put(content));
+        self.documents.get_mut(&place).unwrap().epoch = ended.next();
     }
 
     pub(crate) fn welcome(&self, hello: &Hello) -> Welcome {
@@ -134,15 +164,16 @@ impl Core {
             })
         };
         let restored = hello.timeline.filter(|known| *known != self.timeline);
+        let is_move = hello.cluster.is_some_and(|known| known != self.cluster);
         Welcome {
             protocol: hello.protocol,
             may: Rights::all(),
             restored: restored.map(|_| Restored {
-                linked: None,
+                linked: is_move.then_some(LinkedRestore { replay: true, is_move, is_name_removed: false }),
                 replay: self.replay,
                 confirmed: (0..self.shards).map(confirmed).collect(),
             }),
-            cluster: CLUSTER,
+            cluster: self.cluster,
             timeline: self.timeline,
             shards: self.shards,
             now_ms: self.now_ms,
@@ -188,9 +219,9 @@ impl Core {
         self.last += 1;
         let scn = Scn::from_bits((self.now_ms << 16) + self.last);
         let version = VersionId { scn, ordinal: Ordinal { index: self.last, position: 0 } };
-        let mut log = self.documents.remove(&place).map(|held| held.log).unwrap_or_default();
+        let (epoch, mut log) = self.documents.remove(&place).map(|held| (held.epoch, held.log)).unwrap_or_default();
         log.push((version, delta));
-        self.documents.insert(place, CoreDocument { document, version, log });
+        self.documents.insert(place, CoreDocument { document, epoch, version, log });
     }
 
     pub(crate) fn push(&mut self, push: &Push) -> Pushed {
@@ -199,8 +230,31 @@ impl Core {
         }
         let who = (push.replica.clone(), push.shard);
         match judge(self.watermarks.get(&who), push) {
-            Judgement::Answer(answer) => answer,
+            Judgement::Answer(mut answer) => {
+                if let Pushed::Fork { runs, .. } | Pushed::Elsewhere { runs, .. } = &mut answer {
+                    *runs = self.runs(&push.replica, push.shard);
+                }
+                answer
+            }
             Judgement::Take(mark) => {
+                let changes: Vec<_> = push.changes.iter().map(|change| Change::decode(change).unwrap()).collect();
+                match changes.iter().position(|change| self.has_ended(change)) {
+                    Some(0) => return Pushed::EpochEnded { published: self.newest(push.shard) },
+                    Some(ended) => return self.push(&Push { changes: push.changes[..ended].to_vec(), ..push.clone() }),
+                    None => {}
+                }
+                let spans = reapplied::spans(changes.iter().filter_map(|change| change.original.as_ref()));
+                let firsts = spans.iter().map(|span| (&span.replica, span.incarnation, span.first));
+                for (replica, incarnation, first) in firsts.chain([(&push.replica, push.incarnation, push.first)]) {
+                    let runs = self.runs(replica, push.shard);
+                    if runs.has(&incarnation, first) {
+                        return Pushed::Fork { incarnation: push.incarnation, runs };
+                    }
+                }
+                for span in spans {
+                    let known = self.reapplied.entry((span.replica.clone(), push.shard)).or_default();
+                    *known = reapplied::after(known.clone(), &span);
+                }
                 self.judged += 1;
                 let verdicts: Vec<_> = push.changes.iter().map(|change| self.verdict(push, change)).collect();
                 let watermark = Watermark::after(self.watermarks.get(&who), push, mark, verdicts.clone());
@@ -208,6 +262,16 @@ impl Core {
                 Pushed::Judged { mark, verdicts, published: self.newest(push.shard) }
             }
         }
+    }
+
+    fn runs(&self, replica: &Origin, shard: ShardId) -> SequenceRuns {
+        let who = (replica.clone(), shard);
+        let reapplied = self.reapplied.get(&who).cloned().unwrap_or_default();
+        SequenceRuns { reapplied, ..self.watermarks.get(&who).map(Watermark::runs).unwrap_or_default() }
+    }
+
+    fn has_ended(&self, change: &Change) -> bool {
+        self.documents.get(&(change.collection, change.key.clone())).is_some_and(|held| held.epoch != change.epoch)
     }
 
     fn last_version(&self) -> VersionId {
@@ -223,9 +287,9 @@ impl Core {
         self.documents.iter().filter(|(place, _)| is_of(place)).map(|(_, held)| held.version).max()
     }
 
-    fn verdict(&mut self, push: &Push, change: &[u8]) -> Verdict {
+    fn verdict(&mut self, push: &Push, frame: &[u8]) -> Verdict {
         let refused = |kind: &str, detail: String| Verdict::Refused(Refusal { kind: kind.to_owned(), detail });
-        let change = Change::decode(change).unwrap();
+        let change = Change::decode(frame).unwrap();
         let place = (change.collection, change.key.clone());
         if !self.catalog.collections.iter().any(|collection| collection.id == change.collection) {
             return refused("collection-gone", "The collection is gone.".to_owned());
@@ -233,8 +297,11 @@ impl Core {
         if self.refuses.is_some_and(|prefix| change.key.as_str().starts_with(prefix)) {
             return refused("refused", "Not this one.".to_owned());
         }
-        let author = Author::new(Writer::edge(&push.replica, CLUSTER), &push.incarnation);
+        let author = Author::new(Writer::edge(&push.replica, self.cluster), &push.incarnation);
         let mut document = self.scratch(&place);
+        if Change::is_create_only(frame) && document.view(Chooser::Lww).unwrap().view.is_some() {
+            return Verdict::Refused(Refusal::already_exists());
+        }
         let before = document.version();
         let now_ms = i64::try_from(self.now_ms).unwrap();
         match document.merge_from(&change.delta, &author, now_ms) {
@@ -330,7 +397,7 @@ impl Core {
         Document {
             collection: place.0,
             key: place.1.clone(),
-            epoch: Epoch::default(),
+            epoch: held.epoch,
             version: held.version,
             view: viewed.view,
             plugin: collection.plugin,

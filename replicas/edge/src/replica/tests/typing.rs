@@ -83,5 +83,5 @@ fn an_accepted_delete_without_effect_does_not_stay_pending() {
     edge.pull(&mut core);
     edge.check("log", json!({ "of the core": 2, "of the edge": 1 }), VersionState::Committed);
     let place = edge.place("log");
-    assert!(!edge.replica().pending.contains_key(&place));
+    assert!(edge.replica().outbox.of(&place).is_empty());
 }

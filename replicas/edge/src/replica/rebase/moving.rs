@@ -19,26 +19,26 @@ use skerry_model::ids::shard_of;
 use skerry_model::{CollectionId, CollectionName, Incarnation, Nonce, Secret, ShardId};
 use skerry_store::KeyRange;
 
-use super::known::ClusterView;
-use super::timeline::EVERYTHING;
-use super::{Error, Replica};
 use crate::keys::cursor::CursorRole;
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::stranded::Stranded;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
+use crate::replica::known::ClusterView;
+use crate::replica::outbox::EVERYTHING;
+use crate::replica::{Error, PendingChange, PendingPhase, Replica};
 
 /// Set in the ids of collections that the new cluster lacks. No cluster counts that far.
 const LEFT_BEHIND: u32 = 1 << 31;
 
 /// Where the documents of the old cluster belong in the new one.
-struct Renumbering {
+struct IdTranslation {
     /// The new id and the name of each collection that both clusters have, by its old id.
     shared: BTreeMap<CollectionId, (CollectionId, CollectionName)>,
     shards: u16,
 }
 
-impl Renumbering {
+impl IdTranslation {
     fn new(old: &ClusterView, new: &Catalog, shards: u16) -> Self {
         let pair = |new: &Collection| {
             let old = old.collection(&new.name).ok()?;
@@ -61,29 +61,28 @@ impl Renumbering {
 
 impl Replica {
     /// Stores all rows as they are called in the cluster `found`, which has this catalog.
-    pub(super) fn renumber(&mut self, found: KnownCluster, catalog: &Catalog) -> Result<(), Error> {
-        let ids = Renumbering::new(&self.known, catalog, found.shards);
+    pub(super) fn translate_ids(&mut self, found: KnownCluster, catalog: &Catalog) -> Result<(), Error> {
+        let ids = IdTranslation::new(&self.known, catalog, found.shards);
         self.forget_ended_epochs()?;
-        self.renumber_changes(&ids)?;
-        self.renumber_documents(&keys::head::ROWS.all(), &ids)?;
-        self.renumber_documents(&keys::provisional::ROWS.all(), &ids)?;
-        self.renumber_documents(&keys::withheld::ROWS.all(), &ids)?;
-        self.renumber_documents(&keys::history::ROWS.all(), &ids)?;
-        self.renumber_documents(&keys::deltas::ROWS.all(), &ids)?;
+        self.translate_changes(&ids)?;
+        self.translate_documents(&keys::head::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::provisional::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::withheld::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::history::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::deltas::ROWS.all(), &ids)?;
         for role in [CursorRole::Main, CursorRole::Joining] {
             self.take_rows(&role.rows())?;
         }
         self.delete_core_marks()?;
 
-        let renumbered = |old: &Arc<Collection>| Collection { id: ids.collection(old.id), ..(**old).clone() };
+        let translated = |old: &Arc<Collection>| Collection { id: ids.collection(old.id), ..(**old).clone() };
         let old =
-            Catalog { version: self.known.catalog, collections: self.known.collections().map(renumbered).collect() };
+            Catalog { version: self.known.catalog, collections: self.known.collections().map(translated).collect() };
         self.known = Arc::new((*self.known).clone().with_catalog(&old));
         let deleted = std::mem::take(&mut self.identity.deleted).into_iter();
         self.identity.deleted = deleted.map(|(id, name)| (ids.collection(id), name)).collect();
         self.identity.move_to(found);
         self.changed = std::mem::take(&mut self.changed).into_iter().map(|place| ids.document(place)).collect();
-        self.pending.clear();
         self.unsettled.clear();
         self.needs_whole_states.clear();
         self.live.clear();
@@ -104,39 +103,39 @@ impl Replica {
         Ok(())
     }
 
-    fn renumber_changes(&mut self, ids: &Renumbering) -> Result<(), Error> {
-        for rows in [keys::outbox::ROWS, keys::accepted::ROWS] {
-            for (slot, entry) in self.take_rows(&rows)? {
-                let (slot, entry) = self.renumbered(slot, entry, ids)?;
-                self.table.put(rows.key(slot), rows.encode(&entry));
-            }
+    fn translate_changes(&mut self, ids: &IdTranslation) -> Result<(), Error> {
+        let phases = [PendingPhase::Accepted, PendingPhase::Waiting].into_iter();
+        for pending in phases.flat_map(|phase| self.outbox.all(phase)).map(|(_, it)| it).collect::<Vec<_>>() {
+            let entry = pending.entry(&self.table)?;
+            self.outbox.remove(&mut self.table, &entry.place()?, pending.slot);
+            let (slot, entry) = self.translated(pending.slot, entry, ids)?;
+            self.outbox.put(&mut self.table, &entry.place()?, PendingChange { slot, ..pending }, &entry);
         }
         self.tally.kept_bytes = 0;
         for ((ran_ms, slot), entry) in self.take_rows(&keys::kept::ROWS)? {
-            let (slot, entry) = self.renumbered(slot, entry, ids)?;
+            let (slot, entry) = self.translated(slot, entry, ids)?;
             let row = keys::kept::ROWS.encode(&entry);
             self.tally.kept_bytes += row.len() as u64;
             self.table.put(keys::kept::ROWS.key((ran_ms, slot)), row);
         }
         for (slot, stranded) in self.take_rows(&keys::stranded::ROWS)? {
-            let (slot, entry) = self.renumbered(slot, stranded.entry, ids)?;
+            let (slot, entry) = self.translated(slot, stranded.entry, ids)?;
             self.table
                 .put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&Stranded { entry, ..stranded }));
         }
         Ok(())
     }
 
-    fn renumbered(
+    fn translated(
         &self,
         slot: OutboxSlot,
         entry: OutboxEntry,
-        ids: &Renumbering,
+        ids: &IdTranslation,
     ) -> Result<(OutboxSlot, OutboxEntry), Error> {
         let change = entry.change()?;
         let name = ids.shared.get(&change.collection).map(|(_, name)| name);
         let shard = name.map_or(ShardId::new(0), |name| shard_of(name, &change.key, ids.shards));
-        let Original { replica, incarnation, sequence } =
-            change.original.clone().unwrap_or_else(|| self.original(&entry, &change));
+        let Original { replica, incarnation, sequence } = self.local(slot, &entry)?.original();
         // Each old shard has counted from 1. Its changes must not look like repeats of those of another shard.
         let nonce = nonce_in(incarnation.nonce, slot.shard);
         let original = Some(Original { replica, incarnation: Incarnation { nonce, ..incarnation }, sequence });
@@ -145,8 +144,8 @@ impl Replica {
         Ok((OutboxSlot { shard, ..slot }, change))
     }
 
-    /// Renumbers the rows of one kind, whose keys begin with the id of a collection.
-    fn renumber_documents(&mut self, all: &KeyRange, ids: &Renumbering) -> Result<(), Error> {
+    /// Translates the rows of one kind, whose keys begin with the id of a collection.
+    fn translate_documents(&mut self, all: &KeyRange, ids: &IdTranslation) -> Result<(), Error> {
         let mut moved: Vec<(Bytes, Bytes, Bytes)> = Vec::new();
         self.table.for_each(all.clone(), |old, row| {
             let new = keys::in_other_collection(&old, |id| ids.collection(id))?;

@@ -11,11 +11,11 @@ use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteCont
 use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use super::decider::Decider;
-use super::document::{EvaluatedView, object};
-use super::write::{candidates, json};
-use super::{Answer, Replica};
 use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::replica::decider::Decider;
+use crate::replica::document::{EvaluatedView, object};
+use crate::replica::write::{candidates, json};
+use crate::replica::{Answer, Replica};
 
 /// What happens where both the operation and others have written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -209,7 +209,7 @@ fn conflict_changed() -> Problem {
 }
 
 /// See [`OutboxEntry::seen`].
-pub(super) fn whole_seen(operation: &Operation, seen: Option<&View>, basis: Basis<'_>) -> Option<View> {
+pub(in crate::replica) fn whole_seen(operation: &Operation, seen: Option<&View>, basis: Basis<'_>) -> Option<View> {
     let lacks_it = matches!(operation, Operation::Patch { .. } | Operation::Delete | Operation::Settle { .. });
     seen.filter(|_| lacks_it && basis.may_merge_documents()).cloned()
 }
@@ -237,7 +237,10 @@ fn whole_write(entry: &OutboxEntry, present: Option<&View>) -> Result<Option<(Wr
 }
 
 /// The fields of a document that a merge patch names. `None` if there is no document.
-pub(super) fn named_view(patch: &Value, fields: Option<&Map<String, Value>>) -> Result<Option<View>, document::Error> {
+pub(in crate::replica) fn named_view(
+    patch: &Value,
+    fields: Option<&Map<String, Value>>,
+) -> Result<Option<View>, document::Error> {
     patch.as_object().zip(fields).map(|(patch, fields)| View::of(&named_fields(patch, fields))).transpose()
 }
 

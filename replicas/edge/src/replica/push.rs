@@ -1,0 +1,197 @@
+//! Push: sends the outbox of each shard, and removes changes from it when the core's verdicts arrive.
+
+use std::collections::BTreeSet;
+
+use skerry_channel::limits as channel_limits;
+use skerry_channel::message::{Hello, Push, Pushed, SequenceRuns, Verdict, newest_protocol};
+use skerry_channel::push::sender::{Acknowledged, Confirmed, Effect, Message, Sender};
+use skerry_model::{Incarnation, ShardId, Timeline, VersionId};
+use skerry_store::Limit;
+
+use super::outbox::EVERYTHING;
+use super::rebase::classify::{Evidence, Fate, classify};
+use super::{Error, Replica, Shard};
+use crate::keys;
+use crate::keys::cursor::{CursorRole, FeedPosition};
+
+/// The result of an answer to a push.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PushOutcome {
+    /// None: this edge no longer waited for the answer.
+    Nothing,
+    /// The core has judged changes.
+    Judged {
+        /// How many it has accepted, now or before.
+        accepted: usize,
+        /// How many it has refused. They are stranded.
+        refused: usize,
+    },
+    /// Another copy of this folder has written to the core, or a document has begun a new epoch. Unsent changes that the
+    /// core does not have are reapplied, either at once or when newer content has arrived.
+    Reapplied {
+        /// How many changes were reapplied.
+        again: usize,
+        /// How many could not be reapplied. They are stranded.
+        stranded: usize,
+    },
+    /// The core is on another timeline. The outbox is unchanged.
+    OtherTimeline(Timeline),
+    /// The core lacks changes that it had confirmed, but is on the same timeline. The outbox is unchanged.
+    WentBack,
+}
+
+impl Replica {
+    /// The hello, the first message of a connection.
+    #[must_use]
+    pub fn hello(&self) -> Hello {
+        let (replica, incarnation) = (self.identity.replica.clone(), self.identity.incarnation);
+        let (cluster, timeline) = self.identity.home.map(|home| (home.cluster, home.timeline)).unzip();
+        Hello { protocol: newest_protocol(), replica, incarnation, timeline, secret: self.identity.secret, cluster }
+    }
+
+    /// Shards that have changes to send and no batch in flight.
+    #[must_use]
+    pub fn ready_shards(&self) -> Vec<ShardId> {
+        let may_send = |shard: &Shard| !shard.sender.is_waiting() && shard.may_send();
+        let ready = self.shards.iter().filter(|(id, shard)| self.outbox.waiting_count(**id) > 0 && may_send(shard));
+        ready.map(|(id, _)| *id).collect()
+    }
+
+    /// The next batch of a shard, of about `bytes`. Send it only after [`Replica::commit`] has returned. `None` if
+    /// there is nothing to send or a batch is in flight.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn next_push(&mut self, id: ShardId, bytes: usize) -> Result<Option<Push>, Error> {
+        let Some(home) = self.identity.home else { return Ok(None) };
+        if self.shards.get(&id).is_none_or(|shard| !shard.may_send()) {
+            return Ok(None);
+        }
+        let limit = Limit { rows: channel_limits::PUSH_CHANGES_MAX, bytes };
+        let outbox = self.outbox.unsent(&self.table, id, limit)?;
+        let effect = self.step(id, Message::Ready { outbox: &outbox, timeline: home.timeline });
+        match effect {
+            Some(Effect::Send(push)) => Ok(Some(Push { secret: self.identity.secret, ..push })),
+            _ => Ok(None),
+        }
+    }
+
+    /// Handles the core's answer to a shard's batch.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn pushed(&mut self, id: ShardId, answer: Pushed) -> Result<PushOutcome, Error> {
+        let (known, runs) = known_of(&answer);
+        let sent = self.shards.get(&id).and_then(|shard| shard.sender.sent());
+        // Only the comparison of chains needs the outbox, and then all of it.
+        let outbox = match answer {
+            Pushed::Elsewhere { .. } => self.outbox.unsent(&self.table, id, EVERYTHING)?,
+            _ => Vec::new(),
+        };
+        match self.step(id, Message::Answered { answer, outbox: &outbox }) {
+            Some(Effect::Settle { verdicts, confirmed }) => self.take_verdicts(id, verdicts, confirmed, runs.published),
+            Some(Effect::Fork) => self.fork(id, sent, known, &runs),
+            Some(Effect::EpochEnded) => self.follow_epoch(id, runs.published),
+            Some(Effect::OtherTimeline(timeline)) => Ok(PushOutcome::OtherTimeline(timeline)),
+            Some(Effect::WentBack) => Ok(PushOutcome::WentBack),
+            Some(Effect::Send(_)) | None => Ok(PushOutcome::Nothing),
+        }
+    }
+
+    /// Notes that a shard's batch gets no answer. It is sent again.
+    pub fn push_lost(&mut self, id: ShardId) {
+        let effect = self.step(id, Message::Lost);
+        debug_assert!(effect.is_none(), "a lost batch asks for nothing");
+    }
+
+    /// Notes that the connection to the core is lost, and with it all answers that had not arrived.
+    pub fn connection_lost(&mut self) {
+        let ids: Vec<_> = self.shards.keys().copied().collect();
+        ids.into_iter().for_each(|id| self.push_lost(id));
+    }
+
+    fn step(&mut self, id: ShardId, message: Message<'_>) -> Option<Effect> {
+        let replica = self.identity.replica.clone();
+        let shard = self.shards.get_mut(&id)?;
+        let sender = std::mem::replace(&mut shard.sender, Sender::new(replica, id, Acknowledged::default()));
+        let (sender, effect) = sender.step(message);
+        shard.sender = sender;
+        effect
+    }
+
+    /// Applies verdicts to the first changes in a shard's outbox.
+    fn take_verdicts(
+        &mut self,
+        id: ShardId,
+        verdicts: Vec<Verdict>,
+        confirmed: Confirmed,
+        published: Option<VersionId>,
+    ) -> Result<PushOutcome, Error> {
+        let entries = self.outbox.waiting(&self.table, id, Limit::rows(verdicts.len()))?;
+        let (mut accepted, mut refused) = (0, 0);
+        let (mut classified, mut purged, mut unwanted) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for ((slot, entry), verdict) in entries.into_iter().zip(verdicts) {
+            let local = self.local(slot, &entry)?;
+            let (fate, place) = (classify(&local, Evidence::Verdict(&verdict)), local.place());
+            match fate {
+                Fate::Refused(_) => refused += 1,
+                Fate::NumberUsed => purged.extend([place.clone()]),
+                _ => accepted += 1,
+            }
+            if self.is_unwanted(&place) {
+                unwanted.insert(place);
+            }
+            classified.push((slot, entry, fate));
+        }
+        let outdated = self.settle(classified)?;
+        self.confirm(id, confirmed);
+        self.set_accepted_position(id, published);
+        if !purged.is_empty() {
+            refused += self.follow_purge(id, &purged, published)?;
+        }
+        for place in outdated {
+            self.rebuild(&place)?;
+        }
+        for place in unwanted {
+            self.delete_if_unwanted(&place)?;
+        }
+        Ok(PushOutcome::Judged { accepted, refused })
+    }
+
+    /// Notes that the feed has every accepted change of this shard up to the version `published`.
+    pub(super) fn set_accepted_position(&mut self, id: ShardId, published: Option<VersionId>) {
+        let standing = self.shards.get(&id).map(|shard| shard.standing.clone());
+        if let Some(standing) = standing.filter(|standing| standing.accepted < published) {
+            self.set_position(CursorRole::Main, id, FeedPosition { accepted: published, ..standing });
+        }
+    }
+
+    /// Stores the marks that the core has confirmed for a shard.
+    pub(super) fn store_core_marks(&mut self, id: ShardId) {
+        if let Some(shard) = self.shards.get(&id) {
+            self.table.put(keys::heard::ROWS.key(id), keys::heard::ROWS.encode(&shard.sender.heard()));
+        }
+    }
+
+    fn confirm(&mut self, id: ShardId, confirmed: Confirmed) {
+        self.store_core_marks(id);
+        let incarnation = self.identity.incarnation;
+        if let Some(shard) = self.shards.get_mut(&id)
+            && confirmed.incarnation == incarnation
+        {
+            shard.next_sequence = shard.next_sequence.max(confirmed.mark.sequence + 1);
+        }
+    }
+}
+
+/// What an answer says about the core's knowledge of this replica.
+fn known_of(answer: &Pushed) -> (Option<Incarnation>, SequenceRuns) {
+    match answer {
+        Pushed::Fork { incarnation, runs } => (Some(*incarnation), runs.clone()),
+        Pushed::Elsewhere { incarnation, runs, .. } => (*incarnation, runs.clone()),
+        Pushed::Judged { published, .. } | Pushed::EpochEnded { published } => {
+            (None, SequenceRuns { published: *published, ..SequenceRuns::default() })
+        }
+        Pushed::OtherTimeline { .. } => (None, SequenceRuns::default()),
+    }
+}

@@ -1,0 +1,226 @@
+//! Reapplies one change: chooses a [`Strategy`] and carries it out on a copy of the document. Stores nothing.
+
+use std::collections::BTreeMap;
+
+use skerry_channel::change::Change;
+use skerry_channel::message::{Collection, Refusal};
+use skerry_model::Epoch;
+use skerry_model::document::View;
+use skerry_model::engine::state::Renumbering;
+use skerry_model::engine::{Delta, MergeDocument, Repeated, Version, WriteContext};
+use skerry_model::problem::{Problem, ProblemKind};
+
+use super::classify::LocalChange;
+use super::restate::{Overlap, Restated, apply_operation, may_have_seen};
+use crate::keys::DocumentId;
+use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::replica::document::EvaluatedView;
+use crate::replica::stranded::{COLLECTION_GONE, follows_lost_creation, refusal};
+use crate::replica::write::frame;
+use crate::replica::{Answer, Error, Replica};
+
+/// How a change is written again. If one of the first two turns out to be impossible, the third is used.
+enum Strategy {
+    /// Applies the operation to the version that its writer saw, so that it merges with what others have written since.
+    AtBase(Version, EvaluatedView),
+    /// Gives an operation of the state engine a new number, and keeps its effect.
+    Renumber,
+    /// Merges the operation with the present content, in a three-way merge (`restate.rs`).
+    ByContent,
+}
+
+/// The version that a reapplied operation starts from.
+pub(super) enum ReapplyOn<'a> {
+    /// The present version. A person retries the operation, so it counts as a new write.
+    Present,
+    /// The version that the writer had seen. It may contain changes that were reapplied too.
+    Seen(&'a mut EarlierChanges),
+}
+
+/// What became of the unsent changes to one document that were reapplied so far.
+#[derive(Default)]
+pub(super) struct EarlierChanges {
+    /// The document with these changes. `None` until one of them has an effect.
+    pub(super) document: Option<Box<dyn MergeDocument>>,
+    /// In the json engine: see [`MergeDocument::built_on`].
+    versions: BTreeMap<Version, Version>,
+    /// In the state engine: see [`MergeDocument::repeat`].
+    pub(super) numbers: Renumbering,
+    /// Set once a change belongs to an earlier document with this key. All later changes are then stranded too.
+    replaced: Option<Problem>,
+    /// See [`OutboxEntry::lost_creation`].
+    pub(super) lost_creation: Option<u64>,
+}
+
+impl EarlierChanges {
+    pub(super) fn add(&mut self, document: Box<dyn MergeDocument>, old: &Delta, new: &Delta) {
+        self.versions.extend(document.left_by(old).zip(document.left_by(new)));
+        self.document = Some(document);
+    }
+}
+
+/// The result of reapplying an operation.
+pub(super) enum ReapplyResult {
+    Made(Box<dyn MergeDocument>, Box<OutboxEntry>),
+    /// The operation would change nothing.
+    Moot,
+    Stranded(Refusal),
+}
+
+/// The document to which a change is reapplied.
+struct RebaseTarget<'a> {
+    collection: &'a Collection,
+    document: Box<dyn MergeDocument>,
+    epoch: Epoch,
+    exists: bool,
+}
+
+impl Replica {
+    pub(super) fn reapply(
+        &self,
+        place: &DocumentId,
+        local: &LocalChange<'_>,
+        on: ReapplyOn<'_>,
+    ) -> Result<ReapplyResult, Error> {
+        let (Some(collection), Some(engine)) =
+            (self.known.by_id(place.collection), self.engines.get(&place.collection))
+        else {
+            let detail = "The collection was deleted, or no longer accepts writes of edges.";
+            return Ok(ReapplyResult::Stranded(refusal(COLLECTION_GONE, detail)));
+        };
+        if let Some(reason) = self.withheld.get(place) {
+            let detail = format!("It cannot be written here, since {reason}.");
+            return Ok(ReapplyResult::Stranded(refusal(ProblemKind::NotWritableHere.name(), &detail)));
+        }
+        let (earlier, overlap, time_ms, original) = match on {
+            ReapplyOn::Present => (None, Overlap::Overwritten, self.now_ms(), None),
+            ReapplyOn::Seen(earlier) => (Some(earlier), Overlap::Decided, local.change.time_ms, Some(local.original())),
+        };
+        let document = match earlier.as_ref().and_then(|earlier| earlier.document.as_ref()) {
+            Some(document) => document.scratch(),
+            None => self.scratch(place, engine.as_ref())?,
+        };
+        let (entry, head) = (local.entry, self.head(place)?);
+        let present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
+        let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
+        let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some() };
+        // The document of a covered change may be its own. Then the core decides.
+        if entry.create_only && target.exists && !(entry.covered && earlier.is_some()) {
+            return Ok(ReapplyResult::Stranded(Refusal::already_exists()));
+        }
+        let (author, sequence) = (self.author(), self.next_sequence(local.slot.shard));
+        let context = WriteContext { author: &author, time_ms, number: Some(sequence), base: None, seen: None };
+        let repeated =
+            earlier.map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
+        // A change that is repeated on the version that its writer saw does not know of a later delete.
+        let is_by_content = matches!(repeated, Ok(Repeated::Impossible));
+        let recreates = entry.recreates || (is_by_content && head.is_some_and(|head| head.view.is_none()));
+        let result = repeated.and_then(|repeated| {
+            let Restated { operation, seen, delta } = match repeated {
+                Repeated::Made(delta) => Restated::unchanged(entry, Some(delta)),
+                Repeated::Moot => Restated::unchanged(entry, None),
+                Repeated::Impossible => present.apply(target.document.as_mut(), entry, overlap, &context)?,
+            };
+            let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
+            let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
+            let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
+            let new = OutboxEntry::new(self.identity.incarnation, frame(&change, create_only)?, operation);
+            Ok(ReapplyResult::Made(
+                target.document,
+                Box::new(OutboxEntry { seen, recreates, create_only, retry_of, ..new }),
+            ))
+        });
+        Ok(result.unwrap_or_else(|problem| ReapplyResult::Stranded(refusal(problem.kind.name(), &problem.detail))))
+    }
+
+    /// Carries out the strategy for a change. `Impossible` leaves the merge by content to the caller.
+    fn repeat(
+        &self,
+        target: &mut RebaseTarget<'_>,
+        local: &LocalChange<'_>,
+        context: &WriteContext<'_>,
+        earlier: &mut EarlierChanges,
+    ) -> Answer<Repeated> {
+        let LocalChange { entry, change, .. } = local;
+        let repeated = self.strategy(target, local, earlier).and_then(|strategy| match strategy {
+            Strategy::AtBase(base, seen) => {
+                let (decider, context) =
+                    (self.decider(target.collection), WriteContext { base: Some(&base), ..*context });
+                let (view, basis) = (seen.viewed.view.as_ref(), decider.basis(&change.key, seen.is_decided()));
+                // This fails if the document has too many branches. A write to the present version joins them.
+                let made = apply_operation(target.document.as_mut(), &entry.operation, view, &context, basis);
+                Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))
+            }
+            Strategy::Renumber => Ok(target.document.repeat(&change.delta, context, &mut earlier.numbers)?),
+            Strategy::ByContent => {
+                earlier.numbers.end();
+                Ok(Repeated::Impossible)
+            }
+        });
+        earlier.replaced = repeated.as_ref().err().cloned();
+        match (repeated, entry.lost_creation) {
+            (Ok(Repeated::Impossible), Some(position)) => Err(follows_lost_creation(local.slot.shard, position)),
+            (repeated, _) => repeated,
+        }
+    }
+
+    /// Fails if the key belongs to another document now.
+    fn strategy(
+        &self,
+        target: &RebaseTarget<'_>,
+        local: &LocalChange<'_>,
+        earlier: &EarlierChanges,
+    ) -> Answer<Strategy> {
+        let LocalChange { entry, change, .. } = local;
+        earlier.replaced.clone().map_or(Ok(()), Err)?;
+        let saw_none =
+            matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
+        // After a restore, the document may consist of changes that other edges have made to this very creation.
+        let is_recreation = entry.recreates && saw_none && !entry.replayed;
+        if is_recreation && target.exists {
+            let detail = "the document was created anew here, but the core has another one with this key";
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+        if is_recreation || entry.create_only {
+            return Ok(Strategy::ByContent);
+        }
+        if local.is_by_number {
+            // The creation that has won may have the same number as the lost one.
+            let fits = change.epoch == target.epoch && entry.lost_creation.is_none();
+            return Ok(if fits { Strategy::Renumber } else { Strategy::ByContent });
+        }
+        let Some(base) = target.document.built_on(&change.delta, &earlier.versions) else {
+            return Ok(Strategy::ByContent);
+        };
+        let seen = self.outcome_of(target.collection, &change.key, &|chooser| target.document.view_at(&base, chooser));
+        // Earlier changes may have been reapplied to other content than their writer saw.
+        let is_as_seen = |view: &Option<View>| {
+            may_have_seen(&entry.operation, view.as_ref()) && (entry.seen.is_none() || entry.seen == *view)
+        };
+        Ok(match seen {
+            Ok(seen) if is_as_seen(&seen.viewed.view) => Strategy::AtBase(base, seen),
+            _ => Strategy::ByContent,
+        })
+    }
+
+    /// Reapplies an operation for the view alone. Returns `false` if that fails or changes nothing.
+    pub(in crate::replica) fn reapply_for_view(
+        &self,
+        place: &DocumentId,
+        document: &mut Box<dyn MergeDocument>,
+        entry: &OutboxEntry,
+    ) -> Result<bool, Error> {
+        let Some(collection) = self.known.by_id(place.collection) else { return Ok(false) };
+        let Some(engine) = self.engines.get(&place.collection) else { return Ok(false) };
+        let mut scratch = document.scratch();
+        let (author, time_ms) = (self.author(), entry.change()?.time_ms);
+        let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
+        let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
+        let made = present.apply(scratch.as_mut(), entry, Overlap::Decided, &context);
+        let is_made = made.is_ok_and(|made| made.delta.is_some());
+        if is_made {
+            *document = scratch;
+        }
+        Ok(is_made)
+    }
+}

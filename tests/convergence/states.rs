@@ -7,10 +7,12 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skerry_channel::patch::Patch;
+use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::format::Format;
 use skerry_model::engine::state::{Counter, StateEngine};
 use skerry_model::engine::{Author, Engine as _, MergeDocument, Write, WriteContext};
 use skerry_model::request::Address;
-use skerry_model::{Incarnation, Nonce};
+use skerry_model::{Epoch, Incarnation, Nonce};
 use skerry_tests::edge::Edge;
 
 use super::world::{Sync, World, bundled, sync};
@@ -135,8 +137,11 @@ proptest! {
     /// An operation on a set that was deleted and created again meanwhile is stranded, and so are operations that build
     /// on it. Nothing else is.
     #[test]
-    fn sets_converge(events in events(change_of_set()), shards in prop_oneof![Just(1_u16), Just(4)]) {
+    fn sets_converge(events in events(change_of_set()), shards in prop_oneof![Just(1_u16), Just(4)], is_upgraded: bool) {
         let mut world = World::new(shards, &[("tags", "set")]);
+        if is_upgraded {
+            world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
+        }
         play(&mut world, "tags", events);
         check_equal(&mut world, "tags")?;
         for edge in &mut world.edges {
@@ -145,6 +150,31 @@ proptest! {
             let stranded = edge.stranded();
             prop_assert_eq!(stranded.iter().find(|detail| !is_expected(detail)), None);
         }
+    }
+}
+
+#[test]
+fn a_new_edge_creates_a_deleted_counter_afresh() {
+    let (tally, inc) = (at("tally", 0), |n: i64| Write::Operation(json!({ "inc": n })));
+    for is_renewed in [false, true] {
+        let mut world = World::new(1, &[("tally", "counter")]);
+        world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
+        world.edges.iter_mut().for_each(|edge| edge.write(&tally, inc(5)).unwrap());
+        world.settle();
+        while is_renewed && world.core.epoch(&tally) == Epoch::default() {
+            world.core.now_ms += 7;
+            world.core.write(&tally, inc(5)).unwrap();
+        }
+        world.core.write(&tally, Write::Delete).unwrap();
+        let mut edge = Edge::new("new", 9, world.core.now_ms, bundled());
+        edge.settle(&mut world.core);
+        [1, 2].into_iter().for_each(|n| edge.write(&tally, inc(n)).unwrap());
+        for _ in 0..4 {
+            edge.push(&mut world.core, false, false);
+            edge.pull(&world.core, false, false);
+        }
+        let (view, _) = world.core.view(&tally).unwrap();
+        assert_eq!((&view.object().unwrap()["value"], edge.stranded()), (&json!(3), Vec::new()));
     }
 }
 

@@ -21,6 +21,8 @@ pub const HISTORY_GROWTH: usize = 8;
 pub const STATE_BYTES_MAX: usize = 16 << 20;
 /// Replicas that have ever written to one document of the state engine.
 pub const WRITERS_MAX: usize = 10_000;
+/// Concurrent creations of one document that the state engine keeps apart. Each costs one more merge for every change.
+pub const LIVES_MAX: usize = 16;
 /// Conflicts of one document that a resolver is given. For a document with more, the built-in order decides instead.
 pub const CONFLICTS_MAX: usize = 1_000;
 /// How far the time of a change from an edge or an Automerge client may be ahead of the core's clock, in milliseconds.

@@ -1,6 +1,7 @@
 //! Policies: how a collection treats concurrent writes to one document. A policy is built in, or a plugin implements it
 //! through one of the traits [`Resolver`] and [`MergePolicy`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -391,6 +392,24 @@ pub trait MergePolicy: Send + Sync {
     /// [`PluginError`] when the policy refuses the state.
     fn renewed(&self, state: &Bytes, core: &OperationContext<'_>) -> Result<Bytes, PluginError> {
         let _ = core;
+        Ok(state.clone())
+    }
+
+    /// The amounts that only one replica may use, by the ids of these replicas. `None` if the policy has no shares.
+    ///
+    /// # Errors
+    /// [`PluginError`] when the plugin fails or cannot run.
+    fn shares(&self, state: &Bytes) -> Result<Option<BTreeMap<String, u64>>, PluginError> {
+        let _ = state;
+        Ok(None)
+    }
+
+    /// The state after the core has taken over the share of a removed replica.
+    ///
+    /// # Errors
+    /// [`PluginError`] when the plugin fails or cannot run.
+    fn reclaim(&self, state: &Bytes, removed: &Writer, core: &Writer) -> Result<Bytes, PluginError> {
+        let _ = (removed, core);
         Ok(state.clone())
     }
 

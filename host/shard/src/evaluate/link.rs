@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use skerry_model::Timeline;
 use skerry_model::document::{self, View};
+use skerry_model::engine::state::arbiter;
 use skerry_model::engine::{self, Delta, MergeDocument};
 use skerry_model::problem::Problem;
 
@@ -148,6 +149,7 @@ impl LinkedMerge<'_> {
             }
         };
         let is_copy = merge_document(working).version() == document.version;
+        let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
         // If every cluster brought a removed item back, a list would have it several times.
         if collection.is_home(context.cluster) {
             reconcile(context, working, &before, &mut deltas);
@@ -157,7 +159,7 @@ impl LinkedMerge<'_> {
         let resolver = context.resolver(&collection.policy)?;
         let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas)?;
         // A version to which this cluster has added changes is sent to all others, like one of its own.
-        let received = (deltas.len() == 1).then_some(Received { from, is_copy });
+        let received = (deltas.len() == 1 && !is_arbitrated).then_some(Received { from, is_copy });
         self.push(working, changes, new, Some(deltas), received);
         Ok(self.outcome(working))
     }

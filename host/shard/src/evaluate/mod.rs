@@ -12,12 +12,12 @@ pub mod transaction;
 mod working_document;
 mod write;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
-use skerry_model::engine::state::{StateEngine, built_in};
+use skerry_model::engine::state::{Roster, StateEngine, built_in};
 use skerry_model::engine::{self, Author, Engine};
 use skerry_model::policy::{Chooser, EngineKind, MergePolicy, Policy, Resolver};
 use skerry_model::problem::{Outcome, Problem};
@@ -35,7 +35,7 @@ pub use review::{diverges, review};
 pub use working_document::{WorkingDocument, load_merge};
 pub use write::{EvaluatedWrite, WriteEvaluation, evaluate_writes};
 
-/// Provides compiled plugins.
+/// Provides compiled plugins, and the facts that they need.
 pub trait Resolvers: Send + Sync {
     /// The resolver with this digest.
     ///
@@ -48,6 +48,11 @@ pub trait Resolvers: Send + Sync {
     /// # Errors
     /// A sentence that says why it cannot run on this node now.
     fn merge_policy(&self, digest: PluginDigest) -> Result<Arc<dyn MergePolicy>, String>;
+
+    /// The replicas that can hold shares of a merge policy. Only an evaluation that writes needs them.
+    fn roster(&self) -> Option<Weak<dyn Roster>> {
+        None
+    }
 }
 
 /// Everything that an evaluation needs to know besides the rows.

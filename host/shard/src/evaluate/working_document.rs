@@ -2,6 +2,7 @@
 
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
+use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
 use skerry_model::problem::Problem;
 use skerry_model::request::{Conditions, ETag, Read, Stamp, WriteRequest};
@@ -11,6 +12,7 @@ use skerry_store::OrderedStore;
 use super::renew::most_writers_are_gone;
 use super::{Context, chooser, etag, storage_problem};
 use crate::shard::catalog::Collection;
+use crate::shard::format::Format;
 use crate::shard::keys::change::StoredChanges;
 use crate::shard::keys::feed;
 use crate::shard::keys::fold::Fold;
@@ -84,7 +86,9 @@ impl WorkingDocument {
         let (head, seen) = newest.unzip();
         let (merge, fold, state) = match context.engine(collection)? {
             Some(engine) => {
-                let (merge, fold) = load_merge(rows, &*engine, collection, key, head.as_ref(), live)?;
+                let (mut merge, fold) = load_merge(rows, &*engine, collection, key, head.as_ref(), live)?;
+                let has_older_nodes = context.catalog.format < Format::RESOLVERS;
+                merge.set_cluster(ClusterFacts { roster: context.resolvers.roster(), has_older_nodes });
                 let stored = head.map_or_else(StoredSize::default, |head| head.state);
                 // A state that is read and encoded again has the same bytes.
                 let is_long = stored.bytes as usize > STATE_WHOLE_BYTES;

@@ -451,6 +451,11 @@ pub trait MergeDocument: Send {
         Ok(OpenConflicts::default())
     }
 
+    /// Tells a document of the state engine about its cluster. The core calls this before each evaluation.
+    fn set_cluster(&mut self, cluster: state::ClusterFacts) {
+        let _ = cluster;
+    }
+
     /// The replicas that have written to the document in this epoch. Empty in the json engine.
     fn writers(&self) -> Vec<Writer> {
         Vec::new()
@@ -492,7 +497,7 @@ pub trait MergeDocument: Send {
 /// The result of [`MergeDocument::repeat`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Repeated {
-    /// The document contains the change now. Other replicas get this delta.
+    /// The document contains the change now, unless it was deleted and created again. Other replicas get this delta.
     Made(Delta),
     /// The change has no effect.
     Moot,

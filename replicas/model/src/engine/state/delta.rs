@@ -1,12 +1,16 @@
 //! The encoding of documents and deltas of the state engine: CBOR.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher;
 
 use super::seen::{Dot, VersionVector};
 use crate::engine::{Delta, Error};
 use crate::ids::Writer;
+use crate::limits::{INTEGER_MAX, LIVES_MAX, STATE_BYTES_MAX};
 
 /// A state, and the operations that it contains.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +22,26 @@ pub(super) struct CausalState {
     /// The operations that deletes have seen, including the deletes themselves. The document is deleted while there are
     /// no others.
     pub(super) covered: VersionVector,
-    /// The operations before the document was last created again after a delete. They have no effect on `state`.
+    /// The operations that have no effect on `state`, because they were deleted and the document was created again.
     #[serde(default, skip_serializing_if = "VersionVector::is_empty")]
     pub(super) behind: VersionVector,
+    /// `None` if the document has one life. Older releases ignore this field, and read the same document without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) separate: Option<SeparateLives>,
+}
+
+/// See [`super::lives`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SeparateLives {
+    pub(super) ended: VersionVector,
+    pub(super) lives: Vec<Life>,
+}
+
+/// The effect of those operations of `writers` that are in no ended life.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Life {
+    pub(super) writers: BTreeSet<Writer>,
+    pub(super) state: Bytes,
 }
 
 impl CausalState {
@@ -28,12 +49,62 @@ impl CausalState {
         self.seen.is_in(&self.covered)
     }
 
-    /// Checks a state from outside: a delete can only cover operations that the state contains.
-    pub(super) fn check_deletes(&self) -> Result<(), Error> {
-        if self.covered.is_in(&self.seen) && self.behind.is_in(&self.covered) {
-            return Ok(());
+    /// The operations of the lives that have ended.
+    pub(super) fn ended(&self) -> &VersionVector {
+        self.separate.as_ref().map_or(&self.behind, |separate| &separate.ended)
+    }
+
+    /// The writers of the lives that have not ended, in order.
+    pub(super) fn writers(&self) -> impl Iterator<Item = &Writer> {
+        self.seen.replicas().filter(|writer| self.seen.of(writer) > self.ended().of(writer))
+    }
+
+    pub(super) fn lives(&self) -> Vec<Life> {
+        match &self.separate {
+            Some(separate) => separate.lives.clone(),
+            None if self.writers().next().is_none() => Vec::new(),
+            None => vec![Life { writers: self.writers().cloned().collect(), state: self.state.clone() }],
         }
-        Err(Error::Refused { reason: "it deletes operations that it has not seen".to_owned() })
+    }
+
+    /// Checks a state from outside: a delete can only cover operations that the state contains, and each operation belongs
+    /// to one life.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        if !(self.covered.is_in(&self.seen) && self.ended().is_in(&self.covered)) {
+            return Err(Error::Refused { reason: "it deletes operations that it has not seen".to_owned() });
+        }
+        let Some(SeparateLives { lives, .. }) = &self.separate else { return Ok(()) };
+        let mut writers: Vec<_> = lives.iter().flat_map(|life| &life.writers).collect();
+        writers.sort();
+        let has_empty = lives.iter().any(|life| life.writers.is_empty());
+        if lives.len() > LIVES_MAX || has_empty || !self.writers().eq(writers) {
+            return Err(Error::Refused { reason: "its states do not fit its writers".to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Adds an operation of the [`arbiter`](super::arbiter), whose number is a hash of the document.
+    pub(super) fn mark(&mut self) {
+        let arbiter = super::arbiter();
+        let incarnation = self.seen.of(&arbiter).map_or(1, |last| last.incarnation.saturating_add(1));
+        // Clients in other languages must be able to read the number.
+        let dot = Dot { incarnation, sequence: SipHasher::new().hash(&self.encode()) & INTEGER_MAX };
+        self.seen.add(&arbiter, dot);
+        self.covered.add(&arbiter, dot);
+    }
+
+    pub(super) fn bounded(self) -> Result<Self, Error> {
+        let (found, max) = (self.state.len(), STATE_BYTES_MAX);
+        if found > max {
+            return Err(Error::Limit { what: "the document's state in bytes", found, max });
+        }
+        self.seen.check()?;
+        Ok(self)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let lives = self.separate.iter().flat_map(|separate| &separate.lives);
+        self.state.len() + self.seen.memory_bytes() + lives.map(|life| life.state.len()).sum::<usize>()
     }
 
     pub(super) fn encode(&self) -> Bytes {
@@ -51,6 +122,10 @@ pub(super) struct LastOperation {
     pub(super) author: Writer,
     /// The author's previous operation on the document. If the core refused that one, it refuses this one too.
     pub(super) previous: Option<Dot>,
+    /// In an [`OperationDelta`], one writer of each life that the author saw, except its own life. `None` if the author
+    /// does not tell: the operation then builds on all lives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) saw: Option<BTreeSet<Writer>>,
 }
 
 /// The content of a [`Delta`].
@@ -61,6 +136,23 @@ pub(super) enum Sent {
 }
 
 impl Sent {
+    /// The author and the number of an edge's operation.
+    pub(super) fn operation(&self) -> Option<(&LastOperation, Dot)> {
+        match self {
+            Self::Operation(operation) => Some((&operation.made, operation.dot)),
+            Self::State(StateDelta { made, held }) => Some((made.as_ref()?, held.seen.of(&made.as_ref()?.author)?)),
+        }
+    }
+
+    /// Whether this is an edge's operation that builds on no other.
+    pub(super) fn is_first(&self) -> bool {
+        let is_alone = match self {
+            Self::Operation(operation) => operation.made.saw.as_ref().is_some_and(BTreeSet::is_empty),
+            Self::State(state) => state.held.seen.writers().count() == 1,
+        };
+        is_alone && self.operation().is_some_and(|(made, _)| made.previous.is_none())
+    }
+
     pub(super) fn decode(delta: &Delta) -> Result<Self, Error> {
         // An operation is encoded as an array and a state as a map, so this fails at the first byte of a state.
         match decode("the change", &delta.0) {

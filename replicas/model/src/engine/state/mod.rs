@@ -7,36 +7,42 @@
 //! one of each replica, a `VersionVector`. Documents with equal version vectors have equal states.
 //!
 //! A delete is an operation too. The document is deleted while all its operations are ones that a delete has seen. An
-//! operation of a replica that did not know of the delete brings the document back, and an operation after the delete
-//! starts from an empty state.
+//! operation of a replica that saw the document, but not the delete, brings it back. Any other operation starts from an
+//! empty state, and merges with concurrent creations; `lives.rs` has the rules.
 
 mod counter;
 mod delta;
+mod lives;
 mod renumber;
 mod seen;
 mod set;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod unavailable;
 
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
 use self::delta::{CausalState, LastOperation, OperationDelta, Sent, StateDelta};
+use self::lives::{LateEdits, Lives, Merge};
 use self::seen::{Dot, VersionVector};
-use super::{Author, Delta, Engine, Error, MergeDocument, Renewed, Repeated, Version, Viewed, Write, WriteContext};
+use super::{
+    Author, Basis, Delta, Engine, Error, MergeDocument, Renewed, Repeated, Version, Viewed, Write, WriteContext,
+};
 use serde_json::Value;
 
 use crate::document::{self, View};
 use crate::ids::{PluginDigest, Writer};
-use crate::limits::STATE_BYTES_MAX;
 use crate::policy::{Chooser, ConflictSet, MergePolicy, OperationContext, PluginError, Policy};
 
 pub use self::counter::Counter;
 pub use self::renumber::Renumbering;
 pub use self::set::Set;
+pub use self::shares::Roster;
 pub use self::unavailable::Unavailable;
 
 /// The merge policy for a built-in policy of the state engine; `None` for all other policies.
@@ -57,6 +63,25 @@ pub fn version_in(delta: &Delta) -> Result<Version, Error> {
     Ok(StateDelta::decode(delta)?.held.seen.version())
 }
 
+const ARBITER: &str = "core@link";
+
+/// The writer of operations that change only a document's version. Linked clusters cannot refuse a late edit, so after a
+/// delete their results can depend on the order of their merges. Such an operation gives different results different
+/// versions. The clusters exchange these, and all take the highest one.
+#[must_use]
+pub fn arbiter() -> Writer {
+    ARBITER.parse().expect("it is a valid id")
+}
+
+/// What a document needs to know about the cluster that stores it.
+#[derive(Clone, Default)]
+pub struct ClusterFacts {
+    /// Weak, because a cached document outlives the evaluation. Without a roster, shares are not checked or reclaimed.
+    pub roster: Option<Weak<dyn Roster>>,
+    /// Whether some node may run a release that stores only one state for each document.
+    pub has_older_nodes: bool,
+}
+
 /// Creates and loads the documents of one merge policy.
 #[derive(Clone)]
 pub struct StateEngine {
@@ -71,7 +96,7 @@ impl StateEngine {
     }
 
     fn document(&self, held: Option<CausalState>) -> Box<dyn MergeDocument> {
-        Box::new(StateDocument { policy: Arc::clone(&self.policy), held })
+        Box::new(StateDocument { policy: Arc::clone(&self.policy), cluster: ClusterFacts::default(), held })
     }
 }
 
@@ -89,6 +114,13 @@ impl Engine for StateEngine {
         self.policy.digest()
     }
 
+    fn version_of(&self, before: Option<&Version>, deltas: &[Delta]) -> Option<Version> {
+        let (None, [delta]) = (before, deltas) else { return None };
+        let sent = Sent::decode(delta).ok().filter(Sent::is_first)?;
+        let (made, dot) = sent.operation()?;
+        self.version_with(delta, &made.author, (dot.incarnation, dot.sequence))
+    }
+
     fn version_with(&self, _: &Delta, writer: &Writer, (incarnation, sequence): (u32, u64)) -> Option<Version> {
         let mut seen = VersionVector::default();
         seen.add(writer, Dot { incarnation, sequence });
@@ -100,8 +132,10 @@ impl Engine for StateEngine {
     }
 }
 
+#[derive(Clone)]
 struct StateDocument {
     policy: Arc<dyn MergePolicy>,
+    cluster: ClusterFacts,
     /// `None` until the first write.
     held: Option<CausalState>,
 }
@@ -115,92 +149,137 @@ impl StateDocument {
         self.held.as_ref().map(|held| held.covered.clone()).unwrap_or_default()
     }
 
-    fn behind(&self) -> VersionVector {
-        self.held.as_ref().map(|held| held.behind.clone()).unwrap_or_default()
-    }
-
-    /// The state in the policy's current encoding. An empty state if nobody has written to the document.
-    fn state_or_empty(&self) -> Result<Bytes, Error> {
-        match &self.held {
-            Some(held) => self.present(held),
-            None => Ok(self.policy.empty()?),
-        }
+    fn roster(&self) -> Option<Arc<dyn Roster>> {
+        self.cluster.roster.as_ref()?.upgrade()
     }
 
     fn present(&self, held: &CausalState) -> Result<Bytes, Error> {
-        self.migrated(held.state_version, &held.state)
+        migrated(&*self.policy, held.state_version, &held.state)
     }
 
-    /// A state in the policy's current encoding. `found` is the version of the encoding that it has.
-    fn migrated(&self, found: u32, state: &Bytes) -> Result<Bytes, Error> {
-        let known = self.policy.state_version();
-        match found.cmp(&known) {
-            Ordering::Equal => Ok(state.clone()),
-            Ordering::Less => Ok(self.policy.migrate(found, state)?),
-            // Versions of the encoding only increase, so the newer plugin will arrive here soon.
-            Ordering::Greater => Err(Error::Unavailable {
-                reason: format!("the state has version {found}, but the plugin here supports versions up to {known}"),
-            }),
+    fn lives(&self) -> Result<Lives<'_>, Error> {
+        Lives::of(&*self.policy, self.held.as_ref())
+    }
+
+    fn stored(&self, lives: &Lives<'_>) -> Result<CausalState, Error> {
+        lives.stored(!self.cluster.has_older_nodes)
+    }
+
+    fn merge_trusted(&self, known: &Bytes, new: &Bytes) -> Result<Bytes, Error> {
+        Ok(self.policy.merge(known, new)?)
+    }
+
+    fn merge_pushed(&self, known: &Bytes, pushed: &Bytes, author: &Writer) -> Result<Bytes, Error> {
+        self.policy.check_pushed(known, pushed, author).map_err(|reason| Error::Refused { reason })?;
+        let merged = self.policy.merge(known, pushed)?;
+        if let Some(roster) = self.roster() {
+            shares::check(&*self.policy, &*roster, (known, &merged), author)?;
+        }
+        Ok(merged)
+    }
+
+    fn contains(&self, sent: &Sent) -> bool {
+        match sent {
+            Sent::Operation(operation) => self.seen().has(&operation.made.author, operation.dot),
+            Sent::State(state) => state.held.seen.is_in(&self.seen()),
         }
     }
 
-    /// The two states to merge: that of this document and that of `other`. If one document was created after the other
-    /// was deleted, the deleted one counts as empty. The merge is refused if the deleted one was also changed by a
-    /// replica that did not know of the delete.
-    fn to_merge(&self, other: &CausalState) -> Result<(Bytes, Bytes), Error> {
-        let behind = self.behind();
-        if behind == other.behind {
-            Ok((self.state_or_empty()?, self.present(other)?))
-        } else if self.seen().is_in(&other.behind) {
-            Ok((self.policy.empty()?, self.present(other)?))
-        } else if other.seen.is_in(&behind) {
-            Ok((self.state_or_empty()?, self.policy.empty()?))
-        } else {
-            Err(Error::CreatedAgain)
-        }
-    }
-
-    /// The document after merging `other`. `own` and `theirs` are the two states as [`Self::to_merge`] returned them.
-    fn joined(&self, own: &Bytes, theirs: &Bytes, other: &CausalState) -> Result<CausalState, Error> {
-        // This also happens when the document was empty, so that the policy checks every state before it is stored.
-        let state = self.policy.merge(own, theirs)?;
-        let (seen, covered) = (self.seen().join(&other.seen), self.covered().join(&other.covered));
-        self.bounded(state, seen, covered, self.behind().join(&other.behind))
-    }
-
-    /// The document after merging the state of a linked cluster. If one side has deleted the document and created it again,
-    /// its state replaces the other one, as if all operations on the old document had come before the delete.
-    fn joined_with_linked(&self, other: &CausalState) -> Result<CausalState, Error> {
-        let (own, behind) = (self.state_or_empty()?, self.behind());
-        let (own, theirs, behind) = match behind.rank().cmp(&other.behind.rank()) {
-            Ordering::Equal => (own, self.present(other)?, behind),
-            Ordering::Less => (self.policy.empty()?, self.present(other)?, other.behind.clone()),
-            Ordering::Greater => (own, self.policy.empty()?, behind),
-        };
-        Ok(CausalState { behind, ..self.joined(&own, &theirs, other)? })
-    }
-
-    /// Merges one operation. `check` compares the state here with what the operation adds. Returns whether the operation
-    /// is new.
-    fn add(
-        &mut self,
-        operation: &OperationDelta,
-        check: impl FnOnce(&Bytes, &Bytes) -> Result<(), Error>,
-    ) -> Result<bool, Error> {
+    /// The document with one more operation of an edge.
+    fn with_operation(&self, operation: &OperationDelta, merge: Merge<'_>) -> Result<CausalState, Error> {
         let OperationDelta { made, dot, state_version, change } = operation;
-        let mut seen = self.seen();
-        if seen.has(&made.author, *dot) {
-            return Ok(false);
+        builds_on_what_is_here(made, &self.seen())?;
+        let (mut lives, change) = (self.lives()?, migrated(&*self.policy, *state_version, change)?);
+        lives.edit((&made.author, *dot), made.saw.as_ref(), change, merge)?;
+        self.stored(&lives)
+    }
+
+    /// The document after merging a whole state. Fails if an edit of either side would be lost.
+    fn with_state(&self, other: &CausalState, merge: Merge<'_>) -> Result<CausalState, Error> {
+        let mut lives = self.lives()?;
+        lives.join(Lives::of(&*self.policy, Some(other))?, LateEdits::Refuse, merge)?;
+        self.stored(&lives)
+    }
+
+    /// Returns `merged` if the operation follows the last one of its author. Refused operations may lie between the two,
+    /// if all of them are in lives that have ended, and so have no effect.
+    fn in_order(&self, made: Option<&LastOperation>, merged: Result<CausalState, Error>) -> Result<CausalState, Error> {
+        let Some(made @ LastOperation { author, previous, .. }) = made else { return merged };
+        let seen = self.seen();
+        let is_harmless_gap = seen.of(author) < *previous
+            && self.held.as_ref().is_some_and(|held| held.ended().of(author) == seen.of(author))
+            && merged.as_ref().is_ok_and(|merged| merged.ended().of(author) >= *previous);
+        if !is_harmless_gap && !matches!(merged, Err(Error::Unavailable { .. })) {
+            builds_on_what_is_here(made, &seen)?;
         }
-        builds_on_what_is_here(made, &seen)?;
-        if !self.behind().is_empty() {
-            return Err(Error::CreatedAgain);
+        merged
+    }
+
+    /// Makes a write of this replica. `saw` becomes [`LastOperation::saw`].
+    fn write(
+        &mut self,
+        write: &Write,
+        context: &WriteContext<'_>,
+        saw: Option<BTreeSet<Writer>>,
+    ) -> Result<Option<Delta>, Error> {
+        let author = context.author;
+        let previous = self.seen().of(&author.origin);
+        let next = match context.number {
+            Some(sequence) => Dot { incarnation: author.incarnation, sequence },
+            None => Dot::after(previous, author.incarnation),
+        };
+        if !next.follows(previous) {
+            let found = previous.map(|dot| dot.to_string()).unwrap_or_default();
+            let reason = format!("operation {next} of {} cannot follow operation {found}", author.origin.name());
+            return Err(Error::Refused { reason });
         }
-        let (own, change) = (self.state_or_empty()?, self.migrated(*state_version, change)?);
-        check(&own, &change)?;
-        seen.add(&made.author, *dot);
-        self.held = Some(self.bounded(self.policy.merge(&own, &change)?, seen, self.covered(), self.behind())?);
-        Ok(true)
+        let existing = self.held.as_ref().filter(|held| !held.is_deleted());
+        let (held, before) = match write {
+            Write::Operation(operation) => {
+                let (before, behind) = match existing {
+                    Some(held) => (self.present(held)?, held.behind.clone()),
+                    None => (self.policy.empty()?, self.covered()),
+                };
+                let Dot { incarnation, sequence } = next;
+                let context =
+                    OperationContext { origin: &author.origin, incarnation, sequence, time_ms: context.time_ms };
+                let state = self.operate(&before, operation, &context)?;
+                if state == before && existing.is_some() {
+                    return Ok(None);
+                }
+                let (state_version, mut seen, covered) = (self.policy.state_version(), self.seen(), self.covered());
+                seen.add(&author.origin, next);
+                (CausalState { state_version, state, seen, covered, behind, separate: None }.bounded()?, Some(before))
+            }
+            Write::Delete if existing.is_none() => return Ok(None),
+            Write::Delete => {
+                let mut lives = self.lives()?;
+                lives.delete(&author.origin, next);
+                (self.stored(&lives)?, None)
+            }
+            Write::Put(_) | Write::Patch(_) | Write::Settle(_) | Write::Merge { .. } => {
+                let reason = "documents of this policy take operations, such as {\"inc\": 1} for a counter, and no whole \
+                              documents or patches: POST …/operations";
+                return Err(Error::Refused { reason: reason.to_owned() });
+            }
+        };
+        // `made` lets the receiver check that it has the author's previous operation. The core's operations have none,
+        // since other replicas may skip some of its versions.
+        let made = LastOperation { author: author.origin.clone(), previous, saw };
+        let delta = match context.number {
+            Some(_) => self.sent(made, next, before.as_ref(), &held),
+            None => StateDelta { made: None, held: held.clone() }.encode(),
+        };
+        self.held = Some(held);
+        Ok(Some(delta))
+    }
+
+    fn operate(&self, state: &Bytes, operation: &Value, context: &OperationContext<'_>) -> Result<Bytes, Error> {
+        let Some(roster) = self.roster() else { return Ok(self.policy.apply(state, operation, context)?) };
+        let before = shares::reclaim(&*self.policy, &*roster, state.clone(), context.origin)?;
+        let after = self.policy.apply(&before, operation, context)?;
+        shares::check(&*self.policy, &*roster, (&before, &after), context.origin)?;
+        Ok(after)
     }
 
     /// What other replicas get of an operation of this edge: only what it has changed, if the policy can tell.
@@ -211,7 +290,7 @@ impl StateDocument {
         let state_version = held.state_version;
         match change {
             Some(change) => OperationDelta { made, dot, state_version, change }.encode(),
-            None => StateDelta { made: Some(made), held: held.clone() }.encode(),
+            None => StateDelta { made: Some(LastOperation { saw: None, ..made }), held: held.clone() }.encode(),
         }
     }
 
@@ -220,21 +299,6 @@ impl StateDocument {
     fn checked_delta(&self, before: &Bytes, after: &Bytes) -> Option<Bytes> {
         let delta = self.policy.delta(before, after).ok()??;
         (delta.len() <= after.len() && self.policy.merge(before, &delta).ok()? == after).then_some(delta)
-    }
-
-    fn bounded(
-        &self,
-        state: Bytes,
-        seen: VersionVector,
-        covered: VersionVector,
-        behind: VersionVector,
-    ) -> Result<CausalState, Error> {
-        let (found, max) = (state.len(), STATE_BYTES_MAX);
-        if found > max {
-            return Err(Error::Limit { what: "the document's state in bytes", found, max });
-        }
-        seen.check()?;
-        Ok(CausalState { state_version: self.policy.state_version(), state, seen, covered, behind })
     }
 }
 
@@ -255,78 +319,34 @@ impl MergeDocument for StateDocument {
         self.policy.digest()
     }
 
+    fn set_cluster(&mut self, cluster: ClusterFacts) {
+        self.cluster = cluster;
+    }
+
     fn apply(&mut self, write: &Write, context: &WriteContext<'_>) -> Result<Option<Delta>, Error> {
-        let author = context.author;
-        let mut seen = self.seen();
-        let previous = seen.of(&author.origin);
-        let next = match context.number {
-            Some(sequence) => Dot { incarnation: author.incarnation, sequence },
-            None => Dot::after(previous, author.incarnation),
-        };
-        if !next.follows(previous) {
-            let found = previous.map(|dot| dot.to_string()).unwrap_or_default();
-            let reason = format!("operation {next} of {} cannot follow operation {found}", author.origin.name());
-            return Err(Error::Refused { reason });
-        }
-        seen.add(&author.origin, next);
-        let deleted = self.held.as_ref().is_none_or(CausalState::is_deleted);
-        let covered = self.covered();
-        let (held, before) = match write {
-            Write::Operation(operation) => {
-                let (before, behind) = match deleted {
-                    true => (self.policy.empty()?, covered.clone()),
-                    false => (self.state_or_empty()?, self.behind()),
-                };
-                let context = OperationContext {
-                    origin: &author.origin,
-                    incarnation: next.incarnation,
-                    sequence: next.sequence,
-                    time_ms: context.time_ms,
-                };
-                let state = self.policy.apply(&before, operation, &context)?;
-                if state == before && !deleted {
-                    return Ok(None);
-                }
-                (self.bounded(state, seen, covered, behind)?, Some(before))
-            }
-            Write::Delete if deleted => return Ok(None),
-            Write::Delete => (self.bounded(self.state_or_empty()?, seen.clone(), seen, self.behind())?, None),
-            Write::Put(_) | Write::Patch(_) | Write::Settle(_) | Write::Merge { .. } => {
-                let reason = "documents of this policy take operations, such as {\"inc\": 1} for a counter, and no whole \
-                              documents or patches: POST …/operations";
-                return Err(Error::Refused { reason: reason.to_owned() });
-            }
-        };
-        // `made` lets the receiver check that it has the author's previous operation. The core's operations have none,
-        // since other replicas may skip some of its versions.
-        let made = LastOperation { author: author.origin.clone(), previous };
-        let delta = match context.number {
-            Some(_) => self.sent(made, next, before.as_ref(), &held),
-            None => StateDelta { made: None, held: held.clone() }.encode(),
-        };
-        self.held = Some(held);
-        Ok(Some(delta))
+        self.write(write, context, None)
+    }
+
+    fn apply_seen(&mut self, write: &Write, context: &WriteContext<'_>, _: Basis<'_>) -> Result<Option<Delta>, Error> {
+        let lives = self.held.iter().flat_map(CausalState::lives);
+        let others = lives.filter(|life| !life.writers.contains(&context.author.origin));
+        let saw = context.number.map(|_| others.filter_map(|mut life| life.writers.pop_first()).collect());
+        self.write(write, context, saw)
     }
 
     fn merge(&mut self, delta: &Delta) -> Result<bool, Error> {
-        let StateDelta { made, held: other } = match Sent::decode(delta)? {
-            Sent::State(state) => state,
-            Sent::Operation(operation) => return self.add(&operation, |_, _| Ok(())),
-        };
-        let seen = self.seen();
-        if other.seen.is_in(&seen) {
+        let sent = Sent::decode(delta)?;
+        if self.contains(&sent) {
             return Ok(false);
         }
-        if let Some(made) = made {
-            builds_on_what_is_here(&made, &seen)?;
-        }
-        // If the other document contains all our operations, its state is already the merged one.
-        let whole = seen.is_in(&other.seen);
-        self.held = Some(if whole {
-            other
-        } else {
-            let (own, theirs) = self.to_merge(&other)?;
-            self.joined(&own, &theirs, &other)?
+        let merge: Merge<'_> = &|known, new| self.merge_trusted(known, new);
+        self.held = Some(match sent {
+            Sent::Operation(operation) => self.with_operation(&operation, merge)?,
+            Sent::State(StateDelta { made, held }) => {
+                // If the other document contains all our operations, its state is already the merged one.
+                let merged = if self.seen().is_in(&held.seen) { Ok(held) } else { self.with_state(&held, merge) };
+                self.in_order(made.as_ref(), merged)?
+            }
         });
         Ok(true)
     }
@@ -338,8 +358,18 @@ impl MergeDocument for StateDocument {
         if other.seen.is_in(&self.seen()) {
             return Ok(None);
         }
-        other.check_deletes()?;
-        self.held = Some(self.joined_with_linked(&other)?);
+        other.check()?;
+        // If the other cluster has all our operations, it has already decided which of them count.
+        let concurrent = self.held.as_ref().filter(|held| !held.seen.is_in(&other.seen));
+        let mut lives = Lives::of(&*self.policy, concurrent)?;
+        // The other cluster has acknowledged its operations, so late edits are dropped and not refused.
+        let other = Lives::of(&*self.policy, Some(&other))?;
+        lives.join(other, LateEdits::Drop, &|known, new| self.merge_trusted(known, new))?;
+        let mut merged = self.stored(&lives)?;
+        if concurrent.is_some() && !merged.covered.is_empty() {
+            merged.mark();
+        }
+        self.held = Some(merged.bounded()?);
         self.delta(&Version::default()).map(Some)
     }
 
@@ -350,41 +380,45 @@ impl MergeDocument for StateDocument {
     fn merge_from(&mut self, delta: &Delta, author: &Author, _now_ms: i64) -> Result<Delta, Error> {
         let refused = |reason: String| Error::Refused { reason };
         let sent = Sent::decode(delta)?;
-        let (made, own) = match &sent {
-            Sent::State(state) => (state.made.as_ref(), state.held.seen.of(&author.origin)),
-            Sent::Operation(operation) => (Some(&operation.made), Some(operation.dot)),
-        };
-        let Some(made) = made.filter(|made| made.author == author.origin) else {
+        let Some((made, own)) = sent.operation().filter(|(made, _)| made.author == author.origin) else {
             return Err(refused("the operation does not name its sender as its author".to_owned()));
         };
-        if own.is_none_or(|own| own.incarnation != author.incarnation || !own.follows(made.previous)) {
+        if own.incarnation != author.incarnation || !own.follows(made.previous) {
             return Err(refused("the operation does not follow the previous operation that it names".to_owned()));
         }
-        let policy = Arc::clone(&self.policy);
-        let check = |own: &Bytes, theirs: &Bytes| policy.check_pushed(own, theirs, &author.origin).map_err(refused);
-        let pushed = match &sent {
-            Sent::State(state) => &state.held,
-            Sent::Operation(operation) => {
-                self.add(operation, check)?;
-                return self.delta(&Version::default());
+        // Numbers are never used twice, so they tell whether the document has this operation already.
+        if !self.contains(&sent) {
+            let merge: Merge<'_> = &|known, pushed| self.merge_pushed(known, pushed, &author.origin);
+            self.held = Some(match &sent {
+                Sent::Operation(operation) => self.with_operation(operation, merge)?,
+                Sent::State(StateDelta { held, .. }) => {
+                    held.check()?;
+                    if let Some(origin) = held.seen.unknown_to(&self.seen(), &author.origin) {
+                        return Err(Error::MissingDependency { change: format!("an operation of {}", origin.name()) });
+                    }
+                    self.in_order(Some(made), self.with_state(held, merge))?
+                }
+            });
+        }
+        self.delta(&Version::default())
+    }
+
+    /// Accepts late edits if their author goes on to delete them. Nobody needs to decide about those.
+    fn merge_all_from(&mut self, deltas: &[&Delta], author: &Author, now_ms: i64) -> Option<Vec<Delta>> {
+        let sent: Vec<_> = deltas.iter().map(|delta| Sent::decode(delta).ok()).collect::<Option<_>>()?;
+        sent.iter().find(|sent| matches!(sent, Sent::State(state) if state.held.is_deleted()))?;
+        let (mut merged, mut refused) = (self.clone(), None);
+        for (delta, sent) in deltas.iter().zip(&sent) {
+            if merged.merge_from(delta, author, now_ms).is_err() {
+                refused = refused.max(Some(sent.operation()?.1));
             }
-        };
-        let seen = self.seen();
-        // Numbers are never used twice, so the document has this operation already.
-        if pushed.seen.is_in(&seen) {
-            return Ok(delta.clone());
         }
-        builds_on_what_is_here(made, &seen)?;
-        pushed.check_deletes()?;
-        if let Some(origin) = pushed.seen.unknown_to(&seen, &author.origin) {
-            return Err(Error::MissingDependency { change: format!("an operation of {}", origin.name()) });
+        if merged.version() == self.version() || refused > merged.held.as_ref()?.ended().of(&author.origin) {
+            return None;
         }
-        // The policy must check the state before it merges it, since the sender is not trusted.
-        let (own, theirs) = self.to_merge(pushed)?;
-        check(&own, &theirs)?;
-        let joined = self.joined(&own, &theirs, pushed)?;
-        self.held = Some(joined.clone());
-        Ok(StateDelta { made: None, held: joined }.encode())
+        let whole = merged.delta(&Version::default()).ok()?;
+        *self = merged;
+        Some(vec![whole])
     }
 
     fn repeat(
@@ -400,11 +434,16 @@ impl MergeDocument for StateDocument {
         if let Some(delta) = earlier.renumber(sent, Dot { incarnation: author.incarnation, sequence }) {
             // These are the checks of the core. They fail if the replica has another name now, if another copy of its
             // folder has written to the document, or if a restored core has lost what the writer saw.
-            match self.merge_from(&delta, author, context.time_ms) {
-                Ok(_) => return Ok(Repeated::Made(delta)),
-                Err(Error::CreatedAgain) => return Err(Error::CreatedAgain),
-                Err(_) => {}
+            let merged = self.merge_from(&delta, author, context.time_ms);
+            earlier.is_late =
+                merged.as_ref().is_err_and(|error| earlier.is_late || matches!(error, Error::CreatedAgain));
+            // The core judges a late edit as if it had been sent at once. A later change may delete it and start afresh.
+            if merged.is_ok() || earlier.is_late {
+                return Ok(Repeated::Made(delta));
             }
+        }
+        if earlier.is_late {
+            return Err(Error::CreatedAgain);
         }
         earlier.end();
         Ok(if is_late_delete { Repeated::Moot } else { Repeated::Impossible })
@@ -412,6 +451,7 @@ impl MergeDocument for StateDocument {
 
     fn is_known_deleted_to(&self, delta: &Delta) -> bool {
         match Sent::decode(delta) {
+            Ok(sent) if sent.is_first() => true,
             Ok(Sent::State(delta)) => self.covered().is_in(&delta.held.covered),
             Ok(Sent::Operation(_)) => self.covered().is_empty(),
             Err(_) => true,
@@ -460,9 +500,10 @@ impl MergeDocument for StateDocument {
         let state = self.policy.renewed(&self.present(held)?, &core)?;
         let mut seen = VersionVector::default();
         seen.add(origin, first);
-        let held = self.bounded(state, seen, VersionVector::default(), VersionVector::default())?;
+        let (state_version, (covered, behind)) = (self.policy.state_version(), Default::default());
+        let held = CausalState { state_version, state, seen, covered, behind, separate: None }.bounded()?;
         let created = StateDelta { made: None, held: held.clone() }.encode();
-        Ok(Some((Box::new(Self { policy: Arc::clone(&self.policy), held: Some(held) }), created)))
+        Ok(Some((Box::new(Self { held: Some(held), ..self.clone() }), created)))
     }
 
     fn save(&self) -> Bytes {
@@ -470,17 +511,30 @@ impl MergeDocument for StateDocument {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.held.as_ref().map_or(0, |held| held.state.len() + held.seen.memory_bytes())
+        self.held.as_ref().map_or(0, CausalState::memory_bytes)
     }
 
     fn scratch(&self) -> Box<dyn MergeDocument> {
-        Box::new(Self { policy: Arc::clone(&self.policy), held: self.held.clone() })
+        Box::new(self.clone())
+    }
+}
+
+/// A state in the policy's current encoding. `found` is the version of the encoding that it has.
+fn migrated(policy: &dyn MergePolicy, found: u32, state: &Bytes) -> Result<Bytes, Error> {
+    let known = policy.state_version();
+    match found.cmp(&known) {
+        Ordering::Equal => Ok(state.clone()),
+        Ordering::Less => Ok(policy.migrate(found, state)?),
+        // Versions of the encoding only increase, so the newer plugin will arrive here soon.
+        Ordering::Greater => Err(Error::Unavailable {
+            reason: format!("the state has version {found}, but the plugin here supports versions up to {known}"),
+        }),
     }
 }
 
 /// Checks that an operation follows the last operation of its author in this document.
 fn builds_on_what_is_here(made: &LastOperation, seen: &VersionVector) -> Result<(), Error> {
-    let LastOperation { author, previous } = made;
+    let LastOperation { author, previous, .. } = made;
     let here = seen.of(author);
     if *previous == here {
         return Ok(());

@@ -17,11 +17,13 @@ pub struct Renumbering {
     /// The new number for each old one. `None` after an operation that could not be renumbered, because all later states
     /// contain its old effect.
     dots: Option<BTreeMap<Dot, Dot>>,
+    /// Whether the last operation was a late edit, or built on one.
+    pub(super) is_late: bool,
 }
 
 impl Default for Renumbering {
     fn default() -> Self {
-        Self { dots: Some(BTreeMap::new()) }
+        Self { dots: Some(BTreeMap::new()), is_late: false }
     }
 }
 
@@ -29,17 +31,15 @@ impl Renumbering {
     /// The delta of the next operation, with the number `dot`.
     pub(super) fn renumber(&mut self, sent: Sent, dot: Dot) -> Option<Delta> {
         let dots = self.dots.as_mut()?;
-        let (LastOperation { author, previous }, old) = match &sent {
-            Sent::Operation(operation) => (operation.made.clone(), operation.dot),
-            Sent::State(StateDelta { made, held }) => (made.clone()?, held.seen.of(&made.as_ref()?.author)?),
-        };
+        let (made, old) = sent.operation()?;
         dots.insert(old, dot);
         let new = |old: Dot| dots.get(&old).copied().unwrap_or(old);
-        let made = LastOperation { author, previous: previous.map(new) };
+        let made = LastOperation { previous: made.previous.map(new), ..made.clone() };
         Some(match sent {
             Sent::Operation(operation) => OperationDelta { made, dot, ..operation }.encode(),
             Sent::State(StateDelta { mut held, .. }) => {
-                for operations in [&mut held.seen, &mut held.covered, &mut held.behind] {
+                let ended = held.separate.as_mut().map(|separate| &mut separate.ended);
+                for operations in [&mut held.seen, &mut held.covered, &mut held.behind].into_iter().chain(ended) {
                     if let Some(old) = operations.of(&made.author) {
                         operations.add(&made.author, new(old));
                     }

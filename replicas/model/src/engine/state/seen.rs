@@ -58,6 +58,11 @@ impl VersionVector {
         self.0.keys()
     }
 
+    /// The writers except the [`arbiter`](super::arbiter), whose operations belong to no life.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &Writer> {
+        self.writers().filter(|writer| writer.as_str() != super::ARBITER)
+    }
+
     /// Whether there are no operations.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -79,10 +84,9 @@ impl VersionVector {
         self.0.iter().find(unknown).map(|(origin, _)| origin)
     }
 
-    /// Orders all version vectors. One that includes another has a higher rank, and only equal ones have the same.
-    pub(super) fn rank(&self) -> impl Ord + use<> {
-        let sum = |number: fn(&Dot) -> u128| self.0.values().map(number).sum::<u128>();
-        (self.0.len(), sum(|dot| dot.incarnation.into()), sum(|dot| dot.sequence.into()), self.0.clone())
+    /// The operations of some replicas.
+    pub(super) fn only<'a>(&self, writers: impl IntoIterator<Item = &'a Writer>) -> Self {
+        Self(writers.into_iter().filter_map(|writer| Some((writer.clone(), self.of(writer)?))).collect())
     }
 
     /// The operations that are in either of the two.

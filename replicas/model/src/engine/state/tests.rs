@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::ids::{Incarnation, Nonce};
+use crate::limits::LIVES_MAX;
 
 const AT_MS: i64 = 1_700_000_000_000;
 
@@ -22,7 +23,8 @@ fn apply(document: &mut Box<dyn MergeDocument>, author: &Author, write: &Write) 
     let previous = document.last_operation(&author.origin);
     let previous = previous.map(|(incarnation, sequence)| Dot { incarnation, sequence });
     let number = Some(Dot::after(previous, author.incarnation).sequence);
-    document.apply(write, &WriteContext { author, time_ms: AT_MS, number, base: None, seen: None })
+    let context = WriteContext { author, time_ms: AT_MS, number, base: None, seen: None };
+    document.apply_seen(write, &context, Basis::new(Chooser::Lww, true))
 }
 
 fn operate(document: &mut Box<dyn MergeDocument>, author: &Author, operation: Value) -> Delta {
@@ -133,6 +135,33 @@ fn a_document_that_is_created_again_starts_empty() {
         replica.merge(&core.delta(&Version::default()).unwrap()).unwrap();
         assert_eq!(replica.save(), core.save());
     }
+}
+
+/// The core's counter after so many edges have created it concurrently.
+fn created_by(edges: usize, has_older_nodes: bool) -> CausalState {
+    let mut core = engine(Counter).empty();
+    core.set_cluster(ClusterFacts { roster: None, has_older_nodes });
+    for number in 0..edges {
+        let (mut edge, author) = (engine(Counter).empty(), author(&format!("till-{number}"), 1));
+        operate(&mut edge, &author, json!({ "inc": 1 }));
+        core.merge(&edge.delta(&Version::default()).unwrap()).unwrap();
+    }
+    check(core.as_ref(), &json!({ "value": edges }));
+    CausalState::decode("the counter", &core.save()).unwrap()
+}
+
+#[test]
+fn lives_are_joined_for_older_nodes_and_beyond_the_limit() {
+    assert_eq!(created_by(2, true), CausalState { separate: None, ..created_by(2, false) });
+    assert_eq!([LIVES_MAX, LIVES_MAX + 1].map(|edges| created_by(edges, false).lives().len()), [LIVES_MAX, 1]);
+}
+
+#[test]
+fn a_state_with_a_writer_in_no_life_is_refused() {
+    let mut held = created_by(3, false);
+    held.separate.as_mut().unwrap().lives.pop();
+    let error = engine(Counter).empty().merge_linked(&[StateDelta { made: None, held }.encode()]).unwrap_err();
+    assert_eq!(error.to_string(), "its states do not fit its writers");
 }
 
 #[test]

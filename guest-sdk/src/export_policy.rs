@@ -53,6 +53,18 @@ impl<P: MergePolicy> Guest for ExportPolicy<P> {
         P::delta(&decode::<P>(&before), &decode::<P>(&after)).map(|delta| encode::<P>(&delta))
     }
 
+    fn shares(state: Vec<u8>) -> Option<Vec<(String, u64)>> {
+        panics::keep();
+        P::shares(&decode::<P>(&state)).map(Vec::from_iter)
+    }
+
+    fn reclaim(state: Vec<u8>, removed: String, core: String) -> Vec<u8> {
+        panics::keep();
+        let mut state = decode::<P>(&state);
+        P::reclaim(&mut state, &removed, &core);
+        encode::<P>(&state)
+    }
+
     fn examples() -> Vec<String> {
         panics::keep();
         P::examples().iter().map(Value::to_string).collect()

@@ -1,5 +1,7 @@
 //! The types for authors of merge policies. A state is a Rust value that operations change in place.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -73,6 +75,20 @@ pub trait MergePolicy {
     fn delta(before: &Self::State, after: &Self::State) -> Option<Self::State> {
         let _ = (before, after);
         None
+    }
+
+    /// The amounts that only one replica may use, by the ids of these replicas. The core refuses an operation that
+    /// increases the share of a replica that is unknown or was removed. A policy with shares returns `Some` for every
+    /// state.
+    fn shares(state: &Self::State) -> Option<BTreeMap<String, u64>> {
+        let _ = state;
+        None
+    }
+
+    /// Moves the share of an edge that will never write again to the core. Both are named by their ids. Merging the old
+    /// state into the new one must not change the new one.
+    fn reclaim(state: &mut Self::State, removed: &str, core: &str) {
+        let _ = (state, removed, core);
     }
 
     /// 1 to 256 operations that `apply` accepts, on the empty state and one after another. The law check uses them.

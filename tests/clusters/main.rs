@@ -59,9 +59,13 @@ mod recover;
 #[cfg(test)]
 mod requests;
 #[cfg(test)]
+mod resets;
+#[cfg(test)]
 mod resolvers;
 #[cfg(test)]
 mod restore;
+#[cfg(test)]
+mod shares;
 #[cfg(test)]
 mod snapshot;
 #[cfg(test)]

@@ -44,6 +44,17 @@ mod generated_document {
     wasmtime::component::bindgen!({ path: "../wit", world: "document-resolver" });
 }
 
+#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
+#[allow(
+    clippy::allow_attributes_without_reason,
+    clippy::missing_errors_doc,
+    clippy::large_futures,
+    reason = "generated"
+)]
+mod generated_shares {
+    wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy-with-shares" });
+}
+
 pub(crate) use generated::ResolverPre;
 pub(crate) use generated::skerry::plugin::resolving::{Candidate, Choice, Conflict, Note, Resolution, Wants};
 pub(crate) use generated_delta::MergePolicyWithDeltaPre;
@@ -51,3 +62,4 @@ pub(crate) use generated_document::DocumentResolverPre;
 pub(crate) use generated_document::skerry::plugin::documents::{DocumentConflict, FieldWrite, Side};
 pub(crate) use generated_policy::skerry::plugin::merging::Context;
 pub(crate) use generated_policy::{MergePolicy, MergePolicyPre};
+pub(crate) use generated_shares::MergePolicyWithSharesPre;

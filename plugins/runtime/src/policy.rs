@@ -1,10 +1,13 @@
 //! A compiled merge policy. Each call runs in a new instance, and the size of each result is checked.
 
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use serde_json::{Map, Value};
-use skerry_model::PluginDigest;
 use skerry_model::document;
 use skerry_model::policy::{MergePolicy, OperationContext, PluginError};
+use skerry_model::{PluginDigest, Writer};
 use wasmtime::Store;
 use wasmtime::component::Component;
 
@@ -17,6 +20,8 @@ use crate::limits::{EXAMPLES_MAX, REASON_BYTES_MAX};
 
 /// The function that a merge policy may export since version 1.1 of the contract.
 const DELTA: &str = "delta";
+/// The function that a merge policy may export since version 1.2, together with `reclaim`.
+const SHARES: &str = "shares";
 
 /// A merge policy that any number of threads may call at the same time.
 pub struct CompiledPolicy {
@@ -26,6 +31,10 @@ pub struct CompiledPolicy {
     instance: bindings::MergePolicyPre<Limiter>,
     /// The same component, if it exports `delta`.
     with_delta: Option<bindings::MergePolicyWithDeltaPre<Limiter>>,
+    /// The same component, if it exports `shares`.
+    with_shares: Option<bindings::MergePolicyWithSharesPre<Limiter>>,
+    /// Whether the empty state has shares. The SDK exports `shares` for every policy, and most need no further call.
+    has_shares: OnceLock<bool>,
     calls: Calls,
 }
 
@@ -41,9 +50,11 @@ impl Runtime {
     pub(crate) fn policy_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledPolicy, Error> {
         let unlike = |error: wasmtime::Error| Error::World { reason: format!("{error:#}") };
         let instance = self.linker().instantiate_pre(compiled).map_err(unlike)?;
-        let has_delta = compiled.component_type().get_export(compiled.engine(), DELTA).is_some();
-        let with_delta = has_delta.then(|| bindings::MergePolicyWithDeltaPre::new(instance.clone()));
+        let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
+        let with_delta = exports(DELTA).then(|| bindings::MergePolicyWithDeltaPre::new(instance.clone()));
         let with_delta = with_delta.transpose().map_err(unlike)?;
+        let with_shares = exports(SHARES).then(|| bindings::MergePolicyWithSharesPre::new(instance.clone()));
+        let with_shares = with_shares.transpose().map_err(unlike)?;
         let instance = bindings::MergePolicyPre::new(instance).map_err(unlike)?;
         let output_bytes = self.profile.output_bytes;
         let version = call(
@@ -57,7 +68,16 @@ impl Runtime {
             return Err(Error::StateVersion);
         }
         let (runtime, calls) = (self.clone(), Calls::default());
-        Ok(CompiledPolicy { digest, state_version, runtime, instance, with_delta, calls })
+        Ok(CompiledPolicy {
+            digest,
+            state_version,
+            runtime,
+            instance,
+            with_delta,
+            with_shares,
+            has_shares: OnceLock::new(),
+            calls,
+        })
     }
 }
 
@@ -192,6 +212,39 @@ impl MergePolicy for CompiledPolicy {
             |_| None,
         )?;
         delta.map(|delta| self.state(delta)).transpose()
+    }
+
+    fn shares(&self, state: &Bytes) -> Result<Option<BTreeMap<String, u64>>, PluginError> {
+        let Some(instance) = &self.with_shares else { return Ok(None) };
+        let shares = |state: &Bytes| {
+            let instantiate = |store: &mut Store<Limiter>| instance.instantiate(store);
+            self.run_in(
+                state.len(),
+                self.state_bytes(),
+                instantiate,
+                |policy, store| policy.call_shares(store, state),
+                |_| None,
+            )
+        };
+        if self.has_shares.get().is_none() {
+            let found = shares(&self.empty()?)?.is_some();
+            self.has_shares.get_or_init(|| found);
+        }
+        if self.has_shares.get() == Some(&false) {
+            return Ok(None);
+        }
+        Ok(Some(shares(state)?.into_iter().flatten().collect()))
+    }
+
+    fn reclaim(&self, state: &Bytes, removed: &Writer, core: &Writer) -> Result<Bytes, PluginError> {
+        let Some(instance) = &self.with_shares else { return Ok(state.clone()) };
+        self.state(self.run_in(
+            state.len(),
+            self.state_bytes(),
+            |store| instance.instantiate(store),
+            |policy, store| policy.call_reclaim(store, state, removed.as_str(), core.as_str()),
+            |_| None,
+        )?)
     }
 
     fn view(&self, state: &Bytes) -> Result<Map<String, Value>, PluginError> {

@@ -141,15 +141,24 @@ async fn steer(
 struct RemoveParameters {
     /// The new home for the collections of a linked cluster.
     home: Option<Origin>,
+    /// Removes the name of an edge even if no node has heard of it since its start.
+    #[serde(default)]
+    unlisted: bool,
 }
 
 async fn remove(
     State(services): State<Services>,
     Named(name): Named<Origin>,
-    Parameters(RemoveParameters { home }): Parameters<RemoveParameters>,
+    Parameters(RemoveParameters { home, unlisted }): Parameters<RemoveParameters>,
 ) -> Result<StatusCode, ProblemResponse> {
     let Services { node, links, membership, access, .. } = &services;
-    match (find(&services, &name).await?, home) {
+    let found = match find(&services, &name).await {
+        Err(problem) if unlisted && problem.kind == ProblemKind::ReplicaNotFound && name != Origin::core() => {
+            (ReplicaId::Edge, Replica::new(name.clone(), ReplicaKind::Edge, ReplicaState::Silent))
+        }
+        found => found?,
+    };
+    match (found, home) {
         ((ReplicaId::Cluster(cluster), _), None) => links.step(LinkStep::Remove { cluster, home: None }).await,
         ((ReplicaId::Cluster(cluster), _), Some(home)) => {
             links.step(LinkStep::Remove { cluster, home: Some(links.named(&home).await?) }).await

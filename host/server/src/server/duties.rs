@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use crate::api::Services;
 use crate::consensus::identity::{Identities, Identity};
-use crate::documents::conflicts;
 use crate::documents::sweep::{self, Retention};
+use crate::documents::{DocumentService, conflicts};
 use crate::membership::MembershipService;
 use crate::node::group::Submission;
 use crate::node::limits::CLOCK_TOLD_EVERY;
@@ -23,7 +23,7 @@ use crate::server::limits::{JOIN_PAUSE, PROMISE_PAUSE};
 use crate::shard::catalog::MemberStep;
 use crate::shard::raft::NodeAddress;
 use crate::shard::record::Effect;
-use crate::sync::retention;
+use crate::sync::{SyncService, retention};
 
 pub(super) struct Duties {
     pub(super) identities: Identities,
@@ -51,6 +51,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(links.clone().connect());
     tasks.spawn(links.clone().share_reports());
     tasks.spawn(links.clone().keep_described());
+    tasks.spawn(collect_contacts(services.documents.clone(), sync.clone()));
     for (shard, submitted) in node.shards().iter().zip(submitted) {
         tasks.spawn(node.clone().gather(Arc::clone(shard), submitted));
         tasks.spawn(node.clone().keep_grant(Arc::clone(shard)));
@@ -70,6 +71,14 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         if shard.id.get() > 0 {
             tasks.spawn(node.clone().carry_catalog(Arc::clone(shard)));
         }
+    }
+}
+
+/// Asks all nodes for the edges that they have heard of, whenever a write needs to know.
+async fn collect_contacts(documents: DocumentService, sync: SyncService) {
+    loop {
+        let names = async { sync.contacts_of_all().await.into_iter().map(|(name, _)| name).collect() };
+        documents.provide_contacts(names).await;
     }
 }
 

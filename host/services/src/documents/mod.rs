@@ -11,6 +11,7 @@ mod pages;
 mod queues;
 mod recent;
 pub mod requests;
+mod roster;
 pub mod sweep;
 mod worker;
 pub(crate) mod write_path;
@@ -33,6 +34,7 @@ use crate::shard::mistake::Mistake;
 use latches::ShardLocks;
 use queues::Queues;
 use recent::RecentReads;
+use roster::ContactedEdges;
 
 /// Reads and writes documents for the clients of a node. Cheap to clone.
 #[derive(Clone)]
@@ -47,6 +49,7 @@ pub struct DocumentService {
     locks: Arc<[Arc<ShardLocks>]>,
     live: Arc<LiveDocuments>,
     recent: Arc<RecentReads>,
+    contacted: Arc<ContactedEdges>,
     renewal: RenewalRule,
 }
 
@@ -56,7 +59,18 @@ impl DocumentService {
         let core = core_author(founding.cluster, founding.timeline);
         let (queues, recent) = (Arc::default(), Arc::default());
         let locks = node.shards().iter().map(|_| Arc::default()).collect();
-        Self { node, evaluator, core, queues, slots: Slots::new(1), locks, live, recent, renewal }
+        Self {
+            node,
+            evaluator,
+            core,
+            queues,
+            slots: Slots::new(1),
+            locks,
+            live,
+            recent,
+            contacted: Arc::default(),
+            renewal,
+        }
     }
 
     pub fn node(&self) -> &Node {

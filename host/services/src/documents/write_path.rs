@@ -18,6 +18,7 @@ use skerry_store::ShardStore;
 
 use super::DocumentService;
 use super::latches::{Latches, Latching};
+use super::roster::{ShardRoster, WithRoster};
 use crate::evaluate::{Context, WorkingDocument, storage_problem};
 use crate::evaluator::Permit;
 use crate::node::Shard;
@@ -60,6 +61,7 @@ pub(crate) struct WriteAttempt<'a> {
     service: &'a DocumentService,
     pub(crate) shard: &'a Shard,
     pub(crate) context: Context,
+    roster: Arc<ShardRoster>,
 }
 
 /// Loads the documents of an evaluation.
@@ -90,7 +92,10 @@ impl LatchedWrite<'_> {
         let Self { service, shard, .. } = *self;
         service.node.ensure_leads(shard).await?;
         shard.await_intents(self.footprint.accesses()).await?;
-        Ok(WriteAttempt { service, shard, context: service.context(shard) })
+        let mut context = service.context(shard);
+        let roster = Arc::new(ShardRoster::new(service, shard.id));
+        context.resolvers = Arc::new(WithRoster { plugins: context.resolvers, roster: Arc::clone(&roster) });
+        Ok(WriteAttempt { service, shard, context, roster })
     }
 }
 
@@ -132,6 +137,11 @@ impl WriteAttempt<'_> {
         Ok(evaluated)
     }
 
+    /// Whether the evaluation has judged the recipient of a share by outdated contacts, and must be repeated.
+    pub(crate) async fn is_outdated(&self) -> bool {
+        self.roster.is_outdated(&self.service.contacted).await
+    }
+
     /// A record with these effects.
     pub(crate) fn record(&self, effects: impl IntoIterator<Item = DocumentEffect>) -> Documents {
         Documents { catalog: self.context.catalog.version, documents: effects.into_iter().collect(), push: None }
@@ -143,6 +153,9 @@ impl WriteAttempt<'_> {
         record: Documents,
         working: impl IntoIterator<Item = WorkingDocument>,
     ) -> Result<Proposed, Refused> {
+        if self.is_outdated().await {
+            return Ok(Proposed::Stale);
+        }
         let merged: Vec<_> = working.into_iter().filter(|working| working.document().is_some()).collect();
         let positions = if merged.is_empty() { BTreeMap::new() } else { last_positions(&record) };
         let proposed = if record.documents.is_empty() && record.push.is_none() {

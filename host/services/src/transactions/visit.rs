@@ -58,7 +58,11 @@ impl TransactionService {
             if attempt.context.catalog.version != catalog {
                 continue;
             }
-            match evaluate(&attempt, visit, &footprint, ids).await? {
+            let evaluated = evaluate(&attempt, visit, &footprint, ids).await?;
+            if attempt.is_outdated().await {
+                continue;
+            }
+            match evaluated {
                 Ok(evaluation) => {
                     if let Some(visited) = self.log(shard, &visit.role, evaluation).await? {
                         return Ok(visited);

@@ -14,4 +14,5 @@ mod limits;
 mod plugins;
 mod policies;
 mod released;
+mod shares;
 mod stock;

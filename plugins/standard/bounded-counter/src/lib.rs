@@ -8,8 +8,8 @@
 //!
 //! Readers see the value and the rights of each replica: `{"value": 7, "rights": {"till-1": 3, "till-2": 4}}`. The core is
 //! `core`. A name in `to` means the replica of this name in the same cluster. If two linked clusters have a `till-1`,
-//! readers see their ids, such as `till-1@2f6bd1c0`, and `to` takes an id too. Nobody can use rights that are given to a
-//! name without a replica. If concurrent additions exceed 2^53 - 1, readers see this limit instead.
+//! readers see their ids, such as `till-1@2f6bd1c0`, and `to` takes an id too. The core refuses a gift to an unknown
+//! replica, and takes over the rights of a removed edge. If concurrent additions exceed 2^53 - 1, readers see this limit.
 //!
 //! Why it cannot go below zero (the bounded counter of Balegas et al. 2015, "Extending Eventually Consistent Cloud
 //! Databases for Enforcing Numeric Invariants"): adding creates rights, giving moves them, and taking uses them up.
@@ -203,6 +203,19 @@ impl MergePolicy for BoundedCounter {
         let is_new = |(id, entry): &(&String, &Entry)| before.replicas.get(*id) != Some(*entry);
         let replicas = after.replicas.iter().filter(is_new).map(|(id, entry)| (id.clone(), entry.clone()));
         Some(Counter { replicas: replicas.collect() })
+    }
+
+    fn shares(counter: &Counter) -> Option<BTreeMap<String, u64>> {
+        let held = counter.rights().into_iter().filter(|(_, n)| *n > 0);
+        Some(held.map(|(id, n)| (id.to_owned(), u64::try_from(n).unwrap_or(u64::MAX))).collect())
+    }
+
+    fn reclaim(counter: &mut Counter, removed: &str, core: &str) {
+        let Some(n) = Self::shares(counter).and_then(|mut shares| shares.remove(removed)) else { return };
+        // A gift in a second entry of the same holder, which only the core writes. Older versions of this plugin read it too.
+        let entry = counter.replicas.entry(format!("{removed}.removed")).or_default();
+        let given = entry.given.entry(holder(core).to_owned()).or_default();
+        *given = given.saturating_add(n);
     }
 
     fn examples() -> Vec<Value> {

@@ -19,6 +19,12 @@ pub fn all() -> KeyRange {
     KeyRange::prefix(Bytes::from_static(&[RowKind::Watermark as u8]))
 }
 
+/// The replica of a row. `None` if the key is damaged.
+#[must_use]
+pub fn replica_of(key: &[u8]) -> Option<Origin> {
+    str::from_utf8(key.get(1..)?).ok()?.parse().ok()
+}
+
 #[must_use]
 pub fn encode(watermark: &Watermark) -> Bytes {
     super::encode(watermark)

@@ -1,0 +1,105 @@
+//! The rights of a bounded counter are neither lost nor used twice when tills are misspelled, reinstalled or removed.
+
+use serde_json::{Value, json};
+use skerry_tests::processes::{Cluster, Edge, http};
+
+use super::requests::BINARIES;
+
+const SEATS: &str = "/v1/collections/seats/documents/monday";
+
+fn give(to: &str, n: u64) -> Value {
+    json!({ "give": { "to": to, "n": n } })
+}
+
+#[track_caller]
+fn call(url: &str, method: &str, route: &str, body: Option<&Value>) -> Value {
+    let (status, answer) = http(&format!("{url}{route}"), method, body).unwrap();
+    assert!(status < 300, "{status} {answer}");
+    answer
+}
+
+#[track_caller]
+fn accept(url: &str, operation: &Value) {
+    call(url, "POST", &format!("{SEATS}/operations"), Some(operation));
+}
+
+#[track_caller]
+fn refuse(url: &str, operation: &Value, reason: &str) {
+    let (status, answer) = http(&format!("{url}{SEATS}/operations"), "POST", Some(operation)).unwrap();
+    assert!(status == 422 && answer.to_string().contains(reason), "{status} {answer}");
+}
+
+/// The till is offline afterwards.
+fn sync(till: &Edge) {
+    for route in ["/v1/sync/online", "/v1/sync", "/v1/sync/offline"] {
+        call(&till.url(), "POST", route, None);
+    }
+}
+
+/// The core holds two seats, and a till that has never pushed holds ten.
+fn theatre(nodes: usize) -> (Cluster, Edge) {
+    let cluster = Cluster::start(BINARIES, nodes, 2);
+    cluster.cli(&["plugin", "deploy", "bounded-counter"]).unwrap();
+    cluster.cli(&["collection", "create", "seats", "--policy", "plugin:bounded-counter"]).unwrap();
+    let till = Edge::start(&cluster, "till");
+    sync(&till);
+    accept(&cluster.url(0), &json!({ "add": 12 }));
+    accept(&cluster.url(0), &give("till", 10));
+    sync(&till);
+    (cluster, till)
+}
+
+#[test]
+fn a_gift_to_nobody_is_refused() {
+    let (cluster, till) = theatre(3);
+    let core = cluster.url(0);
+    refuse(&core, &give("til", 1), "no node has heard of an edge til");
+    refuse(&core, &give("core@0badc0de", 1), "belongs to no linked cluster");
+    accept(&till.url(), &give("core", 1));
+    accept(&till.url(), &give("cor", 1));
+    sync(&till);
+    assert_eq!(till.status().unwrap()["stranded"], 1);
+    // Only one node has heard of each of these edges, and two of the nodes do not lead.
+    for (node, name) in ["a", "b", "c"].into_iter().enumerate() {
+        sync(&Edge::start_to(&cluster, name, &cluster.url(node)));
+        accept(&core, &give(name, 1));
+    }
+    assert_eq!(call(&core, "GET", SEATS, None)["rights"], json!({ "a": 1, "b": 1, "c": 1, "till": 9 }));
+}
+
+#[test]
+fn the_seats_of_a_reinstalled_till_are_sold_once() {
+    let (cluster, old) = theatre(1);
+    let core = cluster.url(0);
+    accept(&old.url(), &json!({ "take": 2 }));
+    sync(&old);
+    accept(&old.url(), &json!({ "take": 3 }));
+    let new = Edge::start_as(&cluster, "till", "reinstalled");
+    sync(&new);
+    refuse(&core, &give("till", 1), "was set up again as till.");
+    refuse(&core, &json!({ "take": 3 }), "too few");
+    cluster.cli(&["replica", "remove", "till"]).unwrap();
+    refuse(&core, &give("till", 1), "was removed");
+    accept(&core, &give(new.status().unwrap()["replica"].as_str().unwrap(), 10));
+    sync(&new);
+    accept(&new.url(), &json!({ "take": 10 }));
+    sync(&new);
+    // The old folder returns with its unsent sale.
+    call(&old.url(), "POST", "/v1/sync/online", None);
+    let (_, answer) = http(&format!("{}/v1/sync", old.url()), "POST", None).unwrap();
+    assert!(answer.to_string().contains("was removed"), "{answer}");
+    assert_eq!(old.status().unwrap()["unsent"], 1);
+    assert_eq!(call(&core, "GET", SEATS, None), json!({ "value": 0, "rights": {} }));
+}
+
+#[test]
+fn seats_are_reclaimed_from_a_till_that_no_node_remembers() {
+    let (mut cluster, _offline) = theatre(1);
+    cluster.kill(0);
+    cluster.start_node(0);
+    cluster.ready();
+    let core = cluster.url(0);
+    call(&core, "DELETE", "/v1/replicas/till?unlisted=true", None);
+    accept(&core, &json!({ "take": 11 }));
+    refuse(&core, &json!({ "take": 2 }), "too few");
+}

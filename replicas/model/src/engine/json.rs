@@ -9,15 +9,18 @@
 //! the whole history, so a [`Version`] is mainly the list of heads. To merge two copies, each adds the changes that it
 //! lacks. The result does not depend on the order in which replicas merge.
 //!
-//! A JSON object becomes an Automerge map and an array a list. A string is replaced as a whole, or is a Text that
-//! merges by character if the collection declares the field as text. The full table is in json/table.rs.
+//! A JSON object becomes an Automerge map and an array a list. A string is replaced as a whole, or is a Text if the
+//! collection declares the field as text. The full table is in json/table.rs.
+//!
+//! Automerge is the history and the channel. What concurrent changes mean together is decided by the *tree*
+//! (json/tree/mod.rs), and a *repair* (json/repair.rs) gives Automerge that result.
 //!
 //! # What a conflict is
 //!
 //! Two writers set `price` to 6 and to 7, and neither has seen the other's change. Automerge then keeps both values.
 //! This is a *conflict*, and 6 and 7 are its *candidates*. It stays open until a writer who has seen all candidates
-//! writes the field again. Changes to different fields, insertions into a list and edits of a Text merge without a
-//! conflict.
+//! writes the field again. Changes to different fields, insertions into a list and edits of different words merge without
+//! a conflict.
 //!
 //! # How a view is chosen
 //!
@@ -31,47 +34,57 @@
 //! - A write or delta that is rejected leaves the document unchanged.
 //! - A document never contains a change without the changes that it builds on. A delta that would leave such a gap is
 //!   rejected.
-//! - A delete is not an Automerge change. It names the heads that it saw, and the document is deleted while it has no
-//!   others. A concurrent change therefore brings the document back. Under a resolver, a delete also makes a change
+//! - A delete is not an Automerge change. It names the heads that it saw, and the document is deleted while deletes have
+//!   seen all edits. A concurrent edit therefore brings the document back. Under a resolver, a delete also makes a change
 //!   without content, so that the resolver can decide otherwise.
 //! - Documents with equal versions have equal content.
 //!
 //! | file | |
 //! |---|---|
-//! | json/local.rs, write.rs | local writes: a PUT or patch becomes an Automerge change |
+//! | json/local.rs, write/ | local writes: a PUT or patch becomes an Automerge change |
 //! | json/settle.rs | settlements, by a person or by the core |
 //! | json/splice.rs | splices of text fields |
-//! | json/items.rs, difference.rs | which items of a list a writer changed, replaced, added and removed |
+//! | json/items.rs, difference.rs | which items of a list a writer changed, moved, added and removed |
 //! | json/merge.rs, chunk.rs | merging changes of other replicas and clients, and checking them first |
 //! | json/first.rs | the first change of a document, read without a merge |
-//! | json/marks.rs | the author and the kind of a change, in its message |
-//! | json/lives.rs | late changes to a document that was deleted and created again |
-//! | json/removed.rs | changes inside fields and items that another writer removed |
-//! | json/walk.rs, choose.rs, ancestor.rs | views and conflicts |
+//! | json/actor.rs, marks.rs, provenance.rs | what a change says about its writer and its operations |
+//! | json/lives.rs | deletes, and documents that are created again |
+//! | json/shape.rs, graph/ | whether a document has concurrent changes, and their index |
+//! | json/tree/, text/ | the merge of concurrent changes |
+//! | json/repair.rs, original.rs, doubles.rs | writing its result into Automerge |
+//! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/sync.rs | the sync protocol of Automerge clients |
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
 
-mod ancestor;
+mod actor;
 mod bytes;
 mod choose;
 mod chunk;
 mod difference;
+mod doubles;
 mod first;
+mod graph;
 mod items;
 mod limits;
 mod lives;
 mod local;
 mod marks;
 mod merge;
-mod removed;
+mod original;
+mod provenance;
 mod renew;
+mod repair;
 mod replay;
 mod settle;
+mod shape;
+mod sites;
 mod splice;
 pub mod sync;
 mod table;
+mod text;
+mod tree;
 mod walk;
 mod write;
 
@@ -84,16 +97,17 @@ use std::sync::{Arc, LazyLock};
 
 use ::bytes::Bytes;
 use automerge::transaction::{CommitOptions, Transactable};
-use automerge::{ActorId, Automerge, ChangeHash, LoadOptions, ROOT, ReadDoc, SaveOptions};
+use automerge::{ActorId, Automerge, ChangeHash, LoadOptions, ObjType, ROOT, ReadDoc, SaveOptions};
 use serde_json::{Map, Value};
 
-use self::ancestor::Common;
 use self::bytes::{Changes, Corrections, Saved, SeenHeads};
 use self::choose::Detail;
+use self::graph::GraphCache;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
 use self::merge::{ChangeSource, UntrustedSender, guarded};
-use self::replay::graph::GraphCache;
+use self::original::{Original, Parts, Source};
 pub use self::replay::three_way::merged;
+use self::shape::Shape;
 pub use self::splice::texts;
 use self::walk::Reader;
 use super::{
@@ -148,7 +162,9 @@ impl JsonEngine {
         within("the bytes of a template", View::of(&template)?.bytes().len(), TEMPLATE_BYTES_MAX)?;
         let document = if template.is_empty() { Arc::clone(&BLANK) } else { genesis(&template, &text) };
         let genesis = document.get_heads().first().copied();
-        let settings = Arc::new(Settings { text, genesis });
+        let parts = Source { document: &*document, shown: &BTreeSet::new() }.parts(&ROOT, ObjType::Map, 0);
+        let originals = if let Parts::Fields(fields) = parts { fields } else { Vec::new() };
+        let settings = Arc::new(Settings { text, genesis, template, originals });
         let empty = JsonDocument::new(settings, document, false, Corrections::new(), 0);
         Ok(Self { empty })
     }
@@ -263,6 +279,9 @@ pub(crate) struct Settings {
     text: BTreeSet<String>,
     /// The change that writes the template; `None` without a template.
     genesis: Option<ChangeHash>,
+    template: Map<String, Value>,
+    /// The same fields, to be copied into a document that is created again.
+    originals: Vec<(String, Original)>,
 }
 
 /// The last change of an actor to a document.
@@ -290,8 +309,10 @@ pub struct JsonDocument {
     settings: Arc<Settings>,
     /// Clones share it until one of them is changed.
     document: Arc<Automerge>,
-    /// Whether the document is deleted: a delete saw all of its current heads.
+    /// Whether the document is deleted: deletes have seen all its edits.
     deleted: bool,
+    /// The latest edits that deletes have seen, if other edits keep the document alive. The next repair records them.
+    overruled: Vec<ChangeHash>,
     corrections: Corrections,
     actors: BTreeMap<ActorId, ActorProgress>,
     /// The highest operation counter of all changes.
@@ -299,10 +320,8 @@ pub struct JsonDocument {
     history: HistorySize,
     /// The size of the history from which a new epoch is tried, in bytes. 0 until an attempt was in vain.
     renewed_from: usize,
-    common: Common,
     graph: GraphCache,
-    /// Whether the history may have automatic settlements. Without them, `lww` needs no index of it.
-    has_settlements: bool,
+    shape: Shape,
 }
 
 /// The names of the limits on a document's history, for error messages.
@@ -341,9 +360,9 @@ impl JsonDocument {
         saved_bytes: usize,
     ) -> Self {
         let (mut actors, mut counter) = (BTreeMap::<ActorId, ActorProgress>::new(), 0);
-        let mut has_settlements = false;
+        let mut shape = Shape::default();
         for change in document.get_changes_meta(&[]) {
-            has_settlements |= marks::is_settlement(&change);
+            shape.add(&change, &document);
             counter = counter.max(change.max_op);
             actors.insert(change.actor.into_owned(), ActorProgress { sequence: change.seq, counter: change.max_op });
         }
@@ -357,15 +376,21 @@ impl JsonDocument {
             counter,
             history,
             renewed_from: 0,
-            common: Common::default(),
+            overruled: Vec::new(),
             graph: GraphCache::default(),
-            has_settlements,
+            shape,
         }
     }
 
     /// The Automerge document, to be changed. It is copied first if a clone shares it.
     fn document_mut(&mut self) -> &mut Automerge {
         Arc::make_mut(&mut self.document)
+    }
+
+    fn add_to_shape(&mut self, hash: &ChangeHash) {
+        if let Some(change) = self.document.get_change_meta_by_hash(hash) {
+            self.shape.add(&change, &self.document);
+        }
     }
 
     fn knows(&self, hash: &ChangeHash) -> bool {
@@ -388,7 +413,7 @@ impl JsonDocument {
     }
 
     fn reader<'a>(&'a self, heads: Option<&'a [ChangeHash]>) -> Reader<'a> {
-        Reader { document: &self.document, heads, corrections: &self.corrections, common: &self.common }
+        Reader { document: &self.document, heads, corrections: &self.corrections }
     }
 
     /// Decodes a version and checks that this document contains it.
@@ -475,16 +500,19 @@ impl MergeDocument for JsonDocument {
     }
 
     fn reconcile(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
-        let before = self.at(before)?;
-        let corrected = match self.clear_old_life(&before, author)? {
-            None => self.bring_back(&before, author)?,
-            cleared => cleared,
-        };
-        Ok(corrected.map(Changes::encode))
+        self.repair(before, author, Chooser::Lww)
+    }
+
+    fn repair(&mut self, before: &Version, author: &Author, chooser: Chooser<'_>) -> Result<Option<Delta>, Error> {
+        Ok(self.repair_merge(&self.at(before)?, author, chooser)?.into_delta())
     }
 
     fn clear_deleted(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
-        Ok(self.clear_old_life(&self.at(before)?, author)?.map(Changes::encode))
+        Ok(self.record_merge(&self.at(before)?, author)?.into_delta())
+    }
+
+    fn has_overruled_delete(&self) -> bool {
+        !self.overruled.is_empty()
     }
 
     fn join(&mut self, author: &Author, time_ms: i64) -> Option<Delta> {
@@ -501,10 +529,12 @@ impl MergeDocument for JsonDocument {
 
     fn built_on(&self, delta: &Delta, reapplied: &BTreeMap<Version, Version>) -> Option<Version> {
         let Changes { chunks, deletes, .. } = Changes::decode(delta).ok()?;
-        let named = match chunks.first() {
-            Some(first) => chunk::named(first).ok()?.dependencies,
-            None => deletes.into_iter().next()?,
-        };
+        let changes = chunks.iter().map(|chunk| chunk::named(chunk).ok()).collect::<Option<Vec<_>>>()?;
+        let named = changes.iter().flat_map(|change| &change.dependencies).chain(deletes.iter().flatten());
+        let named: BTreeSet<_> = named.copied().filter(|hash| changes.iter().all(|own| own.hash != *hash)).collect();
+        if changes.is_empty() && deletes.is_empty() {
+            return None;
+        }
         let present = |head: ChangeHash| {
             let version = |heads| SeenHeads { heads, ..SeenHeads::default() }.encode();
             match reapplied.get(&version(vec![head])) {
@@ -548,7 +578,8 @@ impl MergeDocument for JsonDocument {
             corrections.retain(|hash, _| new.contains(hash));
         }
         let deleted_since = now.deleted && (&then.heads, then.deleted) != (&now.heads, now.deleted);
-        let deletes = if deleted_since { vec![now.heads] } else { Vec::new() };
+        let overruled = (!self.overruled.is_empty()).then(|| self.overruled.clone());
+        let deletes = deleted_since.then_some(now.heads).or(overruled).into_iter().collect();
         let chunks = changes.iter().map(|change| change.raw_bytes().to_vec()).collect();
         Ok(Changes { chunks, deletes, corrections }.encode())
     }
@@ -566,7 +597,7 @@ impl MergeDocument for JsonDocument {
     }
 
     fn conflicts(&self) -> Result<ConflictSet, Error> {
-        if self.exists() { choose::conflicts(self.reader(None)) } else { Ok(ConflictSet::default()) }
+        if self.exists() { self.all_conflicts() } else { Ok(ConflictSet::default()) }
     }
 
     fn open(&self, chooser: Chooser<'_>) -> Result<OpenConflicts, Error> {

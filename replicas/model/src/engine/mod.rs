@@ -344,10 +344,7 @@ pub trait MergeDocument: Send {
     /// Whether a replica at this version has no change that this document lacks. `false` if the version cannot be read.
     fn includes(&self, version: &Version) -> bool;
 
-    /// Corrects the result of a merge. Restores fields and items that one side removed while the other side changed
-    /// something inside them. If one side had deleted the document, and the other one has created it without knowing of
-    /// the old one, removes the old content. Call it after the merge, with the version from `before` it. `author` is the
-    /// core. Returns the changes for other replicas.
+    /// Like [`Self::repair`], for the policy `lww`.
     ///
     /// # Errors
     /// [`Error`]; the document is unchanged.
@@ -356,14 +353,29 @@ pub trait MergeDocument: Send {
         Ok(None)
     }
 
-    /// The part of [`Self::reconcile`] that removes the content of a deleted document. Several linked clusters can do
-    /// this to the same document without harm.
+    /// Writes the result of a merge where Automerge's own differs, so that Automerge clients see it too. Call it after the
+    /// merge, with the version from `before` it. `author` is the core. Returns the changes for other replicas.
+    ///
+    /// # Errors
+    /// [`Error`]; the document is unchanged.
+    fn repair(&mut self, before: &Version, author: &Author, chooser: Chooser<'_>) -> Result<Option<Delta>, Error> {
+        let _ = chooser;
+        self.reconcile(before, author)
+    }
+
+    /// The part of [`Self::repair`] that keeps deleted content deleted. Several linked clusters can do this to the same
+    /// document without harm.
     ///
     /// # Errors
     /// [`Error`]; the document is unchanged.
     fn clear_deleted(&mut self, before: &Version, author: &Author) -> Result<Option<Delta>, Error> {
         let _ = (before, author);
         Ok(None)
+    }
+
+    /// Whether a merged delete has left the version as it was, and waits for [`Self::clear_deleted`].
+    fn has_overruled_delete(&self) -> bool {
+        false
     }
 
     /// Joins all branches of the history with one change by `author`, if there are so many that they slow down every

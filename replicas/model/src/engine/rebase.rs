@@ -6,10 +6,10 @@
 
 use serde_json::{Map, Value};
 
-use super::{Author, Basis, Engine, Error, MergeDocument, OpenConflicts, Version, Viewed, Write, WriteContext};
+use super::{Author, Basis, Engine, Error, MergeDocument, Version, Viewed, Write, WriteContext};
 use crate::document::View;
 use crate::ids::{Origin, Writer};
-use crate::policy::{Chooser, Conflict, ConflictSet};
+use crate::policy::Chooser;
 
 /// A write to a version that the document no longer has.
 #[derive(Debug, Clone, Copy)]
@@ -42,14 +42,12 @@ impl LateWrite<'_> {
             return self.resolved_with(Some(present), engine, chooser);
         }
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
-        let (document, written_twice) = self.concurrent_with(present, engine)?;
-        let OpenConflicts { conflicts, notes } = document.open(chooser)?;
-        let is_written_twice =
-            |open: &Conflict| written_twice.conflicts.iter().any(|known| known.candidates == open.candidates);
-        let replaced = conflicts.into_iter().map(|open| open.conflict).find(|open| !is_written_twice(open));
+        let mut document = self.concurrent_with(present, engine)?;
+        let notes = document.open(chooser)?.notes;
+        let replaced = document.as_json().map(|json| json.replaced_object()).transpose()?.flatten();
         let hidden = notes.into_keys().find(|name| present.contains_key(name));
         let reason = match (replaced, hidden) {
-            (Some(Conflict { path, .. }), _) => format!("others have changed {path} too"),
+            (Some(path), _) => format!("others have changed {path} too"),
             (None, Some(name)) => format!("the resolver has a new value for its note {name}"),
             (None, None) => return document.view(chooser),
         };
@@ -66,7 +64,7 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<Viewed, Error> {
-        self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?.0.view(chooser)
+        self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?.view(chooser)
     }
 
     /// The view of the `present` content with this write, which wins wherever both sides have written.
@@ -74,29 +72,25 @@ impl LateWrite<'_> {
     /// # Errors
     /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
     pub fn forced_on(&self, present: &Map<String, Value>, engine: &dyn Engine) -> Result<Viewed, Error> {
-        self.concurrent_with(present, engine)?.0.view(Chooser::Lww)
+        self.concurrent_with(present, engine)?.view(Chooser::Lww)
     }
 
-    /// The temporary document, and the conflicts of those fields that both sides have written. The document has further
-    /// conflicts where one side has replaced a value in which the other side has changed something.
+    /// The temporary document.
     pub(super) fn concurrent_with(
         &self,
         present: &Map<String, Value>,
         engine: &dyn Engine,
-    ) -> Result<(Box<dyn MergeDocument>, ConflictSet), Error> {
-        let (mut document, before) = self.beside(&Write::Put(present.clone()), engine, Chooser::Lww)?;
-        let written_twice = document.conflicts()?;
-        document.reconcile(&before, &core(3))?;
-        Ok((document, written_twice))
+    ) -> Result<Box<dyn MergeDocument>, Error> {
+        self.beside(&Write::Put(present.clone()), engine, Chooser::Lww)
     }
 
-    /// A document in which this write and the `other` one are concurrent, and its version without the other one.
+    /// A document in which this write and the `other` one are concurrent.
     fn beside(
         &self,
         other: &Write,
         engine: &dyn Engine,
         chooser: Chooser<'_>,
-    ) -> Result<(Box<dyn MergeDocument>, Version), Error> {
+    ) -> Result<Box<dyn MergeDocument>, Error> {
         let apply = |document: &mut dyn MergeDocument, write: &Write, author: &Author, time_ms: i64| {
             let seen = document.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
             let context = WriteContext { author, time_ms, number: None, base: None, seen: seen.as_ref() };
@@ -111,9 +105,8 @@ impl LateWrite<'_> {
         let mut others = own.scratch();
         apply(&mut *others, other, &core(1), earlier_ms)?;
         apply(&mut *own, self.write, &Author { origin: self.writer.clone(), ..core(2) }, self.time_ms)?;
-        let before = own.version();
         own.merge(&others.delta(&Version::default())?)?;
-        Ok((own, before))
+        Ok(own)
     }
 }
 

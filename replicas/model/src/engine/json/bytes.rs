@@ -90,6 +90,15 @@ impl Changes {
         *self == Self::default()
     }
 
+    pub(super) fn last(&self) -> Option<ChangeHash> {
+        Some(super::chunk::named(self.chunks.last()?).ok()?.hash)
+    }
+
+    /// `None` if there are none.
+    pub(super) fn into_delta(self) -> Option<engine::Delta> {
+        (!self.is_empty()).then(|| self.encode())
+    }
+
     /// Appends later changes to these.
     pub(super) fn add(&mut self, later: Self) {
         self.chunks.extend(later.chunks);

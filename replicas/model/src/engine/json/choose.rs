@@ -4,22 +4,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use automerge::{ChangeHash, ROOT};
+use automerge::ChangeHash;
 use serde_json::{Map, Value};
 
 use super::JsonDocument;
-use super::ancestor::Ancestors;
+use super::graph::Graph;
+use super::graph::registers::DOCUMENT;
+use super::limits::ANCESTORS_OF_MAX;
 use super::replay::fields::{Field, History, Replayed, ask};
-use super::replay::graph::Graph;
 use super::replay::three_way::{into_fields, same};
 use super::replay::whole::Whole;
 use super::replay::{Fallback, Undecided};
-use super::walk::{Order, Reader, Walked};
+use super::sites::{ConflictSite, Walked};
+use super::tree::{Merger, Rules};
 use crate::document::{self, View};
 use crate::engine::{Error, Open, OpenConflicts, Viewed};
 use crate::ids::PluginDigest;
 use crate::limits::CONFLICTS_MAX;
-use crate::policy::{Choice, Chooser, Conflict, ConflictSet, Resolver};
+use crate::policy::{Candidate, Choice, Chooser, Conflict, ConflictSet, Resolver};
 
 /// What a caller needs of a [`Decision`].
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(super) struct Decision {
     pub(super) open: Vec<usize>,
     /// The conflict of the whole document, if the conflicts of fields do not explain the view.
     pub(super) whole: Option<Open>,
+    /// The shown document and its former lives; empty if it has none.
+    pub(super) lives: Vec<Candidate>,
     pub(super) notes: BTreeMap<String, Value>,
     /// Notes that outdated settlements have written. The view leaves them out.
     pub(super) outdated_notes: BTreeSet<String>,
@@ -53,15 +57,70 @@ pub(super) struct Decision {
 }
 
 impl JsonDocument {
-    /// The index of the history, if this chooser needs it.
-    pub(super) fn graph_for(&self, chooser: Chooser<'_>) -> Option<Arc<Graph>> {
-        let is_needed = match chooser {
-            // Readers see what Automerge clients see.
-            Chooser::Json => false,
-            Chooser::Lww => self.has_settlements,
-            Chooser::Resolver(_) | Chooser::Document(..) => true,
-        };
-        if is_needed { self.graph.of(&self.document) } else { None }
+    /// The index of the history, if a view needs it.
+    pub(super) fn graph_for(&self, rules: Rules<'_>) -> Option<Arc<Graph>> {
+        let is_needed = self.shape.needs_tree || !self.overruled.is_empty();
+        if is_needed || rules.has_resolver { self.graph.of(&self.document, is_needed) } else { None }
+    }
+
+    pub(super) fn merger<'a>(
+        &'a self,
+        heads: Option<&'a [ChangeHash]>,
+        graph: &'a Graph,
+        rules: Rules<'a>,
+    ) -> Merger<'a> {
+        let is_current = heads.is_none_or(|heads| heads == self.document.get_heads());
+        Merger::new(
+            self.reader(heads),
+            graph,
+            rules,
+            &self.settings.text,
+            if is_current { &self.overruled } else { &[] },
+        )
+    }
+
+    /// Reads the document, with its tree if it needs one.
+    pub(super) fn read<T>(
+        &self,
+        heads: Option<&[ChangeHash]>,
+        rules: Rules<'_>,
+        then: impl FnOnce(Walked, Option<&Merger<'_>>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let graph = self.graph_for(rules);
+        if graph.is_none()
+            && let Some(plain) = self.reader(heads).plain()?
+        {
+            return then(plain.into(), None);
+        }
+        let graph = graph.or_else(|| self.graph.of(&self.document, true)).expect("a needed graph is made");
+        let merger = self.merger(heads, &graph, rules);
+        then(merger.walk()?, Some(&merger))
+    }
+
+    pub(super) fn walk(&self, heads: Option<&[ChangeHash]>, rules: Rules<'_>) -> Result<Walked, Error> {
+        self.read(heads, rules, |walked, _| Ok(walked))
+    }
+
+    /// The path of an object that one writer has replaced while another one has edited it.
+    pub(crate) fn replaced_object(&self) -> Result<Option<String>, Error> {
+        let mut sites = self.walk(None, Chooser::Lww.into())?.places.into_iter();
+        Ok(sites
+            .find(|site| !site.agrees() && site.cell.entries.iter().any(|entry| entry.revival.is_some()))
+            .map(|site| site.path))
+    }
+
+    /// The first [`CONFLICTS_MAX`] conflicts as the tree has them, with their ancestors.
+    pub(super) fn all_conflicts(&self) -> Result<ConflictSet, Error> {
+        self.read(None, Chooser::Json.into(), |walked, merger| {
+            let conflict = |site: &ConflictSite| Conflict {
+                path: site.path.clone(),
+                ancestor: merger.and_then(|merger| ancestor(merger, site)),
+                candidates: [&site.candidates[..], &site.losers].concat(),
+            };
+            let mut conflicts: Vec<_> = walked.places.iter().take(CONFLICTS_MAX).map(conflict).collect();
+            conflicts.sort_by(|one, other| one.path.cmp(&other.path));
+            Ok(ConflictSet { conflicts })
+        })
     }
 
     /// Reads a document that has been written to, at past or at the current heads.
@@ -75,23 +134,29 @@ impl JsonDocument {
         chooser: Chooser<'_>,
         detail: Detail,
     ) -> Result<Decision, Error> {
-        let (reader, graph) = (self.reader(heads), self.graph_for(chooser));
-        let history = graph.as_deref().map(|graph| History::new(reader, graph));
-        let hiding = history.as_ref().map(History::hiding_values).unwrap_or_default();
-        let walked = reader.walk_with(chooser.into(), &hiding)?;
-        let mut decision = Decision::by_order(&walked);
-        match &history {
-            Some(history) if history.is_deleted() => decision.open.clear(),
-            Some(history) => self.replay(&mut decision, &walked, history, chooser, detail)?,
-            None => {
-                let mut ancestors = Ancestors::new(reader);
-                for &at in decision.open.iter().take(CONFLICTS_MAX).filter(|_| detail == Detail::Conflicts) {
-                    decision.places[at].conflict.ancestor = ancestors.of(&walked.places[at]);
+        self.read(heads, chooser.into(), |walked, merger| {
+            let mut decision = Decision::by_order(&walked);
+            match merger {
+                Some(merger) if merger.lives.is_deleted => decision.open.clear(),
+                Some(merger) if merger.replays() => {
+                    self.replay(&mut decision, &walked, &History::new(merger), chooser, detail)?
                 }
-                decision.view = Some(to_view(walked.settle(&|_| None))?);
+                _ => {
+                    for &at in decision.open.iter().take(CONFLICTS_MAX).filter(|_| detail == Detail::Conflicts) {
+                        decision.places[at].conflict.ancestor =
+                            merger.and_then(|merger| ancestor(merger, &walked.places[at]));
+                    }
+                    decision.view = Some(to_view(walked.settle(&|_| None))?);
+                }
             }
-        }
-        Ok(Decision { walked, ..decision })
+            if let Some((merger, view)) = merger.zip(decision.view.as_ref()) {
+                decision.lives = merger.former_lives()?;
+                if let Some(edit) = decision.lives.first().and_then(|_| merger.last_edit()) {
+                    decision.lives.insert(0, merger.candidate(edit, view.object()?.into()));
+                }
+            }
+            Ok(Decision { walked, ..decision })
+        })
     }
 
     fn replay<'a>(
@@ -108,19 +173,19 @@ impl JsonDocument {
         };
         let sites = walked.places.iter().enumerate();
         let fields: BTreeMap<_, _> =
-            sites.filter_map(|(at, site)| Some((at, Field::new(history, site, resolver_at(&site.path))?))).collect();
+            sites.map(|(at, site)| (at, Field::new(history, site, resolver_at(&site.path)))).collect();
         for (at, field) in &fields {
             let place = &mut decision.places[*at];
-            place.conflict.candidates = field.candidates(&history.scope)?;
-            place.shown = field.built_in(&history.scope)?.map(|shown| shown.value);
+            place.conflict.candidates = field.candidates(history.scope)?;
+            place.shown = field.built_in(history.scope)?.map(|shown| shown.value);
             decision.outdated_notes.extend(outdated_notes(history, field));
         }
-        decision.list_open(|place| resolver_at(&place.conflict.path).is_some());
+        decision.list_open(walked, |place| resolver_at(&place.conflict.path).is_some());
         let decided = match chooser {
             Chooser::Lww | Chooser::Json => None,
             Chooser::Resolver(resolver) => Some(decision.by_fields(walked, history, &fields, resolver)),
             Chooser::Document(resolver, key) => {
-                let whole = Whole::new(history, &self.settings, resolver, key);
+                let whole = Whole::new(history, &self.settings, resolver, key, walked);
                 let decided = decision.by_document(walked, history, &whole, resolver.version());
                 if let (Some(open), Detail::Conflicts) = (&mut decision.whole, detail) {
                     open.conflict = whole.conflict();
@@ -142,15 +207,25 @@ impl JsonDocument {
 
 /// The notes of a field's outdated settlements that nobody has written since.
 fn outdated_notes(history: &History<'_>, field: &Field<'_>) -> Vec<String> {
-    let (reader, mut names) = (history.reader, Vec::new());
-    for settlement in field.outdated_settlements().into_iter().map(|change| &history.pasts.graph.changes[change]) {
+    let (graph, mut names) = (history.pasts.graph, Vec::new());
+    for settlement in field.outdated_settlements() {
         let is_unchanged = |name: &&String| {
-            let values = reader.all(&ROOT, &name.as_str().into());
-            values.iter().all(|(_, id)| reader.document.hash_for_opid(id) == Some(settlement.hash))
+            let register = graph.registers[DOCUMENT].details().fields.get(name.as_str());
+            let writes = register.into_iter().flat_map(|register| &graph.registers[*register].writes);
+            let latest = graph.front(writes.filter(|write| history.merger.counts(write.link.change)));
+            latest.iter().all(|write| write.value.is_none() || graph.saw(settlement, write.link.change))
         };
-        names.extend(settlement.annotation.iter().flat_map(|written| &written.notes).filter(is_unchanged).cloned());
+        let written = graph.changes[settlement].annotation.iter().flat_map(|written| &written.notes);
+        names.extend(written.filter(is_unchanged).cloned());
     }
     names
+}
+
+/// The ancestor of a conflict under a built-in order.
+pub(super) fn ancestor(merger: &Merger<'_>, site: &ConflictSite) -> Option<Value> {
+    let history = History::new(merger);
+    let field = (site.candidates.len() <= ANCESTORS_OF_MAX).then(|| Field::new(&history, site, None));
+    field.filter(|field| site.text().is_some() || !field.follows_conflict())?.ancestor()
 }
 
 fn agrees(place: &Open) -> bool {
@@ -159,20 +234,22 @@ fn agrees(place: &Open) -> bool {
 
 impl Decision {
     fn by_order(walked: &Walked) -> Self {
-        let places = walked.places.iter().enumerate().map(|(at, site)| Open {
+        let places = walked.places.iter().map(|site| Open {
             conflict: Conflict { path: site.path.clone(), ancestor: None, candidates: site.candidates.clone() },
-            shown: walked.chosen(at, None),
+            shown: Some(site.content().clone()),
             by_plugin: false,
         });
         let mut decision = Self { places: places.collect(), ..Self::default() };
-        decision.list_open(|_| false);
+        decision.list_open(walked, |_| false);
         decision
     }
 
     /// If all candidates are equal, the conflict counts only if a resolver decides it.
-    fn list_open(&mut self, is_for_resolver: impl Fn(&Open) -> bool) {
+    fn list_open(&mut self, walked: &Walked, is_for_resolver: impl Fn(&Open) -> bool) {
         let is_open = |place: &Open| place.conflict.candidates.len() > 1 && (is_for_resolver(place) || !agrees(place));
-        self.open = (0..self.places.len()).filter(|at| is_open(&self.places[*at])).collect();
+        self.open = (0..self.places.len())
+            .filter(|at| is_open(&self.places[*at]) || !walked.places[*at].losers.is_empty())
+            .collect();
     }
 
     /// The document with the shown value of each place, except for those that are `decided` otherwise.
@@ -192,7 +269,7 @@ impl Decision {
     ) -> Result<(), Undecided> {
         let open = self.open.iter().filter_map(|at| Some((&walked.places[*at].path, (*at, fields.get(at)?))));
         let covered: BTreeMap<_, _> = open.filter(|(path, _)| resolver.wants().covers(path)).collect();
-        for plan in covered.values().map(|(_, field)| field.plan(&history.scope)) {
+        for plan in covered.values().map(|(_, field)| field.plan(history.scope)) {
             self.blind = self.blind.max(plan.blind);
             self.needs_history |= plan.blind > 0 || (resolver.wants().ancestor && plan.ancestor.is_none());
         }
@@ -203,7 +280,7 @@ impl Decision {
         }
         let (mut decided, mut asked, mut conflicts) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (at, field) in covered.into_values() {
-            match field.replay(&history.scope)? {
+            match field.replay(history.scope)? {
                 Replayed::Value(value) => drop(decided.insert(at, value.map(|chosen| chosen.value))),
                 Replayed::Ask(conflict) => {
                     asked.push(at);
@@ -234,8 +311,8 @@ impl Decision {
     ) -> Result<(), Undecided> {
         let conflict = Conflict { path: String::new(), ancestor: None, candidates: Vec::new() };
         self.needs_history = true;
-        self.list_open(|_| true);
-        let replayed = whole.replay(&history.scope).and_then(|merged| {
+        self.list_open(walked, |_| true);
+        let replayed = whole.replay(history.scope).and_then(|merged| {
             let fields = merged.document.clone().and_then(into_fields);
             Ok((fields.map(|fields| resolved_view(fields, plugin)).transpose()?, merged))
         });
@@ -271,7 +348,8 @@ impl Decision {
     pub(super) fn viewed(&self) -> Viewed {
         Viewed {
             view: self.view.clone(),
-            conflicts: u32::try_from(self.open.len() + usize::from(self.whole.is_some())).unwrap_or(u32::MAX),
+            conflicts: u32::try_from(self.open.len() + usize::from(self.whole.is_some() || !self.lives.is_empty()))
+                .unwrap_or(u32::MAX),
             fallback: self.fallback.as_ref().map(|fallback| fallback.reason.clone()),
             failed: self.fallback.as_ref().is_some_and(|fallback| fallback.failed),
         }
@@ -279,28 +357,21 @@ impl Decision {
 
     /// The first [`CONFLICTS_MAX`] open conflicts, and what the view shows for them.
     pub(super) fn into_open(self) -> OpenConflicts {
-        let of_fields = self.open.iter().map(|at| self.places[*at].clone());
-        let mut conflicts: Vec<_> = self.whole.into_iter().chain(of_fields).take(CONFLICTS_MAX).collect();
+        let of_fields = self.open.iter().map(|at| {
+            let mut open = self.places[*at].clone();
+            open.conflict.candidates.extend_from_slice(&self.walked.places[*at].losers);
+            open
+        });
+        let mut whole = self.whole;
+        if let Some((shown, former)) = self.lives.split_first() {
+            let conflict = Conflict { path: String::new(), ancestor: None, candidates: vec![shown.clone()] };
+            let open = whole.get_or_insert(Open { conflict, shown: Some(shown.value.clone()), by_plugin: false });
+            open.conflict.candidates.extend_from_slice(former);
+        }
+        let mut conflicts: Vec<_> = whole.into_iter().chain(of_fields).take(CONFLICTS_MAX).collect();
         conflicts.sort_by(|one, other| one.conflict.path.cmp(&other.conflict.path));
         OpenConflicts { conflicts, notes: self.notes }
     }
-}
-
-/// The first [`CONFLICTS_MAX`] conflicts as Automerge has them, with their ancestors.
-///
-/// # Errors
-/// [`Error::Document`] when the document is too large or too deep.
-pub(super) fn conflicts(reader: Reader<'_>) -> Result<ConflictSet, Error> {
-    let mut places = reader.walk(Order::Lww)?.places;
-    places.truncate(CONFLICTS_MAX);
-    places.sort_by(|one, other| one.path.cmp(&other.path));
-    let mut ancestors = Ancestors::new(reader);
-    let conflicts = places.into_iter().map(|place| Conflict {
-        ancestor: ancestors.of(&place),
-        path: place.path,
-        candidates: place.candidates,
-    });
-    Ok(ConflictSet { conflicts: conflicts.collect() })
 }
 
 /// If the decisions of a resolver give no valid document, that is its own fault.

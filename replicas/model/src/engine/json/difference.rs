@@ -12,7 +12,7 @@ use super::limits::{
 
 /// One replacement. One of the ranges may be empty, but not both.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Edit {
+pub(crate) struct Edit {
     /// The items of the old sequence that are removed.
     pub(super) old: Range<usize>,
     /// The items of the new sequence that are inserted instead.
@@ -45,11 +45,50 @@ impl StepBudget {
     }
 }
 
-/// The edits that turn one text into another. Words are compared first, because different words share letters by chance.
-/// If such letters were kept, a concurrent edit of the old word would damage the new one.
+/// The old and the new index of each item that the edits leave alone. `length` is that of the old sequence.
+pub(super) fn kept(edits: &[Edit], length: usize) -> impl Iterator<Item = (usize, usize)> {
+    let starts = std::iter::once((0, 0)).chain(edits.iter().map(|edit| (edit.old.end, edit.new.end)));
+    let ends = edits.iter().map(|edit| edit.old.start).chain([length]);
+    starts.zip(ends).flat_map(|((old, new), end)| (old..end).zip(new..))
+}
+
+/// The items of a part before each of these rising pairs, and after the last one. Both ranges may be empty.
+pub(super) fn gaps(part: &Edit, pairs: &[(usize, usize)]) -> impl Iterator<Item = Edit> {
+    let starts =
+        std::iter::once((part.old.start, part.new.start)).chain(pairs.iter().map(|(old, new)| (old + 1, new + 1)));
+    let ends = pairs.iter().copied().chain([(part.old.end, part.new.end)]);
+    starts.zip(ends).map(|(start, end)| Edit { old: start.0..end.0, new: start.1..end.1 })
+}
+
+/// The edits that turn one text into another. Lines are compared first, then words, and then characters. Different lines
+/// share words by chance, and different words letters. If those were kept, a concurrent edit would land in the wrong place.
 pub(super) fn text_edits(old: &[char], new: &[char]) -> Vec<Edit> {
-    let ((old_words, old_starts), (new_words, new_starts)) = (words(old), words(new));
-    let mut budget = StepBudget::default();
+    let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive(|last| *last == '\n').collect::<Vec<_>>());
+    let (old_starts, new_starts) = (starts(&old_lines), starts(&new_lines));
+    let mut budgets = [StepBudget::default(), StepBudget::default()];
+    let in_words = |changed: Edit| {
+        let (from, to) = (old_starts[changed.old.start], new_starts[changed.new.start]);
+        let found =
+            word_edits(&old[from..old_starts[changed.old.end]], &new[to..new_starts[changed.new.end]], &mut budgets);
+        found.into_iter().map(move |edit| edit.after(from, to))
+    };
+    let mut changed = anchored_edits(&old_lines, &new_lines, 1, DIFFERENCE_STEPS_MAX);
+    // Empty lines are equal by chance.
+    changed.dedup_by(|next, last| {
+        let is_near =
+            old_lines[last.old.end..next.old.start].iter().all(|line| line.iter().all(|any| any.is_whitespace()));
+        if is_near {
+            (last.old.end, last.new.end) = (next.old.end, next.new.end);
+        }
+        is_near
+    });
+    changed.into_iter().flat_map(in_words).collect()
+}
+
+fn word_edits(old: &[char], new: &[char], [for_words, budget]: &mut [StepBudget; 2]) -> Vec<Edit> {
+    let (old_words, new_words) = (words(old), words(new));
+    let (old_starts, new_starts) = (starts(&old_words), starts(&new_words));
+    let steps_max = for_words.take(old_words.len() + new_words.len()).max(CORRECTION_STEPS_MAX);
     let in_characters = |changed: Edit| {
         let (from, to) = (old_starts[changed.old.start], new_starts[changed.new.start]);
         let (old, new) = (&old[from..old_starts[changed.old.end]], &new[to..new_starts[changed.new.end]]);
@@ -57,10 +96,7 @@ pub(super) fn text_edits(old: &[char], new: &[char]) -> Vec<Edit> {
         let found = without_chance_matches(anchored_edits(old, new, ANCHOR_CHARACTERS, steps_max));
         found.into_iter().map(move |edit| edit.after(from, to))
     };
-    anchored_edits(&old_words, &new_words, ANCHOR_WORDS, DIFFERENCE_STEPS_MAX)
-        .into_iter()
-        .flat_map(in_characters)
-        .collect()
+    anchored_edits(&old_words, &new_words, ANCHOR_WORDS, steps_max).into_iter().flat_map(in_characters).collect()
 }
 
 /// Joins edits that have only a few characters between them, unless all of them together are a small correction.
@@ -77,17 +113,19 @@ fn without_chance_matches(mut edits: Vec<Edit>) -> Vec<Edit> {
     edits
 }
 
-/// The words of a text, each with the white space after it, and their positions. The last position is the end of the text.
-fn words(text: &[char]) -> (Vec<&[char]>, Vec<usize>) {
+/// The words of a text, each with the white space after it.
+fn words(text: &[char]) -> Vec<&[char]> {
     let whole = text.chunk_by(|last, next| next.is_whitespace() || !last.is_whitespace());
-    let words: Vec<_> =
-        whole.flat_map(|word| word.chunks(if word.len() > WORD_CHARACTERS_MAX { 1 } else { word.len() })).collect();
-    let ends = words.iter().scan(0, |end, word| {
-        *end += word.len();
+    whole.flat_map(|word| word.chunks(if word.len() > WORD_CHARACTERS_MAX { 1 } else { word.len() })).collect()
+}
+
+/// The position of each piece of a text, and of its end.
+fn starts(pieces: &[&[char]]) -> Vec<usize> {
+    let ends = pieces.iter().scan(0, |end, piece| {
+        *end += piece.len();
         Some(*end)
     });
-    let starts = std::iter::once(0).chain(ends).collect();
-    (words, starts)
+    std::iter::once(0).chain(ends).collect()
 }
 
 /// Like [`edits`], but also finds differences of more than `steps_max` steps. Then it keeps anchors: runs of
@@ -125,9 +163,13 @@ fn anchors<T: Ord>(old: &[T], new: &[T], width: usize) -> Vec<(usize, usize)> {
     }
     let unique =
         |(in_old, in_new): (Vec<_>, Vec<_>)| (in_old.len() == 1 && in_new.len() == 1).then(|| (in_old[0], in_new[0]));
-    let mut pairs: Vec<_> = places.into_values().filter_map(unique).collect();
+    longest_rising(places.into_values().filter_map(unique).collect())
+}
+
+/// As many of the pairs as possible in which both numbers rise. The first numbers must all differ.
+pub(super) fn longest_rising(mut pairs: Vec<(usize, usize)>) -> Vec<(usize, usize)> {
     pairs.sort_unstable();
-    // The longest rising subsequence, by patience sorting. `tops` has the last pair of the best one of each length.
+    // Patience sorting. `tops` has the last pair of the best subsequence of each length.
     let (mut tops, mut previous) = (Vec::<usize>::new(), Vec::new());
     for (index, (_, in_new)) in pairs.iter().enumerate() {
         let length = tops.partition_point(|top| pairs[*top].1 < *in_new);

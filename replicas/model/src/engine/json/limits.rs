@@ -30,8 +30,8 @@ pub(super) const CANDIDATES_MAX: usize = 1_000;
 /// Candidates of all conflicts that a document carries over to a new epoch. The time for that grows with their square. A
 /// document with more waits until conflicts are settled.
 pub(super) const CARRIED_CANDIDATES_MAX: usize = 2_000;
-/// Candidates of a conflict for which the ancestor is still searched. The search looks at all later changes once for
-/// each candidate.
+/// Candidates of a conflict for which the ancestor is searched without a resolver. The search looks at all changes once
+/// for each candidate.
 pub(super) const ANCESTORS_OF_MAX: usize = 64;
 /// Operations that Automerge applies at once, since it needs about 200 bytes of memory for each. A single change may
 /// have more.
@@ -81,11 +81,19 @@ pub(super) const KEPT_CHARACTERS_MIN: usize = 5;
 pub(super) const CHARACTERS_REMOVED_MAX: usize = 1 << 16;
 /// List items and parts of texts that one change edits one by one. If there are more, the whole list or Text is replaced.
 pub(super) const ITEMS_CHANGED_MAX: usize = 1 << 14;
-/// Sets of changes of one document whose common ancestors are cached.
-pub(super) const COMMON_MAX: usize = 64;
-/// Steps to bring back the removed values of one side of a merge: for each value the bytes of its path, and the items of
-/// its list. Beyond the limit, the values stay removed.
-pub(super) const REMOVED_STEPS_MAX: usize = 1 << 25;
+/// Comparisons of words or fields to find the changed lines or items that belong together.
+pub(super) const PAIRING_STEPS_MAX: usize = 1 << 20;
+/// Conflicts in one merge of two texts that can be ended one by one. More count as one.
+pub(super) const COLLISIONS_MAX: usize = 16;
+/// Versions of one candidate that are listed for the conflicts inside it.
+pub(super) const VARIANTS_MAX: usize = 32;
+/// Steps to compute the tree of a document. A step compares two writes.
+pub(super) const TREE_STEPS_MAX: usize = 1 << 30;
+/// The steps that it costs to read one byte of a text.
+pub(super) const TEXT_BYTE_STEPS: usize = 8;
+/// Memory for the index of a document with concurrent changes, in bytes. It takes about 400 for each field that was ever
+/// written, and 800 for each item.
+pub(super) const GRAPH_BYTES_MAX: usize = 1 << 30;
 /// Total length of all candidates of one document as JSON, and of the paths of their conflicts, in bytes.
 pub(super) const CANDIDATE_BYTES_MAX: usize = HISTORY_BYTES_MAX;
 /// Steps of all replays for one view. With more, the built-in order decides.

@@ -1,62 +1,92 @@
-//! A document that is deleted and written again starts a new life. Changes must not mix two lives: a change that an
-//! offline edge made in an earlier life, without knowing of the delete, is refused in the new one.
+//! Deletes, and documents that are created again. The rules are in [`super::graph::lives`].
 
-use automerge::{Change, ChangeMetadata, ReadDoc};
-use serde_json::Map;
+use std::collections::BTreeSet;
+
+use automerge::{Change, ChangeHash, ChangeMetadata, ROOT, ReadDoc};
+use serde_json::{Map, Value};
 
 use super::JsonDocument;
-use super::bytes::{Changes, SeenHeads};
+use super::actor::ActorKind;
+use super::bytes::Changes;
 use super::marks::{ChangeMark, is_settlement};
+use super::repair::Fix;
+use super::replay::annotate::Extras;
 use super::replay::annotation::Annotation;
-use super::walk::milliseconds;
-use super::write::Task;
-use crate::engine::{Author, Error, WriteContext};
+use super::write::{Task, WriteMode};
+use crate::engine::{Basis, Error, WriteContext};
+use crate::limits::TEMPLATE_BYTES_MAX;
 
 impl JsonDocument {
-    /// Removes the content of a deleted document after a merge has brought a new one under the same key, by a writer who
-    /// did not know the old one. `before` has the heads before the merge.
-    ///
-    /// In a collection with a template both documents have the same containers. There the old content stays, because
-    /// what is removed from a container could be missing in the new document.
-    ///
-    /// # Errors
-    /// [`Error::Limit`] when the document would become too large; it is unchanged.
-    pub(super) fn clear_old_life(&mut self, before: &SeenHeads, author: &Author) -> Result<Option<Changes>, Error> {
-        if !before.deleted || self.deleted || self.settings.genesis.is_some() {
-            return Ok(None);
+    /// Makes the first write of a document. After a delete, the change first removes the old content and copies the
+    /// template.
+    pub(super) fn create(
+        &mut self,
+        wanted: &Map<String, Value>,
+        heads: Option<&[ChangeHash]>,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+        kind: ActorKind,
+    ) -> Result<Option<Changes>, Error> {
+        let (mut length, settings) = (super::local::valid(wanted)?, self.settings.clone());
+        // The write creates the document even if it has no field.
+        let mut extras = Extras { kind, is_needed: true, ..Extras::default() };
+        if !self.is_unwritten(heads.unwrap_or(&self.document.get_heads())) {
+            let old = self.reader(heads).fields(&ROOT).map(|field| Fix::Delete(ROOT, (&*field.key).into()));
+            let template = settings.originals.iter().map(|(name, value)| Fix::Put(ROOT, name.into(), value.clone()));
+            extras.fixes = old.chain(template).collect();
+            extras.annotation = basis.has_resolver().then(Annotation::default);
+            extras.mark = ChangeMark::Begins;
+            length += TEMPLATE_BYTES_MAX;
         }
-        let arrived = self.document.get_changes(&before.heads);
-        let Some(first) = arrived.first().filter(|first| self.is_unwritten(first.deps())) else { return Ok(None) };
-        let context =
-            WriteContext { author, time_ms: milliseconds(first.timestamp()), number: None, base: None, seen: None };
-        let (old, nothing, settings) = (self.present(Some(&before.heads)), Map::new(), self.settings.clone());
-        let task = Task::replacing(&old, &nothing, &settings.text);
-        // Written to the old version, so that everything newer stays.
-        self.commit(&task, 0, Some(&before.heads), &context)
+        let task = Task { kind: WriteMode::Begin, ..Task::replacing(&settings.template, wanted, &settings.text) };
+        self.commit_with(&task, &extras, length, heads, context)
     }
 
-    /// Returns the reason to refuse a change if it does not belong to the document's current life.
+    /// Decides whether the document is deleted, now that deletes have `seen` these changes.
+    pub(super) fn count_deletes(&mut self, mut seen: BTreeSet<ChangeHash>) {
+        seen.extend(self.overruled.drain(..));
+        let heads = self.document.get_heads();
+        self.deleted = !self.is_unwritten(&heads) && heads.iter().all(|head| seen.contains(head));
+        // An edit that builds on all that a delete has seen leaves nothing of that delete.
+        let may_matter = self.shape.has_repairs || (!seen.is_empty() && (self.shape.needs_tree || heads.len() > 1));
+        if self.deleted || !may_matter {
+            return;
+        }
+        let graph = self.graph.of(&self.document, true).expect("a needed graph is made");
+        let (all, seen) = (graph.past(graph.numbers(&heads)), graph.numbers(&Vec::from_iter(seen)));
+        self.deleted = graph.lives(&all, &seen).is_deleted;
+        if !self.deleted && !seen.is_empty() {
+            let (recorded, seen) = (graph.ended(&all, &[]), graph.past(seen));
+            self.overruled =
+                graph.hashes(&graph.latest(graph.edits(&seen).filter(|edit| !graph.is_in(*edit, &recorded))));
+            self.overruled.sort_unstable();
+        }
+    }
+
+    /// A legacy replica creates a document again inside the objects of the deleted one. A concurrent edit would mix the two
+    /// documents, so the later of the two changes is refused, with this reason.
     pub(super) fn other_life(&self, change: &Change) -> Option<&'static str> {
-        // A document's first write starts its first life. A change that builds on others in the same delta belongs to
-        // their life, and they are checked themselves.
+        // A change that builds on others in the same delta belongs to their life, and they are checked themselves.
         if self.is_unwritten(change.deps()) || !change.deps().iter().all(|hash| self.knows(hash)) {
             return None;
         }
-        // A late delete has no effect on a later life.
-        if Annotation::is_delete(change) {
+        let (begins, reads_tree) =
+            (ChangeMark::Begins.is_in(change.message()), ActorKind::of(change.actor_id()).reads_tree());
+        if Annotation::is_delete(change) || (begins && reads_tree) {
             return None;
         }
         let unheard_of = self.document.get_changes_meta(change.deps());
-        if unheard_of.iter().any(|change| ChangeMark::Begins.is_in(change.message.as_deref())) {
+        let mut legacy = unheard_of.iter().filter(|change| ActorKind::of(&change.actor) == ActorKind::Legacy);
+        if legacy.any(|change| ChangeMark::Begins.is_in(change.message.as_deref())) {
             return Some("the document was deleted and created again before this change to the old document arrived");
         }
-        let begins = ChangeMark::Begins.is_in(change.message());
-        let is_old_alive =
-            begins && !unheard_of.iter().all(|unheard| is_settlement(unheard) || self.is_delete(unheard));
+        let is_old_alive = begins && unheard_of.iter().any(|unheard| self.is_edit(unheard));
         is_old_alive.then_some("the document was changed meanwhile, so this change cannot replace it with a new one")
     }
 
-    fn is_delete(&self, change: &ChangeMetadata<'_>) -> bool {
-        self.document.get_change_by_hash(&change.hash).is_some_and(|change| Annotation::is_delete(&change))
+    fn is_edit(&self, change: &ChangeMetadata<'_>) -> bool {
+        !is_settlement(change)
+            && !ChangeMark::Repairs.is_in(change.message.as_deref())
+            && !self.document.get_change_by_hash(&change.hash).is_some_and(|change| Annotation::is_delete(&change))
     }
 }

@@ -6,18 +6,20 @@ use automerge::transaction::{CommitOptions, Transaction};
 use automerge::{ActorId, ChangeHash, PatchLog, ROOT, ReadDoc};
 use serde_json::{Map, Value};
 
+use super::actor::ActorKind;
 use super::bytes::{Changes, Corrections, SeenHeads};
 use super::limits::{
     ACTOR_SHARE_BYTES_MAX, CHANGE_OPERATIONS_MAX, COUNTER_MAX, OPERATION_BYTES_MAX, PREDECESSOR_BYTES_MAX,
 };
 use super::marks::ChangeMark;
 use super::replay::annotate::Extras;
-use super::walk::{Order, milliseconds, within_json};
+use super::walk::{milliseconds, within_json};
 use super::write::{Task, WriteMode};
 use super::{ActorProgress, JsonDocument, splice, within};
 use crate::document::{self, View};
 use crate::engine::{Author, Basis, Error, Write, WriteContext};
 use crate::limits::{BRANCHES_MAX, DOCUMENT_BYTES_MAX};
+use crate::policy::Chooser;
 
 /// Checks that these fields are a valid document. Returns their approximate length as JSON, in bytes.
 pub(super) fn valid(fields: &Map<String, Value>) -> Result<usize, Error> {
@@ -53,6 +55,22 @@ impl JsonDocument {
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
         let now = self.seen();
+        let written = self.write_on(&now, write, context, basis)?;
+        match context.base {
+            Some(_) if now.deleted && !self.deleted => self.count_deletes(now.heads.into_iter().collect()),
+            None if written.is_some() && !matches!(write, Write::Merge { .. }) => self.overruled.clear(),
+            _ => {}
+        }
+        Ok(written)
+    }
+
+    fn write_on(
+        &mut self,
+        now: &SeenHeads,
+        write: &Write,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
         let base = match context.base {
             Some(version) => self.at(version)?,
             None => now.clone(),
@@ -75,25 +93,21 @@ impl JsonDocument {
         let unwritten = self.is_unwritten(&base.heads);
         let seen = context.seen.filter(|_| !base.deleted && !unwritten);
         let patch = matches!(write, Write::Patch(_));
-        let length;
-        let (kind, seen, wanted) = match seen {
-            Some(seen) if patch => {
-                length = valid(&merged(seen, &wanted)?)?;
-                (WriteMode::Patch, Cow::Borrowed(seen), wanted)
-            }
-            seen => {
-                let wanted = if patch { Cow::Owned(merged(&Map::new(), &wanted)?) } else { wanted };
-                length = valid(&wanted)?;
-                match seen {
-                    Some(seen) => (WriteMode::Replace, Cow::Borrowed(seen), wanted),
-                    None if unwritten => (WriteMode::Begin, Cow::Owned(self.present(heads)), wanted),
-                    None => (WriteMode::Again, Cow::Owned(self.present(heads)), wanted),
-                }
-            }
+        let Some(seen) = seen else {
+            return match patch {
+                true => self.create(&merged(&Map::new(), &wanted)?, heads, context, basis, ActorKind::Patch),
+                false => self.create(&wanted, heads, context, basis, ActorKind::Put),
+            };
         };
-        let settings = self.settings.clone();
-        let task = Task { kind, seen: &seen, wanted: &wanted, text: &settings.text, ends: &[], splices: &[] };
-        self.commit_edit(&task, length, heads, context, basis)
+        let length = if patch { valid(&merged(seen, &wanted)?)? } else { valid(&wanted)? };
+        let (kind, settings) = (if patch { WriteMode::Patch } else { WriteMode::Replace }, self.settings.clone());
+        self.commit_edit(
+            &Task { kind, ..Task::replacing(seen, &wanted, &settings.text) },
+            length,
+            heads,
+            context,
+            basis,
+        )
     }
 
     /// Splices Texts. Positions are those at the version `base`; `past` says that it is not the current one.
@@ -111,7 +125,7 @@ impl JsonDocument {
         let length = valid(&wanted)?;
         let nothing = Map::new();
         let (seen, text) = (seen.unwrap_or(&nothing), &settings.text);
-        let task = Task { kind: WriteMode::Splice, seen, wanted: &wanted, text, ends: &[], splices: &splices };
+        let task = Task { kind: WriteMode::Splice, seen, wanted: &wanted, text, writes: &[], splices: &splices };
         self.commit_edit(&task, length, past.then_some(&*base.heads), context, basis)
     }
 
@@ -142,13 +156,14 @@ impl JsonDocument {
             return None;
         }
         self.deleted = true;
+        self.overruled.clear();
         Some(Changes { deletes: vec![self.document.get_heads()], ..Changes::default() })
     }
 
     /// The current content, with conflicts decided by the built-in order. If the document is too large to read, only
     /// the names of its fields, with null as their values.
     pub(super) fn present(&self, heads: Option<&[ChangeHash]>) -> Map<String, Value> {
-        if let Ok(walked) = self.reader(heads).walk(Order::Lww) {
+        if let Ok(walked) = self.walk(heads, Chooser::Lww.into()) {
             return walked.settle(&|_| None);
         }
         let names = match heads {
@@ -156,16 +171,6 @@ impl JsonDocument {
             Some(heads) => self.document.keys_at(ROOT, heads),
         };
         names.map(|name| (name, Value::Null)).collect()
-    }
-
-    pub(super) fn commit(
-        &mut self,
-        task: &Task<'_>,
-        length: usize,
-        heads: Option<&[ChangeHash]>,
-        context: &WriteContext<'_>,
-    ) -> Result<Option<Changes>, Error> {
-        self.commit_with(task, &Extras::default(), length, heads, context)
     }
 
     pub(super) fn commit_with(
@@ -176,20 +181,21 @@ impl JsonDocument {
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
     ) -> Result<Option<Changes>, Error> {
-        let length = length + extras.length();
         let extent = self.extent();
         let actors = self.actors.len();
         let fixed = 2 * length + (actors + self.document.get_heads().len()) * ACTOR_SHARE_BYTES_MAX;
         let each = OPERATION_BYTES_MAX + actors * PREDECESSOR_BYTES_MAX;
-        let fits = |operations: usize| extent.plus(operations * each + fixed, operations).check().is_ok();
-        let actor = self.actor(context, heads);
+        let fits = |operations: usize, bytes: usize| {
+            extent.plus(operations * each + fixed + 2 * bytes, operations).check().is_ok()
+        };
+        let actor = self.actor(context, heads, extras.kind);
         match self.transact(task, extras, heads, context, &actor, &fits)? {
             TransactionOutcome::Nothing => Ok(None),
             TransactionOutcome::Change(hash) => Ok(Some(self.committed(hash, context.time_ms))),
             TransactionOutcome::Perhaps => {
                 let mut copy = self.clone();
                 let TransactionOutcome::Change(hash) =
-                    copy.transact(task, extras, heads, context, &actor, &|_| true)?
+                    copy.transact(task, extras, heads, context, &actor, &|_, _| true)?
                 else {
                     return Ok(None);
                 };
@@ -209,35 +215,25 @@ impl JsonDocument {
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
         actor: &ActorId,
-        fits: &dyn Fn(usize) -> bool,
+        fits: &dyn Fn(usize, usize) -> bool,
     ) -> Result<TransactionOutcome, Error> {
         if self.counter >= COUNTER_MAX {
             let (found, max) =
                 (self.counter.try_into().unwrap_or(usize::MAX), COUNTER_MAX.try_into().unwrap_or(usize::MAX));
             return Err(Error::Limit { what: "the operation counter of the document", found, max });
         }
-        let mark = match task.kind {
-            WriteMode::BringBack => ChangeMark::BringsBack,
-            _ if self.deleted && heads.is_none() => ChangeMark::Begins,
-            _ => ChangeMark::None,
-        };
-        let message = extras.mark.unwrap_or(mark).message(context.author.origin.as_str());
+        let message = extras.mark.message(context.author.origin.as_str());
         let options = || CommitOptions::default().with_message(message.clone()).with_time(context.time_ms);
-        // The first write creates the document even if it writes no field, for example a PUT of `{}`.
-        let must_show = !self.exists() && matches!(task.kind, WriteMode::Begin | WriteMode::Again);
         let counter = self.counter;
         let mut transaction = self.transaction(actor, heads);
-        let has_effect = extras
-            .write(task, &mut transaction, counter)
-            .map_err(|error| Error::Malformed { what: "a write", reason: error.to_string() })?;
-        if !has_effect && !must_show {
-            return Ok(TransactionOutcome::Nothing);
-        }
+        let written = extras.write(task, &mut transaction, actor, counter);
+        let written = written.map_err(|error| Error::Malformed { what: "a write", reason: error.to_string() })?;
+        let Some(bytes) = written else { return Ok(TransactionOutcome::Nothing) };
         let operations = automerge::transaction::Transactable::pending_ops(&transaction);
         if operations > CHANGE_OPERATIONS_MAX {
             return Err(Error::Limit { what: "a change's operations", found: operations, max: CHANGE_OPERATIONS_MAX });
         }
-        if !fits(operations) {
+        if !fits(operations, bytes) {
             return Ok(TransactionOutcome::Perhaps);
         }
         if let (Some(hash), _) = transaction.commit_with(options()) {
@@ -266,7 +262,7 @@ impl JsonDocument {
             return None;
         }
         let context = WriteContext { author, time_ms, number: None, base: None, seen: None };
-        let actor = self.actor(&context, None);
+        let actor = self.actor(&context, None, ActorKind::Put);
         self.document_mut().set_actor(actor);
         let message = ChangeMark::None.message(author.origin.as_str());
         let options = CommitOptions::default().with_message(message).with_time(time_ms);
@@ -288,33 +284,8 @@ impl JsonDocument {
         let last = ActorProgress { sequence: change.seq(), counter: change.max_op() };
         self.actors.insert(change.actor_id().clone(), last);
         self.deleted = false;
-        self.has_settlements |= ChangeMark::Settles.is_in(change.message());
+        self.add_to_shape(&hash);
         Changes { chunks: vec![change.raw_bytes().to_vec()], deletes: Vec::new(), corrections }
-    }
-
-    /// The Automerge actor for a write: the author's 16 bytes and a number, see
-    /// [`REPLICA_ACTOR_BYTES`](super::REPLICA_ACTOR_BYTES). Each change of an actor must build on the one before it. So
-    /// a write to past heads that lack the author's last change needs another number. (Automerge would choose another
-    /// actor itself, but put bytes of its own in front.)
-    ///
-    /// An edge may have deleted its copy of a document, and the core may still have the edge's changes to it. So the edge
-    /// begins with a number that it never used.
-    pub(super) fn actor(&self, context: &WriteContext<'_>, heads: Option<&[ChangeHash]>) -> ActorId {
-        let author = context.author.actor;
-        let later = heads.map(|heads| self.document.get_changes_meta(heads)).unwrap_or_default();
-        let numbered = |number: u32| {
-            let bytes = number.to_be_bytes();
-            let significant = bytes.len() - bytes.iter().take_while(|byte| **byte == 0).count().min(bytes.len() - 1);
-            [&author[..], &bytes[bytes.len() - significant..]].concat()
-        };
-        let is_free = |actor: &[u8]| later.iter().all(|change| change.actor.to_bytes() != actor);
-        let mut own = self.actors.keys().filter(|actor| actor.to_bytes().starts_with(&author));
-        if let Some(known) = own.find(|actor| is_free(actor.to_bytes())) {
-            return known.clone();
-        }
-        let first = context.number.map_or(0, |number| u32::try_from(number.saturating_sub(1)).unwrap_or(0));
-        let actor = (first..=u32::MAX).map(numbered).find(|actor| is_free(actor));
-        ActorId::from(actor.expect("a document has fewer changes than there are numbers"))
     }
 }
 

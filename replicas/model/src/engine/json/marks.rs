@@ -6,13 +6,14 @@ use automerge::ChangeMetadata;
 use super::REPLICA_ACTOR_BYTES;
 
 /// A kind of change that other replicas must recognise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum ChangeMark {
+    #[default]
     None,
     /// The first write after a delete.
     Begins,
-    /// Brings back fields or items that one writer removed while another one changed something inside them.
-    BringsBack,
+    /// A [repair](super::repair). Legacy cores made them as ordinary writes, to bring back removed objects.
+    Repairs,
     /// An automatic settlement by the core.
     Settles,
 }
@@ -20,17 +21,14 @@ pub(crate) enum ChangeMark {
 impl ChangeMark {
     /// The mark in a message.
     pub(super) fn of(message: Option<&str>) -> Self {
-        [Self::Begins, Self::BringsBack, Self::Settles]
-            .into_iter()
-            .find(|mark| mark.is_in(message))
-            .unwrap_or(Self::None)
+        [Self::Begins, Self::Repairs, Self::Settles].into_iter().find(|mark| mark.is_in(message)).unwrap_or(Self::None)
     }
 
     fn text(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Begins => " begins anew",
-            Self::BringsBack => " brings back",
+            Self::Repairs => " brings back",
             Self::Settles => " settles",
         }
     }

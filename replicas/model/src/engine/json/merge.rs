@@ -8,13 +8,13 @@ use automerge::{ActorId, Automerge, AutomergeError, Change, ChangeHash, LoadOpti
 
 use super::bytes::{Changes, Corrections};
 use super::chunk::{self, malformed};
-use super::limits::{BATCH_OPERATIONS_MAX, COUNTER_GAP_MAX, COUNTER_MAX, DEPENDENCIES_MAX, TIME_MAX};
-use super::marks::ChangeMark;
+use super::limits::{BATCH_OPERATIONS_MAX, COUNTER_GAP_MAX, COUNTER_MAX, DEPENDENCIES_MAX, GRAPH_BYTES_MAX, TIME_MAX};
 use super::table::TEXT_ENCODING;
-use super::walk::{Order, milliseconds, within_json};
+use super::walk::{milliseconds, within_json};
 use super::{ActorProgress, GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES, marks, within};
 use crate::engine::{Author, Delta, Error, effective_time};
 use crate::limits::DELTA_CHANGES_MAX;
+use crate::policy::Chooser;
 
 /// Runs code of Automerge that may panic on crafted input, and returns an error instead. After a panic the caller must
 /// discard the data that `work` changed.
@@ -83,11 +83,14 @@ impl JsonDocument {
         }
         let heads_now = self.document.get_heads();
         let was_deleted = self.deleted && heads == heads_now;
-        self.deleted = self.covered(&deletes, &heads_now);
+        let overruled = self.overruled.clone();
+        self.count_deletes(deletes.into_iter().flatten().collect());
         self.corrections.extend(corrections.iter().map(|(hash, time)| (*hash, *time)));
         let revealed = self.deleted && !was_deleted;
         let chunks = admitted.changes.iter().map(|change| change.raw_bytes().to_vec()).collect();
-        Ok(Changes { chunks, deletes: if revealed { vec![heads_now] } else { Vec::new() }, corrections })
+        let is_overruled = !self.overruled.is_empty() && self.overruled != overruled;
+        let deletes = revealed.then_some(heads_now).or(is_overruled.then(|| self.overruled.clone()));
+        Ok(Changes { chunks, deletes: deletes.into_iter().collect(), corrections })
     }
 
     /// Merges changes that an Automerge client sent.
@@ -99,16 +102,6 @@ impl JsonDocument {
         let Changes { chunks, .. } = Changes::decode(delta)?;
         let taken = self.take(Changes { chunks, ..Changes::default() }, ChangeSource::Untrusted(sender))?;
         Ok((!taken.is_empty()).then_some(taken))
-    }
-
-    /// Whether one of the deletes saw the whole document. That is the case if it names all heads, or has missed only
-    /// settlements, which are no edits.
-    fn covered(&self, deletes: &[Vec<ChangeHash>], heads: &[ChangeHash]) -> bool {
-        let covers = |saw: &Vec<ChangeHash>| {
-            heads.iter().all(|head| saw.contains(head))
-                || (self.has_settlements && self.document.get_changes_meta(saw).iter().all(marks::is_settlement))
-        };
-        !self.is_unwritten(heads) && deletes.iter().any(covers)
     }
 
     /// The corrected times that are earlier than the known ones. Of two corrections for a change, all replicas use the
@@ -205,7 +198,7 @@ impl JsonDocument {
         }
         self.actors.extend(admitted.actors.iter().map(|(actor, last)| (actor.clone(), *last)));
         self.counter = admitted.counter;
-        self.has_settlements |= admitted.changes.iter().any(|change| ChangeMark::Settles.is_in(change.message()));
+        admitted.changes.iter().for_each(|change| self.add_to_shape(&change.hash()));
         self.history.added += admitted.changes.iter().map(|change| change.raw_bytes().len()).sum::<usize>();
         // Trusted changes were accepted by another replica, so no limit applies to them here.
         if outside {
@@ -236,10 +229,14 @@ impl JsonDocument {
                 let read = Automerge::load_with_options(&self.document.save_nocompress(), options);
                 read.map_err(|error| malformed(error.to_string()))?;
             }
-            match self.reader(None).walk(Order::Lww) {
+            let index = self.graph_for(Chooser::Lww.into()).map_or(0, |graph| graph.memory_bytes);
+            within("the bytes of the index of a document with concurrent changes", index, GRAPH_BYTES_MAX)?;
+            // A repair and Automerge clients read Automerge's own content.
+            let stored = if index > 0 { self.reader(None).plain().map(drop) } else { Ok(()) };
+            match self.walk(None, Chooser::Lww.into()).and(stored) {
                 // The document is too large or too deep. Reads report this error until somebody writes a smaller
                 // version.
-                Ok(_) | Err(Error::Document(_)) => Ok(()),
+                Ok(()) | Err(Error::Document(_)) => Ok(()),
                 Err(error) => Err(error),
             }
         })?

@@ -9,38 +9,41 @@
 //!
 //! A new epoch does not wait for a person to settle conflicts, or one forgotten conflict would fill the history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use automerge::marks::UpdateSpansConfig;
-use automerge::transaction::{CommitOptions, Transactable, Transaction};
-use automerge::{Automerge, AutomergeError, ChangeHash, ObjId, ObjType, Prop, ROOT, ReadDoc, Value as Found};
+use automerge::transaction::{CommitOptions, Transactable};
+use automerge::{Automerge, AutomergeError, ChangeHash, ObjId, ObjType, ROOT, ReadDoc, Value as Found};
 use serde_json::Value;
 
-use super::ancestor::Ancestors;
+use super::actor::ActorKind;
 use super::bytes::{Corrections, SeenHeads};
-use super::choose::Detail;
-use super::limits::{CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, CONTENDED_WRITES_MAX, HISTORY_OPERATIONS_MAX};
+use super::choose::{Detail, ancestor};
+use super::limits::{
+    CANDIDATES_MAX, CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, CONTENDED_WRITES_MAX, HISTORY_OPERATIONS_MAX,
+};
 use super::marks::ChangeMark;
+use super::original::{Copier, Original, Parts, Source};
+use super::provenance::{Loser, Provenance};
+use super::repair::Repaired;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::WriteKind;
 use super::replay::three_way::before_decision;
-use super::walk::{ConflictSite, Order, Reader};
-use super::write::{ConflictEnd, Task, put_anew};
+use super::sites::ConflictSite;
+use super::tree::Merger;
+use super::write::{Action, Draft, Guide, PathWrite, Task};
 use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, REPLICA_ACTOR_BYTES, marks, table};
 use crate::document;
 use crate::engine::{Author, Delta, Error, MergeDocument as _, WriteContext};
 use crate::ids::Writer;
-use crate::limits::{DOCUMENT_DEPTH_MAX, HISTORY_BYTES_MIN, HISTORY_GROWTH};
+use crate::limits::{HISTORY_BYTES_MIN, HISTORY_GROWTH};
 use crate::policy::Chooser;
 
 /// One value of an open conflict.
 struct OpenValue<'a> {
-    /// The index of the conflict.
-    site: usize,
-    value: (Found<'a>, ObjId),
-    /// The id of the operation that wrote the value: its counter and its actor.
-    operation: (u64, Vec<u8>),
+    site: &'a ConflictSite,
+    value: Original,
+    operation: &'a ObjId,
     author: Author,
     time_ms: i64,
 }
@@ -102,12 +105,13 @@ impl JsonDocument {
             // The carried candidates are single fields, and no versions of the document that a resolver could merge.
             let (content, view) = (next.present(None), view.object()?);
             let edit = Edit { content: content.into(), seen: view.clone().into(), wanted: view.clone().into() };
-            let content =
-                before_decision(edit.content.clone(), &edit.seen, &next.reader(None).walk(Order::Lww)?.places);
-            let is_needed = next.graph_for(chooser).is_some();
+            let content = before_decision(edit.content.clone(), &edit.seen, &next.walk(None, chooser.into())?.places);
+            let is_needed = next.graph_for(chooser.into()).is_some();
             let annotation = is_needed.then(|| edit.annotation(WriteKind::Edit, false));
-            let extras = Extras { annotation, is_needed, ..Extras::default() };
-            next.commit_with(&Task::replacing(&content, &view, &self.settings.text), &extras, 0, None, context)?;
+            next.write_repaired(None, context, chooser.into(), ActorKind::Put, |next, Repaired { guide, .. }| {
+                let extras = Extras { guide, annotation, is_needed, ..Extras::default() };
+                next.commit_with(&Task::replacing(&content, &view, &self.settings.text), &extras, 0, None, context)
+            })?;
             return Ok(Some(next));
         }
         if next.view(chooser)? == decision.viewed() {
@@ -121,48 +125,97 @@ impl JsonDocument {
     }
 
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
-        let source = Source { reader: self.reader(None), order: chooser.into() };
-        let mut sites = source.reader.walk(source.order)?.places;
-        let are_too_many = |sites: &[ConflictSite]| {
-            sites.iter().map(|site| site.candidates.len()).sum::<usize>() > CARRIED_CANDIDATES_MAX
-        };
-        if are_too_many(&sites) {
-            // Nobody sees a conflict between equal values, so nobody would settle it.
-            sites.retain(|site| !site.agrees());
-        }
-        if are_too_many(&sites) {
-            return Ok(None);
-        }
-        let mut next = self.unwritten()?;
-        if next.change(None, context, |target| source.copy(&ROOT, target, &ROOT))?.is_none() {
-            return Ok(None);
-        }
-        if sites.is_empty() {
-            return Ok(Some(next));
-        }
-        let (Some(open), Some(ends)) = (self.open_values(&sites), next.ancestors(source.reader, &sites)) else {
-            return Ok(None);
-        };
-        let task = Task::ending(&ends, &self.settings.text);
-        let Some(start) = next.change(None, context, |target| task.write(target))? else { return Ok(None) };
-        let mut last = BTreeMap::new();
-        for OpenValue { site, value: (value, id), operation: (_, actor), author, time_ms } in open {
-            let ConflictEnd { container, property, .. } = &ends[site];
-            let write = |target: &mut Transaction<'_>| match value {
-                Found::Scalar(scalar) => put_anew(target, container, property, scalar.into_owned()),
-                Found::Object(kind) => {
-                    let made = target.put_object(container, property.clone(), kind)?;
-                    source.copy(&id, target, &made)
+        self.read(None, chooser.into(), |walked, merger| {
+            let mut next = self.unwritten()?;
+            let is_complete = match merger {
+                Some(merger) => next.copy_tree(merger, &walked.places, context)?,
+                None => {
+                    let content =
+                        Source { document: &*self.document, shown: &BTreeSet::new() }.parts(&ROOT, ObjType::Map, 0);
+                    next.change(None, context, |draft| copy(&mut draft.copier(), &ROOT, &content))?.is_some()
                 }
             };
-            let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
-            // Each change of an actor builds on the one before it.
-            let head = last.get(&actor).copied().unwrap_or(start);
-            let Some(hash) = next.change(Some(&[head]), &context, write)? else { return Ok(None) };
-            last.insert(actor, hash);
+            Ok(is_complete.then_some(next))
+        })
+    }
+
+    /// Returns `false` if not all of it can be copied.
+    fn copy_tree(
+        &mut self,
+        merger: &Merger<'_>,
+        sites: &[ConflictSite],
+        context: &WriteContext<'_>,
+    ) -> Result<bool, Error> {
+        let mut contested: Vec<_> = sites.iter().filter(|site| site.candidates.len() > 1).collect();
+        let are_too_many = |sites: &[&ConflictSite]| {
+            sites.iter().map(|site| site.candidates.len()).sum::<usize>() > CARRIED_CANDIDATES_MAX
+        };
+        if are_too_many(&contested) {
+            // Nobody sees a conflict between equal values, so nobody would settle it.
+            contested.retain(|site| !site.agrees());
         }
-        next.join(context.author, context.time_ms);
-        Ok(Some(next))
+        if are_too_many(&contested) || contested.iter().any(|site| site.candidates.len() >= CANDIDATES_MAX) {
+            return Ok(false);
+        }
+        let whole = |candidate| Loser { candidate, lines: None };
+        let (mut lines, mut losers) = (Vec::new(), Vec::new());
+        for site in sites {
+            let listed = |loser| PathWrite { path: document::steps(&site.path), action: Action::List(loser) };
+            match site.text() {
+                Some(text) => lines.extend(text.losers.iter().cloned().map(listed)),
+                None => losers.extend(site.losers.iter().cloned().map(whole).map(listed)),
+            }
+        }
+        let (content, settings) = (merger.parts(&*merger.document()?), self.settings.clone());
+        let first = self.change(None, context, |draft| {
+            copy(&mut draft.copier(), &ROOT, &content)?;
+            draft.write(&Task::at_paths(&lines, &settings.text))
+        })?;
+        if first.is_none() || !(contested.is_empty() || self.copy_conflicts(merger, &contested, context)?) {
+            return Ok(false);
+        }
+        let lives: Vec<_> = merger.former_lives()?.into_iter().map(|life| (None, whole(life))).collect();
+        if lines.len() + losers.len() + lives.len() > 0 {
+            let provenance = Provenance { losers: lives, ..Provenance::default() };
+            self.commit_repair(Extras { provenance, ..Extras::default() }, &losers, None, context)?;
+        }
+        Ok(true)
+    }
+
+    fn copy_conflicts(
+        &mut self,
+        merger: &Merger<'_>,
+        sites: &[&ConflictSite],
+        context: &WriteContext<'_>,
+    ) -> Result<bool, Error> {
+        // An item without an ancestor gets null, since it must keep its place in the list.
+        let before = |site: &&ConflictSite| {
+            let is_item = !merger.graph.registers[site.cell.register].positions.is_empty();
+            let value = ancestor(merger, site).or(is_item.then_some(Value::Null));
+            PathWrite { path: document::steps(&site.path), action: value.into() }
+        };
+        let (ancestors, settings): (Vec<_>, _) = (sites.iter().map(before).collect(), self.settings.clone());
+        let start = self.change(None, context, |draft| draft.write(&Task::at_paths(&ancestors, &settings.text)))?;
+        let (Some(start), Some(open)) = (start, open_values(merger, sites)) else { return Ok(false) };
+        let (mut last, mut written) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
+        for OpenValue { site, value, author, time_ms, .. } in open {
+            let write = |draft: &mut Draft<'_, '_>| {
+                let (container, property) = draft.locate(&document::steps(&site.path)).ok_or(AutomergeError::Fail)?;
+                if let Original::Object(..) = value {
+                    // An object that replaces another one never merges with the other candidates.
+                    draft.transaction.put_object(&container, property.clone(), ObjType::Map)?;
+                }
+                draft.copier().put(&container, property, &value)
+            };
+            let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
+            // The changes of an author form one branch, or several if it has several candidates in one conflict.
+            let branch = *written.entry((author.actor, &site.path)).and_modify(|count| *count += 1).or_default();
+            let head = last.entry((author.actor, branch)).or_insert(start);
+            let Some(hash) = self.change(Some(&[*head]), &context, write)? else { return Ok(false) };
+            *head = hash;
+        }
+        self.join(context.author, context.time_ms);
+        Ok(true)
     }
 
     /// Makes one change, even an empty one, and returns its hash. `None` if it would be too long.
@@ -170,13 +223,21 @@ impl JsonDocument {
         &mut self,
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
-        write: impl FnOnce(&mut Transaction<'_>) -> Result<(), AutomergeError>,
+        write: impl FnOnce(&mut Draft<'_, '_>) -> Result<(), AutomergeError>,
     ) -> Result<Option<ChangeHash>, Error> {
-        let actor = self.actor(context, heads);
+        let actor = self.actor(context, heads, ActorKind::Put);
         let message = ChangeMark::None.message(context.author.origin.as_str());
         let options = || CommitOptions::default().with_message(message.clone()).with_time(context.time_ms);
-        let mut transaction = self.transaction(&actor, heads);
-        write(&mut transaction).map_err(|error| Error::Malformed { what: "a document", reason: error.to_string() })?;
+        let malformed = |error: AutomergeError| Error::Malformed { what: "a document", reason: error.to_string() };
+        let (mut transaction, guide) = (self.transaction(&actor, heads), Guide::default());
+        let mut draft =
+            Draft { transaction: &mut transaction, provenance: Provenance::default(), guide: &guide, actor: &actor };
+        write(&mut draft).map_err(malformed)?;
+        // The originals of the copies belong to the old epoch.
+        let provenance = Provenance { losers: draft.provenance.losers, ..Provenance::default() };
+        if !provenance.losers.is_empty() {
+            provenance.write(&mut transaction).map_err(malformed)?;
+        }
         if transaction.pending_ops() > CHANGE_OPERATIONS_MAX {
             return Ok(None);
         }
@@ -189,50 +250,6 @@ impl JsonDocument {
         Ok(Some(hash))
     }
 
-    /// For each conflict of `source`, the same field or item in this copy, with the ancestor of the conflict. An item
-    /// without an ancestor gets null, since it must keep its place in the list.
-    fn ancestors(&self, source: Reader<'_>, sites: &[ConflictSite]) -> Option<Vec<ConflictEnd>> {
-        let mut ancestors = Ancestors::new(source);
-        let end = |site: &ConflictSite| {
-            let path = document::steps(&site.path);
-            let container = self.container(path.split_last()?.1)?;
-            let value = ancestors.of(site).or(matches!(site.property, Prop::Seq(_)).then_some(Value::Null));
-            Some(ConflictEnd { container, property: site.property.clone(), path, value })
-        };
-        sites.iter().map(end).collect()
-    }
-
-    /// All values of the open conflicts, in the order in which they were written. `None` if not all are known.
-    fn open_values(&self, sites: &[ConflictSite]) -> Option<Vec<OpenValue<'_>>> {
-        let mut open = Vec::new();
-        for (index, site) in sites.iter().enumerate() {
-            let found = self.reader(None).all(&site.container, &site.property);
-            if found.len() != site.candidates.len() {
-                return None;
-            }
-            for ((value, candidate), hash) in found.into_iter().zip(&site.candidates).zip(&site.changes) {
-                let ObjId::Id(counter, actor, _) = &value.1 else { return None };
-                let (counter, actor) = (*counter, actor.to_bytes().to_vec());
-                let change = self.document.get_change_meta_by_hash(hash)?;
-                // The name of an Automerge client is its actor. The new change has the actor of a replica, and this name.
-                let origin = match REPLICA_ACTOR_BYTES.contains(&actor.len()) {
-                    true => marks::author(change.message.as_deref()?),
-                    false => &candidate.origin,
-                };
-                let author = Author { origin: Writer::new(origin).ok()?, incarnation: 0, actor: *actor.first_chunk()? };
-                open.push(OpenValue {
-                    site: index,
-                    value,
-                    operation: (counter, actor),
-                    author,
-                    time_ms: candidate.time,
-                });
-            }
-        }
-        open.sort_by(|one, other| one.operation.cmp(&other.operation));
-        Some(open)
-    }
-
     /// A document of the same collection that nobody has written to.
     pub(super) fn unwritten(&self) -> Result<Self, Error> {
         let mut document = Automerge::new_with_encoding(table::TEXT_ENCODING);
@@ -241,79 +258,51 @@ impl JsonDocument {
         applied.map_err(|error| Error::Malformed { what: "a template", reason: error.to_string() })?;
         Ok(Self::new(self.settings.clone(), Arc::new(document), false, Corrections::new(), 0))
     }
+}
 
-    /// The map or list at a path.
-    fn container(&self, path: &[String]) -> Option<ObjId> {
-        path.iter().try_fold(ROOT, |container, step| {
-            let found = match self.document.object_type(&container).ok()?.is_sequence() {
-                true => self.document.get(&container, step.parse::<usize>().ok()?),
-                false => self.document.get(&container, step.as_str()),
+/// All values of the open conflicts, in the order in which they were written. `None` if not all writers are known.
+fn open_values<'a>(merger: &Merger<'_>, sites: &[&'a ConflictSite]) -> Option<Vec<OpenValue<'a>>> {
+    let mut open = Vec::new();
+    for &site in sites {
+        for ((entry, candidate), operation) in site.cell.entries.iter().zip(&site.candidates).zip(&site.operations) {
+            let change = merger.reader.document.get_change_meta_by_hash(&merger.graph.changes[entry.author].hash)?;
+            let actor = change.actor.to_bytes();
+            // The name of an Automerge client is its actor. The new change has the actor of a replica, and this name.
+            let origin = match REPLICA_ACTOR_BYTES.contains(&actor.len()) {
+                true => marks::author(change.message.as_deref()?),
+                false => &candidate.origin,
             };
-            found.ok()?.map(|(_, id)| id)
-        })
+            let author = Author { origin: Writer::new(origin).ok()?, incarnation: 0, actor: *actor.first_chunk()? };
+            open.push(OpenValue {
+                site,
+                value: merger.original(&entry.content),
+                operation,
+                author,
+                time_ms: candidate.time,
+            });
+        }
     }
+    open.sort_by_key(|value| value.operation);
+    Some(open)
 }
 
-/// The document in the old epoch.
-#[derive(Clone, Copy)]
-struct Source<'a> {
-    reader: Reader<'a>,
-    /// Picks one value of each conflict.
-    order: Order,
-}
-
-impl Source<'_> {
-    /// Copies everything in an object into an object of the new epoch. Objects of the template stay, because other replicas
-    /// may write into them without knowing the document.
-    fn copy(self, from: &ObjId, target: &mut Transaction<'_>, into: &ObjId) -> Result<(), AutomergeError> {
-        let source = self.reader.document;
-        let kind = source.object_type(from)?;
-        if kind == ObjType::Text {
-            // The view does not show what is inside a block of a Text, so nothing has limited its depth. Automerge copies
-            // blocks recursively, which could overflow the stack.
-            if nests_deeper(source, from, DOCUMENT_DEPTH_MAX) {
-                return target.update_text(into, source.text(from)?);
+/// Gives an object of the template its content. These objects stay, because other replicas may write into them without
+/// knowing the document.
+fn copy(copier: &mut Copier<'_, '_>, into: &ObjId, content: &Parts) -> Result<(), AutomergeError> {
+    let Parts::Fields(fields) = content else {
+        (0..copier.transaction.length(into)).rev().try_for_each(|at| copier.transaction.delete(into, at))?;
+        return copier.fill(into, content);
+    };
+    let mut removed: BTreeSet<_> = copier.transaction.keys(into).collect();
+    for (name, value) in fields {
+        removed.remove(name);
+        match (copier.transaction.get(into, name)?, value) {
+            (Some((Found::Object(kind), inner)), Original::Object(_, parts)) if kind == parts.kind() => {
+                copy(copier, &inner, parts)?
             }
-            return target.update_spans(into, UpdateSpansConfig::default(), source.spans(from)?);
+            (_, Original::Scalar(scalar)) => copier.transaction.put(into, name, scalar.clone())?,
+            _ => copier.put(into, name.into(), value)?,
         }
-        let is_list = kind == ObjType::List;
-        let properties: Vec<Prop> = match is_list {
-            true => (0..source.length(from)).map(Prop::Seq).collect(),
-            false => source.keys(from).map(Prop::Map).collect(),
-        };
-        // The template may have fields that were removed since.
-        if is_list {
-            (0..target.length(into)).rev().try_for_each(|at| target.delete(into, at))?;
-        } else {
-            let removed: Vec<_> = target.keys(into).filter(|name| !has(source, from, name)).collect();
-            removed.into_iter().try_for_each(|name| target.delete(into, name))?;
-        }
-        for property in properties {
-            let Some((value, inner)) = self.reader.picked(from, &property, self.order) else { continue };
-            match (value, property) {
-                (Found::Scalar(scalar), Prop::Seq(at)) => target.insert(into, at, scalar.into_owned())?,
-                (Found::Scalar(scalar), name) => target.put(into, name, scalar.into_owned())?,
-                (Found::Object(kind), property) => {
-                    let present = if is_list { None } else { target.get(into, property.clone())? };
-                    let made = match (present, property) {
-                        (Some((Found::Object(known), id)), _) if known == kind => id,
-                        (_, Prop::Seq(at)) => target.insert_object(into, at, kind)?,
-                        (_, name) => target.put_object(into, name, kind)?,
-                    };
-                    self.copy(&inner, target, &made)?;
-                }
-            }
-        }
-        Ok(())
     }
-}
-
-/// Whether an object contains more than this many levels of other objects.
-fn nests_deeper(document: &Automerge, object: &ObjId, levels: usize) -> bool {
-    let mut inner = document.values(object).filter(|(value, _)| value.is_object());
-    inner.any(|(_, id)| levels == 0 || nests_deeper(document, &id, levels - 1))
-}
-
-fn has(document: &Automerge, object: &ObjId, name: &str) -> bool {
-    document.get(object, name).is_ok_and(|found| found.is_some())
+    removed.into_iter().try_for_each(|name| copier.transaction.delete(into, name))
 }

@@ -2,20 +2,21 @@
 //! that accepts the shown value is no edit (replay/mod.rs).
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use automerge::{Prop, ROOT};
 use serde_json::Value;
 
+use super::actor::ActorKind;
 use super::bytes::Changes;
 use super::choose::{Decision, Detail};
 use super::limits::BLIND_STEPS_MAX;
 use super::marks::ChangeMark;
+use super::provenance::{Ends, Loser, Provenance};
+use super::repair::Repaired;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, FieldBase, WriteKind};
 use super::replay::three_way::{before_decision, same, set};
-use super::write::{ConflictEnd, Task};
+use super::write::{Action, Guide, PathWrite, Task};
 use super::{JsonDocument, NOTHING, local};
 use crate::document::{self, View};
 use crate::engine::{Author, Basis, Delta, Error, Settled, Settlement, Viewed, Write, WriteContext};
@@ -31,6 +32,8 @@ struct Ending {
     whole: Option<Value>,
     notes: BTreeMap<String, Value>,
     is_automatic: bool,
+    /// Whether it ends the conflict with former lives of the document.
+    ends_former: bool,
 }
 
 impl JsonDocument {
@@ -48,13 +51,16 @@ impl JsonDocument {
                 Settled::Value(value) => Some(value.clone()),
                 Settled::Removed => None,
             };
-            match (decision.places.iter().position(|place| place.conflict.path == *pointer), &decision.whole) {
+            let whole = decision.whole.as_ref().and_then(|whole| whole.shown.as_ref());
+            let whole = whole.or(decision.lives.first().map(|shown| &shown.value));
+            match (decision.places.iter().position(|place| place.conflict.path == *pointer), whole) {
                 (Some(at), _) => drop(ending.places.insert(at, value)),
                 (None, Some(whole)) if pointer.is_empty() => {
                     if value.as_ref().is_none_or(Value::is_null) {
                         return self.write(&Write::Delete, context, Basis { is_decided: true, ..basis });
                     }
-                    ending.whole = value.filter(|value| !same(Some(value), whole.shown.as_ref()));
+                    ending.whole = value.filter(|value| !same(Some(value), Some(whole)));
+                    ending.ends_former = !decision.lives.is_empty();
                 }
                 (None, _) => return Err(Error::Refused { reason: format!("there is no open conflict at {pointer}") }),
             }
@@ -107,10 +113,12 @@ impl JsonDocument {
         // Not the present time: replicas of earlier releases take a settlement for a write, and a write that is still
         // on its way must not look older to them.
         let times = places.iter().flat_map(|at| &decision.walked.places[*at].candidates).map(|written| written.time);
-        let of_heads = || self.document.get_heads().iter().map(|head| self.reader(None).source(head).time).max();
+        let of_heads =
+            || self.document.get_heads().iter().map(|head| self.reader(None).candidate(head, Value::Null).time).max();
         let time_ms = times.max().or_else(of_heads).unwrap_or_default();
         let places = places.iter().map(|at| (*at, decision.places[*at].shown.clone())).collect();
-        let ending = Ending { places, whole: None, notes: decision.notes.clone(), is_automatic: true };
+        let ending =
+            Ending { places, whole: None, notes: decision.notes.clone(), is_automatic: true, ends_former: false };
         let context = WriteContext { author, time_ms, number: None, base: None, seen: None };
         self.end(decision, ending, &context, Basis::new(chooser, true))
     }
@@ -118,7 +126,21 @@ impl JsonDocument {
     fn end(
         &mut self,
         decision: &Decision,
+        ending: Ending,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Option<Changes>, Error> {
+        let rules = basis.chooser.unwrap_or(Chooser::Lww).into();
+        self.write_repaired(None, context, rules, ActorKind::Put, |document, Repaired { guide, .. }| {
+            document.commit_ending(decision, ending, guide, context, basis)
+        })
+    }
+
+    fn commit_ending(
+        &mut self,
+        decision: &Decision,
         mut ending: Ending,
+        guide: Guide,
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
@@ -133,16 +155,26 @@ impl JsonDocument {
             ends.extend(outdated.map(|name| note(name, None)));
         }
         let mut length = 0;
-        for (path, value) in ends.iter().filter_map(|end| Some((&end.path, end.value.as_ref()?))) {
+        let chosen = ending
+            .places
+            .iter()
+            .map(|(at, value)| (document::steps(&decision.places[*at].conflict.path), value.as_ref()));
+        for (path, value) in chosen.chain(ending.notes.iter().map(|(name, note)| (vec![name.clone()], Some(note)))) {
+            let Some(value) = value else { continue };
             document::check_value(value, &mut path.iter().map(Cow::from).collect())?;
             length += value.to_string().len();
         }
         let edit = ending.edit(decision)?;
         let annotation = ending.annotation(decision, &edit, basis);
-        let mark = (ending.is_automatic && annotation.is_some()).then_some(ChangeMark::Settles);
-        let (extras, settings) = (Extras { annotation, mark, ..Extras::default() }, self.settings.clone());
-        let task = Task::ending(&ends, &settings.text);
-        if !merges_documents {
+        let mark = if ending.is_automatic && annotation.is_some() { ChangeMark::Settles } else { ChangeMark::None };
+        let texts = ending.places.keys().filter_map(|at| decision.walked.places[*at].text());
+        let settled = texts.flat_map(|text| &text.losers).map(Loser::id).collect();
+        let provenance =
+            Provenance { settled, ends: ending.ends_former.then_some(Ends::Former), ..Provenance::default() };
+        let (is_needed, settings) = (provenance != Provenance::default(), self.settings.clone());
+        let extras = Extras { guide, provenance, annotation, mark, is_needed, ..Extras::default() };
+        let task = Task::at_paths(&ends, &settings.text);
+        if !merges_documents && ending.whole.is_none() {
             return self.commit_with(&task, &extras, length, None, context);
         }
         let ended = |at| Some(ending.places.get(&at)?.clone().map_or(Choice::Remove, Choice::Value));
@@ -156,25 +188,26 @@ impl JsonDocument {
     }
 }
 
-fn note(name: &str, value: Option<Value>) -> ConflictEnd {
-    ConflictEnd { container: ROOT, property: name.into(), path: vec![name.to_owned()], value }
+fn note(name: &str, value: Option<Value>) -> PathWrite {
+    PathWrite { path: vec![name.to_owned()], action: value.into() }
 }
 
 impl Ending {
-    fn ends(&self, decision: &Decision) -> Vec<ConflictEnd> {
-        let places = self.places.iter().map(|(at, value)| {
+    fn ends(&self, decision: &Decision) -> Vec<PathWrite> {
+        // Removing an item changes the indices of the items after it, so the last place comes first.
+        let places = self.places.iter().rev().map(|(at, value)| {
             let site = &decision.walked.places[*at];
-            let (container, property) = (site.container.clone(), site.property.clone());
-            ConflictEnd { container, property, path: document::steps(&site.path), value: value.clone() }
+            // Later edits inside an object or a text must still merge.
+            let action = match (value, site.cell.shown().object()) {
+                (Some(wanted), _) if site.text().is_some() => {
+                    Action::Edit { seen: site.content().clone(), wanted: wanted.clone() }
+                }
+                (Some(wanted), Some(_)) if wanted == site.content() && site.losers == site.cell.losers => Action::Keep,
+                _ => value.clone().into(),
+            };
+            PathWrite { path: document::steps(&site.path), action }
         });
-        let notes = self.notes.iter().map(|(name, value)| note(name, Some(value.clone())));
-        let mut ends: Vec<_> = places.chain(notes).collect();
-        // Removing an item changes the indices of the items after it, so items are handled from the end of a list.
-        ends.sort_by_key(|end| match end.property {
-            Prop::Map(_) => None,
-            Prop::Seq(at) => Some(Reverse(at)),
-        });
-        ends
+        places.chain(self.notes.iter().map(|(name, value)| note(name, Some(value.clone())))).collect()
     }
 
     /// Whether a place gets another value than the view shows.
@@ -209,7 +242,7 @@ impl Ending {
         let edits = self.places.keys().filter(|at| kind != WriteKind::Settlement || self.changes(decision, **at));
         let base = |at: &usize| {
             let site = &decision.walked.places[*at];
-            FieldBase::new(&site.operations[site.winner], decision.places[*at].shown.clone())
+            FieldBase::new(&site.operations[site.cell.winner], decision.places[*at].shown.clone())
         };
         let (fields, notes) = (edits.filter_map(base).collect(), self.notes.keys().cloned().collect());
         Some(Annotation { fields, notes, ..edit.annotation(kind, false) })

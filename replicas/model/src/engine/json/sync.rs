@@ -349,7 +349,7 @@ mod tests {
         forger.commit();
         let ready = document().admit_from(&mut Peer::default(), forger.get_changes(&[])).unwrap();
         let refused = write(&mut document(), &merge(ready[0].clone())).unwrap_err();
-        assert!(refused.to_string().contains("has 17 bytes"), "{refused}");
+        assert!(refused.to_string().contains("has 20 bytes"), "{refused}");
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod costs;
 mod deletes;
 mod first;
 mod hostile;
+mod intent;
 mod merging;
 mod properties;
 mod removed;
@@ -115,6 +116,12 @@ impl Replica {
     #[track_caller]
     fn read(&self) -> Value {
         json_of(&self.view(Chooser::Lww))
+    }
+
+    /// The values of the open conflict at a path.
+    fn candidates(&self, path: &str) -> Value {
+        let open = self.document.open(Chooser::Lww).unwrap().conflicts.into_iter().map(|open| open.conflict);
+        open.filter(|open| open.path == path).flat_map(|open| open.candidates).map(|one| one.value).collect()
     }
 
     #[track_caller]

@@ -1,19 +1,23 @@
 //! Makes writes that say what their writers saw.
 
+use std::collections::BTreeMap;
+
 use automerge::transaction::{Transactable, Transaction};
-use automerge::{AutomergeError, ChangeHash, ObjId, ObjType, Prop, ROOT, ReadDoc};
+use automerge::{ActorId, AutomergeError, ChangeHash, ObjId};
 use serde_json::{Map, Value};
 
 use super::annotation::{Annotation, Difference, FieldBase, WriteKind};
-use super::fields::History;
-use super::graph::Graph;
-use super::three_way::{are_aligned, before_decision, differing, lookup, same, share_path};
+use super::three_way::{are_aligned, before_decision, differing, into_fields, lookup, same, set, share_path};
 use crate::document;
+use crate::engine::json::actor::ActorKind;
 use crate::engine::json::bytes::Changes;
+use crate::engine::json::items::new_indices;
 use crate::engine::json::limits::{ANNOTATED_DOCUMENT_BYTES_MAX, CONTENDED_WITHIN_CHANGES};
 use crate::engine::json::marks::ChangeMark;
-use crate::engine::json::walk::{Order, Walked};
-use crate::engine::json::write::{ConflictEnd, Task, WriteMode};
+use crate::engine::json::provenance::Provenance;
+use crate::engine::json::repair::{Fix, Repaired};
+use crate::engine::json::sites::Walked;
+use crate::engine::json::write::{Action, Draft, Guide, PathWrite, Task, WriteMode};
 use crate::engine::json::{JsonDocument, JsonEngine, local};
 use crate::engine::rebase::{self, LateWrite};
 use crate::engine::{Basis, Delta, Error, Write, WriteContext};
@@ -22,72 +26,70 @@ use crate::policy::{Chooser, Resolver};
 /// What a change contains besides the operations of its [`Task`].
 #[derive(Default)]
 pub(crate) struct Extras<'a> {
+    pub(crate) kind: ActorKind,
+    pub(crate) guide: Guide,
+    /// Come first, and are no edits.
+    pub(crate) fixes: Vec<Fix>,
+    pub(crate) provenance: Provenance,
     /// Comes before the task, to give Automerge the content that the task expects.
     pub(crate) first: Option<Task<'a>>,
     /// Fields that the change must write as a whole, even if the task sees no need.
     pub(crate) rewrites: Vec<Rewrite>,
     pub(crate) annotation: Option<Annotation>,
-    pub(crate) mark: Option<ChangeMark>,
+    pub(crate) mark: ChangeMark,
     /// Whether the change is made even if the task writes nothing.
     pub(crate) is_needed: bool,
 }
 
 pub(crate) struct Rewrite {
-    path: Vec<String>,
+    /// Before and after the write, which may move items.
+    paths: [Vec<String>; 2],
     value: Value,
     /// What a late writer saw there, if others have written the field since.
     late_base: Option<Option<Value>>,
 }
 
 impl Extras<'_> {
-    /// Adds all operations of the change. `counter` is the highest one before them. Returns `false` if the write has no
-    /// effect, and must be rolled back.
+    /// Adds all operations of the change. `counter` is the highest one before them. Returns the bytes of the provenance and
+    /// the annotation, or `None` if the write has no effect and must be rolled back.
     pub(crate) fn write(
         &self,
         task: &Task<'_>,
         transaction: &mut Transaction<'_>,
+        actor: &ActorId,
         counter: u64,
-    ) -> Result<bool, AutomergeError> {
-        self.first.iter().try_for_each(|first| first.write(transaction))?;
-        let before = transaction.pending_ops();
-        task.write(transaction)?;
+    ) -> Result<Option<usize>, AutomergeError> {
+        let mut draft = Draft { transaction, provenance: self.provenance.clone(), guide: &self.guide, actor };
+        draft.restate(0, |copier| self.fixes.iter().try_for_each(|fix| fix.write(copier)))?;
+        self.first.iter().try_for_each(|first| draft.write(first))?;
+        let before = draft.transaction.pending_ops();
+        draft.write(task)?;
         let mut annotation = self.annotation.clone();
-        for Rewrite { path, value, late_base } in &self.rewrites {
-            let Some((container, property)) = locate(transaction, path) else { continue };
-            let own = |transaction: &Transaction<'_>| {
-                let (_, id) = transaction.get(&container, property.clone()).ok()??;
-                matches!(id, ObjId::Id(made, ..) if made > counter).then_some(id)
+        for Rewrite { paths: [_, path], value, late_base } in &self.rewrites {
+            let Some((container, property)) = draft.locate(path) else { continue };
+            let own = |draft: &Draft<'_, '_>| {
+                let is_copy =
+                    |at: u64| draft.provenance.restated.iter().any(|run| (run.0 as u64..run.1 as u64).contains(&at));
+                let id = draft.shown(&container, property.clone())?;
+                matches!(id, ObjId::Id(made, ..) if made > counter && !is_copy(made - counter - 1)).then_some(id)
             };
-            if own(transaction).is_none() {
-                let (container, property, value) = (container.clone(), property.clone(), Some(value.clone()));
-                Task::ending(&[ConflictEnd { container, property, path: path.clone(), value }], task.text)
-                    .write(transaction)?;
+            if own(&draft).is_none() {
+                let write = PathWrite { path: path.clone(), action: Action::Write(value.clone()) };
+                draft.write(&Task::at_paths(&[write], task.text))?;
             }
-            if let (Some(annotation), Some(base), Some(id)) = (&mut annotation, late_base, own(transaction)) {
+            if let (Some(annotation), Some(base), Some(id)) = (&mut annotation, late_base, own(&draft)) {
                 annotation.fields.extend(FieldBase::new(&id, base.clone()));
             }
         }
-        let has_effect = self.is_needed || transaction.pending_ops() > before;
-        annotation.iter().filter(|_| has_effect).try_for_each(|annotation| annotation.write(transaction))?;
-        Ok(has_effect)
+        let Draft { transaction, provenance, .. } = draft;
+        if !self.is_needed && transaction.pending_ops() == before {
+            return Ok(None);
+        }
+        // Automerge makes a change without operations only on the current heads.
+        let is_empty = transaction.pending_ops() == 0 && annotation.is_none() && counter > 0;
+        let bytes = if is_empty || provenance != Provenance::default() { provenance.write(transaction)? } else { 0 };
+        Ok(Some(bytes + annotation.map_or(Ok(0), |annotation| annotation.write(transaction))?))
     }
-
-    /// About how many bytes they add to the change.
-    pub(crate) fn length(&self) -> usize {
-        self.annotation.as_ref().map_or(0, |annotation| annotation.encode().len())
-    }
-}
-
-fn locate(transaction: &Transaction<'_>, path: &[String]) -> Option<(ObjId, Prop)> {
-    let property = |container: &ObjId, step: &String| match transaction.object_type(container).ok()? {
-        ObjType::Map | ObjType::Table => Some(Prop::from(step.as_str())),
-        ObjType::List => step.parse().ok().filter(|at| *at < transaction.length(container)).map(Prop::Seq),
-        ObjType::Text => None,
-    };
-    let (last, outer) = path.split_last()?;
-    let inner = |container: ObjId, step| Some(transaction.get(&container, property(&container, step)?).ok()??.1);
-    let container = outer.iter().try_fold(ROOT, inner)?;
-    property(&container, last).map(|property| (container, property))
 }
 
 /// A write as its writer saw it, beside Automerge's content in the built-in order.
@@ -122,21 +124,45 @@ impl Edit {
         patch: Option<&Value>,
         resolver: Option<&dyn Resolver>,
     ) -> (Vec<FieldBase>, Vec<Rewrite>) {
-        let (mut bases, mut rewrites) = (Vec::new(), Vec::new());
+        let (mut bases, mut rewrites, mut lists) = (Vec::new(), Vec::new(), BTreeMap::new());
         for site in &walked.places {
             let path = document::steps(&site.path);
-            let [content, seen, wanted] = [&self.content, &self.seen, &self.wanted].map(|whole| lookup(whole, &path));
+            let moved = self.follow(&path, &mut lists);
+            let [content, seen] = [&self.content, &self.seen].map(|whole| lookup(whole, &path));
+            let wanted = moved.as_ref().and_then(|moved| lookup(&self.wanted, moved));
             let is_written = !same(seen, wanted) || patch.is_some_and(|patch| lookup(patch, &path).is_some());
             if !is_written || !share_path([&self.content, &self.seen], &path) {
                 continue;
             }
-            bases.extend(FieldBase::new(&site.operations[site.winner], seen.cloned()));
-            let is_whole = !same(content, seen) || resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
-            if is_whole && !same(seen, wanted) && share_path([&self.content, &self.wanted], &path) {
-                rewrites.extend(wanted.map(|value| Rewrite { path, value: value.clone(), late_base: None }));
+            bases.extend(FieldBase::new(&site.operations[site.cell.winner], seen.cloned()));
+            let is_resolved =
+                site.text().is_none() && resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
+            if (is_resolved || !same(content, seen)) && !same(seen, wanted) {
+                let rewrite = |(moved, value)| Rewrite { paths: [path, moved], value, late_base: None };
+                rewrites.extend(moved.zip(wanted.cloned()).map(rewrite));
             }
         }
         (bases, rewrites)
+    }
+
+    /// The path that a field or item has after the write. `lists` remembers the new indices in each list.
+    fn follow(
+        &self,
+        path: &[String],
+        lists: &mut BTreeMap<Vec<String>, BTreeMap<usize, usize>>,
+    ) -> Option<Vec<String>> {
+        let mut moved = Vec::new();
+        for (depth, step) in path.iter().enumerate() {
+            moved.push(match (lookup(&self.seen, &path[..depth])?, lookup(&self.wanted, &moved)?) {
+                (Value::Object(_), Value::Object(_)) => step.clone(),
+                (Value::Array(seen), Value::Array(wanted)) => {
+                    let indices = lists.entry(path[..depth].to_vec()).or_insert_with(|| new_indices(seen, wanted));
+                    indices.get(&step.parse().ok()?)?.to_string()
+                }
+                _ => return None,
+            });
+        }
+        Some(moved)
     }
 }
 
@@ -166,39 +192,47 @@ impl JsonDocument {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
-        let graph = basis.chooser.map_or_else(|| self.graph.of(&self.document), |chooser| self.graph_for(chooser));
-        let Some(graph) = graph.filter(|_| task.kind != WriteMode::Begin) else {
-            return self.commit(task, length, heads, context);
+        let kind = match task.kind {
+            WriteMode::Patch => ActorKind::Patch,
+            WriteMode::Splice => ActorKind::Splice,
+            WriteMode::Replace | WriteMode::Begin | WriteMode::AtPaths => ActorKind::Put,
         };
-        if task.kind == WriteMode::Again {
-            let annotation = basis.has_resolver().then(Annotation::default);
-            let begins = heads.is_none() && graph.changes.iter().any(|change| change.deletes());
-            let mark = begins.then_some(ChangeMark::Begins);
-            let extras = Extras { is_needed: annotation.is_some(), annotation, mark, ..Extras::default() };
-            return self.commit_with(task, &extras, length, heads, context);
-        }
-        let resolver = if let Some(Chooser::Resolver(resolver)) = basis.chooser { Some(resolver) } else { None };
-        let patch = (task.kind == WriteMode::Patch).then(|| Value::Object(task.wanted.clone()));
-        let wanted = if patch.is_some() { local::merged(task.seen, task.wanted)? } else { task.wanted.clone() };
-        let Ok(walked) = self.walk_contested(heads, Some(&graph), resolver.is_some()) else {
-            // A merge has made the document too large to read, and this write may repair it.
-            return self.commit(task, length, heads, context);
-        };
-        let edit =
-            Edit { content: walked.settle(&|_| None).into(), seen: task.seen.clone().into(), wanted: wanted.into() };
-        let (fields, rewrites) = edit.contested(&walked, patch.as_ref(), resolver);
-        let annotation = || Annotation { fields, ..edit.annotation(basis.kind(), self.is_contended(&graph)) };
-        // The decision of a resolver for whole documents can differ from Automerge's content anywhere.
-        let content = matches!(basis.chooser, Some(Chooser::Document(..)))
-            .then(|| before_decision(edit.content.clone(), &edit.seen, &walked.places));
-        let extras = Extras {
-            first: content.as_ref().map(|content| Task::replacing(content, task.seen, task.text)),
-            rewrites,
-            annotation: basis.has_resolver().then(annotation),
-            mark: None,
-            is_needed: basis.may_merge_documents() && !same(Some(&edit.seen), Some(&edit.wanted)),
-        };
-        self.commit_with(task, &extras, length, heads, context)
+        self.write_repaired(heads, context, basis.into(), kind, |document, Repaired { heads, guide, walked }| {
+            let extras = Extras { kind, guide, ..Extras::default() };
+            let Some(walked) = walked.filter(|walked| basis.has_resolver() || !walked.places.is_empty()) else {
+                return document.commit_with(task, &extras, length, heads, context);
+            };
+            let resolver = if let Some(Chooser::Resolver(resolver)) = basis.chooser { Some(resolver) } else { None };
+            let patch = (task.kind == WriteMode::Patch).then(|| Value::Object(task.wanted.clone()));
+            let wanted = if patch.is_some() { local::merged(task.seen, task.wanted)? } else { task.wanted.clone() };
+            let edit = Edit {
+                content: walked.settle(&|_| None).into(),
+                seen: task.seen.clone().into(),
+                wanted: wanted.into(),
+            };
+            let (fields, rewrites) = edit.contested(&walked, patch.as_ref(), resolver);
+            // The task must not edit inside a value that is rewritten.
+            let mut seen = edit.seen.clone();
+            rewrites.iter().for_each(|rewrite| set(&mut seen, &rewrite.paths[0], Some(rewrite.value.clone())));
+            let annotation = || Annotation { fields, ..edit.annotation(basis.kind(), document.is_contended()) };
+            // The decision of a resolver for whole documents can differ from Automerge's content anywhere.
+            let content = matches!(basis.chooser, Some(Chooser::Document(..)))
+                .then(|| before_decision(edit.content.clone(), &edit.seen, &walked.places));
+            let extras = Extras {
+                first: content.as_ref().map(|content| Task::replacing(content, task.seen, task.text)),
+                rewrites,
+                annotation: basis.has_resolver().then(annotation),
+                is_needed: basis.may_merge_documents() && !same(Some(&edit.seen), Some(&edit.wanted)),
+                ..extras
+            };
+            document.commit_with(
+                &Task { seen: &into_fields(seen).unwrap_or_default(), ..*task },
+                &extras,
+                length,
+                heads,
+                context,
+            )
+        })
     }
 
     /// Makes a change that stands for a delete, so that a resolver learns of it even if an edit is concurrent.
@@ -211,9 +245,9 @@ impl JsonDocument {
         let Some(seen) = context.seen.cloned().map(Value::Object) else { return Ok(None) };
         let edit = Edit { content: self.present(heads).into(), wanted: seen.clone(), seen };
         let annotation = Some(Annotation { deletes: true, ..edit.annotation(basis.kind(), false) });
-        let extras = Extras { annotation, mark: Some(ChangeMark::None), is_needed: true, ..Extras::default() };
+        let extras = Extras { annotation, is_needed: true, ..Extras::default() };
         let settings = self.settings.clone();
-        self.commit_with(&Task::ending(&[], &settings.text), &extras, 0, heads, context)
+        self.commit_with(&Task::at_paths(&[], &settings.text), &extras, 0, heads, context)
     }
 
     /// Makes a write whose writer saw a version that the document no longer has, without a resolver. Replicas that have
@@ -225,7 +259,8 @@ impl JsonDocument {
         let seen = context.seen.ok_or(Error::UnknownBase)?;
         let late = LateWrite { write, seen, writer: &context.author.origin, time_ms: context.time_ms };
         let engine = JsonEngine { empty: self.unwritten()? };
-        let walked = self.walk_contested(None, self.graph.of(&self.document).as_deref(), false)?;
+        let rules = Basis::without_resolver(true).into();
+        let walked = self.walk(None, rules)?;
         let content = walked.settle(&|_| None);
         let merged_with = |present: &Map<String, Value>| {
             rebase::decided(&late.merged_with(present, &engine, Chooser::Lww)?).map(Option::unwrap_or_default)
@@ -233,10 +268,15 @@ impl JsonDocument {
         let (wanted, merged) = (merged_with(seen)?, merged_with(&content)?);
         let edit = Edit { content: content.clone().into(), seen: seen.clone().into(), wanted: wanted.into() };
         let written = Value::Object(merged.clone());
-        let rewrites = late.concurrent_with(&content, &engine)?.1.conflicts.into_iter().filter_map(|conflict| {
-            let value = written.pointer(&conflict.path)?.clone();
-            Some(Rewrite { path: document::steps(&conflict.path), value, late_base: Some(conflict.ancestor) })
-        });
+        let rewrites =
+            late.concurrent_with(&content, &engine)?.conflicts()?.conflicts.into_iter().filter_map(|conflict| {
+                let value = written.pointer(&conflict.path)?.clone();
+                Some(Rewrite {
+                    paths: [Vec::new(), document::steps(&conflict.path)],
+                    value,
+                    late_base: Some(conflict.ancestor),
+                })
+            });
         let annotation =
             Annotation { fields: edit.contested(&walked, None, None).0, ..edit.annotation(WriteKind::Late, true) };
         let is_needed = !same(Some(&edit.seen), Some(&edit.wanted));
@@ -244,26 +284,16 @@ impl JsonDocument {
             Extras { rewrites: rewrites.collect(), annotation: Some(annotation), is_needed, ..Extras::default() };
         let settings = self.settings.clone();
         let task = Task::replacing(&content, &merged, &settings.text);
-        Ok(self.commit_with(&task, &extras, local::valid(&merged)?, None, context)?.map(Changes::encode))
-    }
-
-    /// Reads the document for a write. With `settled`, objects that the core has settled count as contested. An edit
-    /// inside one of them is then the same write as it would be without `settle`.
-    fn walk_contested(
-        &self,
-        heads: Option<&[ChangeHash]>,
-        graph: Option<&Graph>,
-        settled: bool,
-    ) -> Result<Walked, Error> {
-        let reader = self.reader(heads);
-        let mut hiding = graph.map(|graph| History::new(reader, graph).hiding_values()).unwrap_or_default();
-        hiding.extend(graph.filter(|_| settled).into_iter().flat_map(Graph::settled_objects));
-        reader.walk_with(Order::Lww, &hiding)
+        let changes = self.write_repaired(None, context, rules, ActorKind::Put, |document, Repaired { guide, .. }| {
+            document.commit_with(&task, &Extras { guide, ..extras }, local::valid(&merged)?, None, context)
+        });
+        Ok(changes?.map(Changes::encode))
     }
 
     /// Whether writes were concurrent lately, so that the next one will probably be replayed too.
-    fn is_contended(&self, graph: &Graph) -> bool {
-        let mut recent = graph.changes.iter().rev().take(CONTENDED_WITHIN_CHANGES);
+    fn is_contended(&self) -> bool {
+        let graph = self.graph.of(&self.document, false);
+        let mut recent = graph.iter().flat_map(|graph| graph.changes.iter().rev().take(CONTENDED_WITHIN_CHANGES));
         self.document.get_heads().len() > 1 || recent.any(|change| change.parents.len() > 1)
     }
 }

@@ -4,14 +4,14 @@
 //! The message of the change cannot carry it, because older cores refuse an edge's change with another message. A
 //! separate merge change would end open conflicts.
 
-use automerge::legacy::{Key, ObjectId, Op, OpType};
-use automerge::transaction::{Transactable, Transaction};
-use automerge::{ActorId, AutomergeError, Change, ObjId, ROOT, ScalarValue};
+use automerge::legacy::Op;
+use automerge::transaction::Transaction;
+use automerge::{AutomergeError, Change, ObjId};
 use serde::{Deserialize, Serialize};
-use serde_bytes::ByteBuf;
 use serde_json::{Map, Value};
 
 use crate::document;
+use crate::engine::json::provenance::{OperationId, is_default, split_hidden, write_hidden};
 use crate::limits::DOCUMENT_DEPTH_MAX;
 use crate::policy::present;
 
@@ -60,7 +60,7 @@ pub(crate) enum WriteKind {
 pub(crate) struct FieldBase {
     /// Counter and actor of the replaced operation that the built-in order shows. A late write names its own operation.
     #[serde(rename = "o")]
-    operation: (u64, ByteBuf),
+    operation: OperationId,
     #[serde(rename = "b", default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub(crate) base: Option<Value>,
 }
@@ -76,32 +76,20 @@ pub(crate) struct Difference {
     pub(crate) after: Option<Value>,
 }
 
-fn is_default<T: Default + PartialEq>(field: &T) -> bool {
-    *field == T::default()
-}
-
 impl FieldBase {
     pub(crate) fn new(operation: &ObjId, base: Option<Value>) -> Option<Self> {
-        let ObjId::Id(counter, actor, _) = operation else { return None };
-        Some(Self { operation: (*counter, ByteBuf::from(actor.to_bytes())), base })
+        Some(Self { operation: OperationId::new(operation)?, base })
     }
 
     pub(crate) fn operation(&self) -> ObjId {
-        ObjId::Id(self.operation.0, ActorId::from(&self.operation.1[..]), 0)
+        self.operation.get()
     }
 }
 
 impl Annotation {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("a Vec takes all bytes");
-        bytes
-    }
-
-    /// Adds the annotation as the last operations of a change.
-    pub(crate) fn write(&self, transaction: &mut Transaction<'_>) -> Result<(), AutomergeError> {
-        transaction.put(ROOT, FIELD, ScalarValue::Bytes(self.encode()))?;
-        transaction.delete(ROOT, FIELD)
+    /// Adds the annotation as the last operations of a change. Returns its length in bytes.
+    pub(crate) fn write(&self, transaction: &mut Transaction<'_>) -> Result<usize, AutomergeError> {
+        write_hidden(transaction, FIELD, self)
     }
 
     /// A quick test that decodes nothing. A string with the name of the field passes it too.
@@ -111,13 +99,8 @@ impl Annotation {
 
     /// The annotation of a change and its other operations. An annotation that cannot be read counts as none.
     pub(crate) fn split(operations: &[Op]) -> (Option<Self>, &[Op]) {
-        match operations {
-            [others @ .., Op { obj: ObjectId::Root, key: Key::Map(name), action, .. }, _] if name == FIELD => {
-                let OpType::Put(ScalarValue::Bytes(bytes)) = action else { return (None, others) };
-                (ciborium::from_reader(&bytes[..]).ok().filter(Self::is_valid), others)
-            }
-            _ => (None, operations),
-        }
+        let (annotation, others) = split_hidden(operations, FIELD);
+        (annotation.filter(Self::is_valid), others)
     }
 
     /// Whether all values could be in a document.

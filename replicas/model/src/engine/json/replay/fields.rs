@@ -1,59 +1,36 @@
 //! The replay of one field or item, for a resolver of fields.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use automerge::{ChangeHash, ObjId};
+use automerge::{ChangeHash, Value as Found};
 use serde_json::Value;
 
-use super::graph::{Graph, Register, RegisterWrite};
 use super::plan::{Base, ChangeSet, Lineage, Link, Pasts, Plan, Role};
 use super::three_way::same;
 use super::{Budget, Undecided};
+use crate::document;
 use crate::engine::Error;
+use crate::engine::json::graph::registers::{Register, RegisterWrite};
 use crate::engine::json::limits::CANDIDATES_MAX;
 use crate::engine::json::marks::ChangeMark;
-use crate::engine::json::walk::{ConflictSite, Order, Reader};
+use crate::engine::json::sites::ConflictSite;
+use crate::engine::json::table::from_scalar;
+use crate::engine::json::tree::{Merger, PathStep};
 use crate::policy::{Candidate, Choice, Conflict, ConflictSet, Resolution, Resolver};
 
 /// The history of a document up to the version that is read.
 pub(crate) struct History<'a> {
-    pub(crate) reader: Reader<'a>,
-    pub(crate) pasts: Pasts<'a>,
+    pub(crate) merger: &'a Merger<'a>,
+    pub(crate) pasts: &'a Pasts<'a>,
     /// The changes of that version.
-    pub(crate) scope: ChangeSet,
+    pub(crate) scope: &'a ChangeSet,
     pub(crate) budget: Budget,
 }
 
 impl<'a> History<'a> {
-    pub(crate) fn new(reader: Reader<'a>, graph: &'a Graph) -> Self {
-        let pasts = Pasts::new(graph);
-        let heads = reader.heads.map_or_else(|| reader.document.get_heads(), <[_]>::to_vec);
-        Self { reader, scope: pasts.of_all(&graph.numbers(&heads)), pasts, budget: Budget::default() }
-    }
-
-    /// The values in Automerge that hide edits: blind writes, and settlements that have not seen all edits.
-    pub(crate) fn hiding_values(&self) -> BTreeSet<ObjId> {
-        let mut hiding = BTreeSet::new();
-        let registers = self.pasts.graph.irregular();
-        for register in registers.filter(|register| self.reader.heads.is_some() || !register.is_decided()) {
-            let lineage = Lineage::new(&self.pasts, register.writes.iter().map(|write| write.link));
-            if lineage.conclusive(&self.scope).is_some() {
-                continue;
-            }
-            let latest = lineage.latest(&self.scope).into_iter().map(|change| register.write(change));
-            let latest: Vec<_> =
-                latest.filter(|write| write.value.is_some() || write.link.role != Role::Edit).collect();
-            if latest.len() > 1 || latest.iter().any(|write| write.link.role != Role::Edit) {
-                hiding.extend(latest.into_iter().map(|write| write.operation.clone()));
-            }
-        }
-        hiding
-    }
-
-    /// A value with the writer and the time of a change.
-    pub(crate) fn candidate(&self, change: usize, value: Value) -> Candidate {
-        self.reader.source(&self.pasts.graph.changes[change].hash).candidate(value)
+    pub(crate) fn new(merger: &'a Merger<'a>) -> Self {
+        Self { merger, pasts: &merger.pasts, scope: merger.scope(), budget: Budget::default() }
     }
 }
 
@@ -68,6 +45,8 @@ pub(crate) struct Field<'a> {
     history: &'a History<'a>,
     site: &'a ConflictSite,
     register: &'a Register,
+    /// An edit that revives an object counts as a write of that object.
+    revivals: BTreeMap<usize, RegisterWrite>,
     lineage: Lineage<'a>,
     /// `None` if the built-in order decides the field.
     resolver: Option<&'a dyn Resolver>,
@@ -76,34 +55,56 @@ pub(crate) struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    pub(crate) fn new(
-        history: &'a History<'a>,
-        site: &'a ConflictSite,
-        resolver: Option<&'a dyn Resolver>,
-    ) -> Option<Self> {
-        let graph = history.pasts.graph;
-        let register = graph.register_of(site.operations.first()?)?;
+    pub(crate) fn new(history: &'a History<'a>, site: &'a ConflictSite, resolver: Option<&'a dyn Resolver>) -> Self {
+        let (merger, graph) = (history.merger, history.pasts.graph);
+        let register = &graph.registers[site.cell.register];
+        let revivals = site.cell.entries.iter().filter_map(|entry| {
+            let link = Link { change: entry.revival?, role: Role::Edit, shown: Some(entry.change), continues: false };
+            let write = register.write(entry.change).clone();
+            Some((link.change, RegisterWrite { link, replaced: vec![entry.change], base: None, ..write }))
+        });
+        let (revivals, lineage) = (revivals.collect(), Lineage::new(history.pasts, std::iter::empty()));
+        let field = Self { history, site, register, revivals, lineage, resolver, bases: RefCell::default() };
         let was_edited_inside = |write: &RegisterWrite| {
-            let Some(object) = write.value.as_ref().filter(|value| value.is_object()) else { return false };
-            let Some(at) = site.operations.iter().position(|shown| *shown == write.operation) else { return false };
-            let then = Reader { heads: Some(&[graph.changes[write.link.change].hash]), ..history.reader };
-            then.value(object, &write.operation, Order::Lww).is_ok_and(|then| then != site.candidates[at].value)
+            let is_new = write.object.is_some_and(|object| graph.containers[object].creations[..] == [object]);
+            let Some(at) = field.listed(write).filter(|_| is_new) else { return false };
+            let then = field.content(write, Some(&[graph.changes[write.link.change].hash]));
+            then.is_ok_and(|then| then.as_ref() != Some(&site.candidates[at].value))
         };
-        let links = register.writes.iter().map(|write| match write.link.role {
+        let writes = register.writes.iter().filter(|write| merger.counts_in(write.site(), &site.cell.within));
+        let writes = writes.filter(|write| !field.revivals.contains_key(&write.link.change));
+        let links = writes.chain(field.revivals.values()).map(|write| match write.link.role {
             Role::Blind if resolver.is_none() => Link { role: Role::Edit, ..write.link },
             Role::Settlement | Role::Checkpoint if was_edited_inside(write) => {
                 Link { role: Role::Edit, continues: false, ..write.link }
             }
             _ => write.link,
         });
-        let lineage = Lineage::new(&history.pasts, links);
-        Some(Self { history, site, register, lineage, resolver, bases: RefCell::default() })
+        let mut links: Vec<_> = links.collect();
+        links.sort_by_key(|link| link.change);
+        Self { lineage: Lineage::new(history.pasts, links.into_iter()), ..field }
+    }
+
+    fn write(&self, change: usize) -> &RegisterWrite {
+        self.revivals.get(&change).unwrap_or_else(|| self.register.write(change))
+    }
+
+    /// The index of the site's candidate that a write has made.
+    fn listed(&self, write: &RegisterWrite) -> Option<usize> {
+        self.site.operations.iter().position(|shown| *shown == write.operation)
+    }
+
+    /// Adds the edits that the tree shows. A write may build on one of them without having seen it.
+    fn with_listed(&self, mut changes: Vec<usize>, scope: &ChangeSet) -> Vec<usize> {
+        let listed = self.site.cell.entries.iter().map(|entry| entry.revival.unwrap_or(entry.change));
+        changes.extend(listed.filter(|change| scope == self.history.scope && self.write(*change).link.role.is_edit()));
+        changes
     }
 
     /// The concurrent values, ordered by operation id. A removal is none: it loses against each value.
     pub(crate) fn candidates(&self, scope: &ChangeSet) -> Result<Vec<Candidate>, Error> {
         let changes = self.lineage.conclusive(scope).map_or_else(|| self.lineage.candidates(scope), |last| vec![last]);
-        let mut candidates = self.values(changes)?;
+        let mut candidates = self.values(self.with_listed(changes, scope))?;
         Ok(candidates.split_off(candidates.len().saturating_sub(CANDIDATES_MAX)))
     }
 
@@ -111,24 +112,32 @@ impl<'a> Field<'a> {
     pub(crate) fn built_in(&self, scope: &ChangeSet) -> Result<Option<Candidate>, Error> {
         let changes =
             self.lineage.conclusive(scope).map_or_else(|| self.lineage.latest_edits(scope), |last| vec![last]);
-        Ok(self.values(changes)?.into_iter().max_by_key(|candidate| candidate.time))
+        Ok(self.values(self.with_listed(changes, scope))?.into_iter().max_by_key(|candidate| candidate.time))
     }
 
     /// The settlements that no longer hold, because they have not seen all edits.
     pub(crate) fn outdated_settlements(&self) -> Vec<usize> {
-        let scope = &self.history.scope;
+        let scope = self.history.scope;
         let mut latest = if self.lineage.conclusive(scope).is_some() { Vec::new() } else { self.lineage.latest(scope) };
-        latest.retain(|change| !self.register.write(*change).link.role.is_edit());
+        latest.retain(|change| !self.write(*change).link.role.is_edit());
         latest
     }
 
     /// The value from which all candidates have left, if there is exactly one.
     pub(crate) fn ancestor(&self) -> Option<Value> {
-        self.base(self.plan(&self.history.scope).ancestor?).ok()?
+        match self.site.text() {
+            Some(text) => Some(text.ancestor().into()),
+            None => self.base(self.plan(self.history.scope).ancestor?).ok()?,
+        }
+    }
+
+    /// Whether the value before the candidates was a conflict too.
+    pub(crate) fn follows_conflict(&self) -> bool {
+        matches!(self.plan(self.history.scope).ancestor, Some(Base::Before(first)) if self.write(first).replaced.len() > 1)
     }
 
     pub(crate) fn plan(&self, scope: &ChangeSet) -> Plan {
-        let has_value = |change: &usize| self.register.write(*change).value.is_some();
+        let has_value = |change: &usize| self.write(*change).value.is_some();
         let (values, removals): (Vec<_>, Vec<_>) = self.lineage.latest_edits(scope).into_iter().partition(has_value);
         if removals.is_empty() {
             return self.lineage.plan(scope);
@@ -141,6 +150,10 @@ impl<'a> Field<'a> {
         let conflict = |ancestor, candidates| Conflict { path: self.site.path.clone(), ancestor, candidates };
         let mut candidates = self.candidates(scope)?;
         let Some(resolver) = self.resolver else { return Ok(Replayed::Value(self.built_in(scope)?)) };
+        if self.site.text().is_some() && !self.site.losers.is_empty() {
+            let ancestor = self.ancestor().filter(|_| resolver.wants().ancestor);
+            return Ok(Replayed::Ask(conflict(ancestor, [&self.site.losers[..], &candidates].concat())));
+        }
         if candidates.len() < 2 {
             return Ok(Replayed::Value(candidates.pop()));
         }
@@ -185,11 +198,11 @@ impl<'a> Field<'a> {
             Base::After(change) => return Ok(self.value(change)?.map(|written| written.value)),
             Base::Before(change) => change,
         };
-        let write = self.register.write(change);
+        let write = self.write(change);
         if let Some(known) = write.base.clone().or_else(|| self.bases.borrow().get(&change).cloned()) {
             return Ok(known);
         }
-        let Some(shown) = write.link.shown.map(|shown| self.register.write(shown)) else { return Ok(None) };
+        let Some(shown) = write.link.shown.map(|shown| self.write(shown)) else { return Ok(None) };
         if write.link.role == Role::Blind || (write.replaced.len() == 1 && shown.link.role != Role::Blind) {
             return Ok(self.content(shown, Some(&graph.hashes(&graph.changes[change].parents)))?);
         }
@@ -203,26 +216,30 @@ impl<'a> Field<'a> {
     }
 
     fn values(&self, mut changes: Vec<usize>) -> Result<Vec<Candidate>, Error> {
-        changes.sort_by_key(|change| &self.register.write(*change).operation);
+        changes.sort_by_key(|change| &self.write(*change).operation);
+        changes.dedup_by_key(|change| &self.write(*change).operation);
+        changes.retain(|change| !self.site.cell.absorbed.contains(change) || self.revivals.contains_key(change));
         changes.into_iter().filter_map(|change| self.value(change).transpose()).collect()
     }
 
     /// The value of a write, with all later edits inside it.
     fn value(&self, change: usize) -> Result<Option<Candidate>, Error> {
-        let write = self.register.write(change);
-        let value = match self.site.operations.iter().position(|shown| *shown == write.operation) {
-            Some(at) => Some(self.site.candidates[at].value.clone()),
-            None => self.content(write, self.history.reader.heads)?,
+        let write = self.write(change);
+        let (author, listed) = (self.author(write), self.listed(write).map(|at| &self.site.candidates[at]));
+        let value = match listed {
+            Some(listed) if author == change => return Ok(Some(listed.clone())),
+            Some(listed) => Some(listed.value.clone()),
+            None => self.content(write, None)?,
         };
-        Ok(value.map(|value| self.history.candidate(self.author(write), value)))
+        Ok(value.map(|value| self.history.merger.candidate(author, value)))
     }
 
-    /// If a settlement replaces an object that somebody edits meanwhile, the core brings the object back. It keeps the
+    /// If a settlement replaces an object that somebody edits meanwhile, a legacy core brings it back. It keeps the
     /// writer and the time that it would have without the settlement.
     fn author(&self, write: &RegisterWrite) -> usize {
-        let brings_back = |change: usize| self.history.pasts.graph.changes[change].mark == ChangeMark::BringsBack;
+        let brings_back = |change: usize| self.history.pasts.graph.changes[change].mark == ChangeMark::Repairs;
         let own = write.link.change;
-        let mut earlier = std::iter::successors(Some(own), |change| self.register.write(*change).link.shown);
+        let mut earlier = std::iter::successors(Some(own), |change| self.write(*change).link.shown);
         let Some(first) = earlier.find(|change| !brings_back(*change)).filter(|first| *first != own) else {
             return own;
         };
@@ -230,13 +247,25 @@ impl<'a> Field<'a> {
         if writes.any(|other| !other.link.role.is_edit() && other.replaced.contains(&first)) { first } else { own }
     }
 
+    /// The value of a write at past `heads`, or in the version that is read.
     fn content(&self, write: &RegisterWrite, heads: Option<&[ChangeHash]>) -> Result<Option<Value>, Error> {
-        let Some(value) = &write.value else { return Ok(None) };
-        let reader = Reader { heads, ..self.history.reader };
-        // Increments change a counter without replacing it.
-        let counters = value.is_counter().then(|| reader.all(&self.site.container, &self.site.property));
-        let counted = counters.iter().flatten().find(|(_, id)| *id == write.operation);
-        reader.value(counted.map_or(value, |(counter, _)| counter), &write.operation, Order::Lww).map(Some)
+        let past = || heads.map(|heads| self.history.merger.at(heads));
+        match (&write.value, write.object) {
+            (_, Some(object)) => {
+                let past = past();
+                let merger = past.as_ref().unwrap_or(self.history.merger);
+                let mut path =
+                    document::steps(&self.site.path).into_iter().map(|step| PathStep::Field(step.into())).collect();
+                merger.value(&*merger.object(&merger.graph.containers[object].creations, &mut path)?).map(Some)
+            }
+            (Some(Found::Scalar(counter)), _) if counter.is_counter() => {
+                let past = past();
+                let merger = past.as_ref().unwrap_or(self.history.merger);
+                Ok(Some(from_scalar(&merger.incremented(counter, self.site.cell.register, &[write.site()]))))
+            }
+            (Some(Found::Scalar(scalar)), _) => Ok(Some(from_scalar(scalar))),
+            _ => Ok(None),
+        }
     }
 }
 

@@ -19,7 +19,6 @@
 //! |---|---|
 //! | annotation.rs | what a change says about its base |
 //! | annotate.rs | makes writes with annotations |
-//! | graph.rs | an index of the changes, and of the writes to each field |
 //! | plan.rs | the steps of a replay; knows no values |
 //! | fields.rs | the replay of one field |
 //! | whole.rs | the replay of a whole document |
@@ -28,7 +27,6 @@
 pub(super) mod annotate;
 pub(super) mod annotation;
 pub(super) mod fields;
-pub(super) mod graph;
 pub(super) mod plan;
 pub(super) mod three_way;
 pub(super) mod whole;

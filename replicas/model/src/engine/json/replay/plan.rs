@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use fixedbitset::FixedBitSet;
 
-use super::graph::Graph;
+use crate::engine::json::graph::Graph;
 
 /// Changes, by their numbers in the [`Graph`].
 pub(crate) type ChangeSet = FixedBitSet;

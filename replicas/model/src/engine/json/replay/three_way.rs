@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use crate::document;
-use crate::engine::json::walk::ConflictSite;
+use crate::engine::json::sites::ConflictSite;
 use crate::engine::json::{JsonEngine, JsonSettings, table};
 use crate::engine::rebase::{self, LateWrite};
 use crate::engine::{Error, Write};
@@ -106,14 +106,14 @@ pub(crate) fn merged_sides(
     text: &BTreeSet<String>,
     base: &Value,
     [current, incoming]: [&Side; 2],
-    by_automerge: ByAutomerge<'_, '_>,
+    by_tree: ByTree<'_, '_>,
 ) -> Result<Option<Map<String, Value>>, Error> {
     let incoming_wins = |path: &[String]| {
         let path = document::pointer(path);
         written(incoming, &path) >= written(current, &path)
     };
     let [current, incoming] = [current, incoming].map(|side| side.value.clone().map(Value::Object));
-    let merge = ThreeWay { text, incoming_wins: &incoming_wins, by_automerge };
+    let merge = ThreeWay { text, incoming_wins: &incoming_wins, by_tree };
     Ok(merge.at(&mut Vec::new(), [Some(base), current.as_ref(), incoming.as_ref()])?.and_then(into_fields))
 }
 
@@ -124,29 +124,52 @@ fn written<'s>(side: &'s Side, path: &str) -> (i64, &'s str) {
     below.map(|field| (field.time, field.origin.as_str())).max().unwrap_or((side.time, &side.origin))
 }
 
-/// Reads Automerge's content of the current side, of the incoming side, and of their merge.
-pub(crate) type ByAutomerge<'a, 'v> = &'a dyn Fn() -> Option<&'v [Value; 3]>;
+/// What the tree makes of two sides.
+pub(crate) struct TreeMerge {
+    /// The current side, the incoming side, and their merge.
+    pub(crate) contents: [Value; 3],
+    /// The lists that a side has written as a whole, or in which it has moved an item without saying so.
+    pub(crate) unmerged: Vec<Vec<String>>,
+}
+
+impl TreeMerge {
+    /// The tree knows which items each writer has meant. `None` if a resolver has changed one of the sides at this path.
+    pub(crate) fn at(&self, path: &[String], sides: [Option<&Value>; 2]) -> Option<Option<&Value>> {
+        let [current, incoming, merged] = self.contents.each_ref().map(|content| lookup(content, path));
+        let is_merged = !self.unmerged.iter().any(|list| list.starts_with(path) || path.starts_with(list));
+        (is_merged && same(current, sides[0]) && same(incoming, sides[1])).then_some(merged)
+    }
+}
+
+pub(crate) type ByTree<'a, 'v> = &'a dyn Fn() -> Option<&'v TreeMerge>;
 
 pub(crate) struct ThreeWay<'a, 'v> {
     /// JSON Pointers of the text fields.
     pub(crate) text: &'a BTreeSet<String>,
     /// Decides a field that both sides have written.
     pub(crate) incoming_wins: &'a dyn Fn(&[String]) -> bool,
-    pub(crate) by_automerge: ByAutomerge<'a, 'v>,
+    pub(crate) by_tree: ByTree<'a, 'v>,
 }
 
 impl ThreeWay<'_, '_> {
     /// Merges the base, the current and the incoming value.
     pub(crate) fn at(&self, path: &mut Vec<String>, values: [Option<&Value>; 3]) -> Result<Option<Value>, Error> {
         let [base, current, incoming] = values;
-        let (current, incoming) = match (current, incoming) {
-            _ if same(base, incoming) => return Ok(current.cloned()),
-            _ if same(base, current) => return Ok(incoming.cloned()),
-            (Some(current), Some(incoming)) => (current, incoming),
-            _ => return Ok(current.or(incoming).cloned()),
-        };
-        let all = |is_kind: fn(&Value) -> bool| values.iter().all(|value| value.is_some_and(is_kind));
-        if all(Value::is_object) {
+        if same(base, incoming) || same(base, current) {
+            return Ok(if same(base, incoming) { current } else { incoming }.cloned());
+        }
+        let is_object = |value: &Value| value.is_object() || value.is_array() || table::is_text_field(self.text, path);
+        let has_objects = [current, incoming].into_iter().flatten().any(is_object);
+        let descends = values.iter().all(|value| value.is_some_and(Value::is_object));
+        let needs_tree =
+            !descends || [current, incoming].into_iter().flatten().any(|side| has_changed_list(base, side));
+        if has_objects
+            && needs_tree
+            && let Some(known) = (self.by_tree)().and_then(|tree| tree.at(path, [current, incoming]))
+        {
+            return Ok(known.cloned());
+        }
+        if descends {
             let mut fields = Map::new();
             for name in steps(&values) {
                 path.push(name.clone());
@@ -155,28 +178,33 @@ impl ThreeWay<'_, '_> {
             }
             return Ok(Some(Value::Object(fields)));
         }
-        let (earlier, later) = if (self.incoming_wins)(path) { (current, incoming) } else { (incoming, current) };
-        let is_sequence = all(Value::is_array) || (all(Value::is_string) && table::is_text_field(self.text, path));
-        let Some(base) = base.filter(|_| is_sequence) else { return Ok(Some(later.clone())) };
-        // Automerge knows which items each writer has meant, unless a resolver has changed one of the sides.
-        let known = (self.by_automerge)().and_then(|contents| {
-            let [one, other, merged] = contents.each_ref().map(|content| lookup(content, path));
-            // If a side has replaced the whole list, Automerge shows only one of the two.
-            let has_both = !same(merged, one) && !same(merged, other);
-            merged.filter(|_| has_both && same(one, Some(current)) && same(other, Some(incoming)))
-        });
-        let by_content = merged_sequence(base, earlier, later)?;
-        Ok(known.filter(|known| !by_content.iter().any(|other| lacks_records(known, other))).cloned().or(by_content))
+        let [earlier, later] = if (self.incoming_wins)(path) { [current, incoming] } else { [incoming, current] };
+        if !has_objects || path.is_empty() {
+            return Ok(later.or(earlier).cloned());
+        }
+        self.by_content(path, [base, earlier, later])
+    }
+
+    /// Makes the earlier and the later value concurrent writes to the base, in a temporary document.
+    fn by_content(&self, path: &[String], values: [Option<&Value>; 3]) -> Result<Option<Value>, Error> {
+        let [seen, earlier, later] =
+            values.map(|value| Map::from_iter(value.map(|value| ("v".to_owned(), value.clone()))));
+        let pointer = document::pointer(path);
+        let text = self.text.iter().filter_map(|field| Some(format!("/v{}", field.strip_prefix(&pointer)?))).collect();
+        let engine = JsonEngine::new(JsonSettings { template: None, text })?;
+        let late = LateWrite { write: &Write::Put(later), seen: &seen, writer: &Origin::core().into(), time_ms: 2 };
+        Ok(rebase::decided(&late.forced_on(&earlier, &engine)?)?.and_then(|mut fields| fields.remove("v")))
     }
 }
 
-/// Automerge alone drops an item that one writer has removed while another one has changed something inside it.
-fn lacks_records(list: &Value, other: &Value) -> bool {
-    let records = |list: &Value| -> BTreeSet<_> {
-        let items = list.as_array().into_iter().flatten();
-        items.filter(|item| item.is_object() || item.is_array()).map(Value::to_string).collect()
-    };
-    !records(other).is_subset(&records(list))
+/// Whether a list in an object has changed. An item may have gone to another field then.
+fn has_changed_list(base: Option<&Value>, side: &Value) -> bool {
+    match side {
+        Value::Object(fields) => {
+            fields.iter().any(|(name, field)| has_changed_list(base.and_then(|base| base.get(name)), field))
+        }
+        _ => side.is_array() && !same(base, Some(side)),
+    }
 }
 
 /// Whether a path leads to the same field in two documents.
@@ -203,13 +231,4 @@ pub(crate) fn before_decision<'a>(
         }
     }
     into_fields(content).unwrap_or_default()
-}
-
-/// Merges two versions of a list or a text by their differences to the base.
-fn merged_sequence(base: &Value, earlier: &Value, later: &Value) -> Result<Option<Value>, Error> {
-    let document = |value: &Value| Map::from_iter([("v".to_owned(), value.clone())]);
-    let engine = JsonEngine::new(JsonSettings { template: None, text: vec!["/v".to_owned()] })?;
-    let (write, writer) = (Write::Put(document(later)), Origin::core().into());
-    let late = LateWrite { write: &write, seen: &document(base), writer: &writer, time_ms: 2 };
-    Ok(rebase::decided(&late.forced_on(&document(earlier), &engine)?)?.and_then(|mut fields| fields.remove("v")))
 }

@@ -3,21 +3,23 @@
 use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use automerge::{ChangeHash, ROOT};
+use automerge::ChangeHash;
 use serde_json::{Map, Value};
 
 use super::Undecided;
 use super::annotation::{Annotation, Difference};
 use super::fields::History;
-use super::graph::Slot;
 use super::plan::{Base, ChangeSet, Lineage, Link, Plan, ReplayStep};
-use super::three_way::{ByAutomerge, ThreeWay, differing, into_fields, lookup, merged_sides, same, set};
+use super::three_way::{ByTree, ThreeWay, TreeMerge, differing, into_fields, lookup, merged_sides, same, set};
 use crate::document;
 use crate::engine::Error;
 use crate::engine::json::Settings;
+use crate::engine::json::graph::registers::DOCUMENT;
 use crate::engine::json::limits::WHOLE_CANDIDATES_MAX;
 use crate::engine::json::marks::ChangeMark;
-use crate::engine::json::walk::{Order, Reader, Walked};
+use crate::engine::json::sites::Walked;
+use crate::engine::json::tree::{Content, Entry};
+use crate::engine::json::walk::Order;
 use crate::limits::CONFLICTS_MAX;
 use crate::policy::{Candidate, Conflict, DocumentConflict, DocumentResolver, FieldWrite, Side};
 
@@ -38,7 +40,10 @@ impl<'a> History<'a> {
     /// The writes to the document. A late delete does not concern a document that was created again meanwhile.
     fn lineage(&'a self) -> Lineage<'a> {
         let graph = self.pasts.graph;
-        let begins = self.scope.ones().filter(|change| graph.changes[*change].mark == ChangeMark::Begins);
+        let begins = self
+            .scope
+            .ones()
+            .filter(|change| graph.changes[*change].mark == ChangeMark::Begins && self.merger.counts(*change));
         let begins: Vec<_> = begins.collect();
         let known = self.pasts.of_all(&begins);
         let counts = |link: &Link| {
@@ -46,14 +51,11 @@ impl<'a> History<'a> {
                 || known.contains(link.change)
                 || begins.iter().all(|begin| self.pasts.of(link.change).contains(*begin))
         };
-        Lineage::new(&self.pasts, graph.writes.values().copied().filter(counts))
+        Lineage::new(self.pasts, self.writes().filter(counts))
     }
 
-    /// Whether deletes have seen all edits, even if none of them has seen all.
-    pub(crate) fn is_deleted(&'a self) -> bool {
-        let changes = &self.pasts.graph.changes;
-        self.scope.ones().any(|change| changes[change].deletes())
-            && self.lineage().latest_edits(&self.scope).iter().all(|change| changes[*change].deletes())
+    fn writes(&self) -> impl Iterator<Item = Link> {
+        self.pasts.graph.writes.values().copied().filter(|link| self.merger.counts(link.change))
     }
 }
 
@@ -62,6 +64,8 @@ pub(crate) struct Whole<'a> {
     settings: &'a Settings,
     resolver: &'a dyn DocumentResolver,
     key: &'a str,
+    /// Whether the tree has different candidates for a field.
+    has_conflicts: bool,
     lineage: Lineage<'a>,
     /// The computed bases of writes without an annotation.
     bases: RefCell<BTreeMap<usize, Option<Value>>>,
@@ -73,15 +77,17 @@ impl<'a> Whole<'a> {
         settings: &'a Settings,
         resolver: &'a dyn DocumentResolver,
         key: &'a str,
+        walked: &Walked,
     ) -> Self {
-        Self { history, settings, resolver, key, lineage: history.lineage(), bases: RefCell::default() }
+        let has_conflicts = walked.places.iter().any(|site| !site.agrees());
+        Self { history, settings, resolver, key, has_conflicts, lineage: history.lineage(), bases: RefCell::default() }
     }
 
     pub(crate) fn replay(&self, scope: &ChangeSet) -> Result<Merged, Undecided> {
         if let Some(last) = self.lineage.conclusive(scope) {
             return Ok(Merged { document: self.value(last)?, ..Merged::default() });
         }
-        let (plan, pasts) = (self.plan(scope), &self.history.pasts);
+        let (plan, pasts) = (self.plan(scope), self.history.pasts);
         self.history.budget.spend(plan.steps.len())?;
         let document = plan.start.map(|start| self.value(start)).transpose()?.flatten();
         let mut merged = Merged { document, blind: plan.blind, ..Merged::default() };
@@ -90,12 +96,24 @@ impl<'a> Whole<'a> {
             let (base, incoming) = (self.base(step.base)?, self.value(step.last)?);
             let past = pasts.of(step.last);
             if same(base.as_ref(), merged.document.as_ref()) {
-                merged.document = incoming;
+                // A delete has not seen the edits that have lost against those which it saw.
+                if incoming.is_none() && self.has_conflicts {
+                    merged.has_delete = true;
+                } else {
+                    merged.document = incoming;
+                }
             } else if !same(base.as_ref(), incoming.as_ref()) && (incoming.is_some() || merged.document.is_some()) {
+                let by_tree = LazyCell::new(|| self.contents(&included, step.last));
+                let sides = [merged.document.as_ref(), incoming.as_ref()];
+                let needs_tree = !merged.departs && sides.into_iter().flatten().any(|side| self.is_nested(side));
+                let exact = needs_tree.then(|| by_tree.as_ref()?.at(&[], sides)??.as_object().cloned()).flatten();
                 let current = self.side(base.as_ref(), merged.document.take(), &included, latest.unwrap_or(step.last));
                 let incoming = self.side(base.as_ref(), incoming, &past, step.last);
-                let by_automerge = LazyCell::new(|| self.contents(&included, step.last));
-                let lww = self.lww(base.as_ref(), [&current, &incoming], &|| by_automerge.as_ref())?;
+                let lww = if exact.is_some() {
+                    exact
+                } else {
+                    self.lww(base.as_ref(), [&current, &incoming], &|| by_tree.as_ref())?
+                };
                 let (key, base) = (self.key.to_owned(), base.and_then(into_fields));
                 self.ask(&mut merged, DocumentConflict { key, base, current, incoming, merged: lww })?;
             }
@@ -105,12 +123,23 @@ impl<'a> Whole<'a> {
         Ok(merged)
     }
 
+    fn is_nested(&self, document: &Value) -> bool {
+        let mut fields = document.as_object().into_iter().flat_map(Map::values);
+        !self.settings.text.is_empty() || fields.any(|field| field.is_object() || field.is_array())
+    }
+
+    /// Whether a writer saw only lives that are shown. Otherwise its annotation has deleted content.
+    fn saw_shown(&self, change: usize) -> bool {
+        let shown = &self.history.merger.lives.shown;
+        self.history.pasts.graph.changes[change].lives.iter().all(|life| shown.binary_search(life).is_ok())
+    }
+
     /// Deletes come last, each as a step of its own. So a delete that loses does not take back the edits before it.
     fn plan(&self, scope: &ChangeSet) -> Plan {
-        let (pasts, graph) = (&self.history.pasts, self.history.pasts.graph);
+        let (pasts, graph) = (self.history.pasts, self.history.pasts.graph);
         let deletes = |change: &usize| graph.changes[*change].deletes();
         let (deleted, standing): (Vec<_>, Vec<_>) = self.lineage.candidates(scope).into_iter().partition(deletes);
-        let edits = Lineage::new(pasts, graph.writes.values().copied().filter(|link| !deletes(&link.change)));
+        let edits = Lineage::new(pasts, self.history.writes().filter(|link| !deletes(&link.change)));
         let (mut scope, mut last, alive) = (scope.clone(), Vec::new(), pasts.of_all(&standing));
         for delete in deleted {
             if edits.latest_edits(&(&*pasts.of(delete) & &alive)).is_empty() {
@@ -125,22 +154,28 @@ impl<'a> Whole<'a> {
         plan
     }
 
-    /// Automerge's content for the two sides of a step, and for both together.
-    fn contents(&self, included: &ChangeSet, last: usize) -> Option<[Value; 3]> {
-        let pasts = &self.history.pasts;
+    fn contents(&self, included: &ChangeSet, last: usize) -> Option<TreeMerge> {
+        let pasts = self.history.pasts;
         let content = |heads: &[usize]| self.content(&pasts.graph.hashes(heads), Order::Lww).ok();
         let heads = pasts.latest(included.clone());
-        Some([content(&heads)?, content(&[last])?, content(&[&heads[..], &[last]].concat())?])
+        let both = self.walk(&pasts.graph.hashes(&[&heads[..], &[last]].concat()), Order::Lww).ok()?;
+        let is_rewritten = |entry: &Entry| matches!(&entry.content, Content::Object(creations, _) if !pasts.graph.containers[creations[0]].is_fresh);
+        let lists =
+            both.places.iter().filter(|site| site.content().is_array() && site.cell.entries.iter().any(is_rewritten));
+        let unmerged =
+            lists.map(|site| document::steps(&site.path)).chain(both.doubles.iter().map(|double| double.list.clone()));
+        let contents = [content(&heads)?, content(&[last])?, both.settle(&|_| None).into()];
+        Some(TreeMerge { contents, unmerged: unmerged.collect() })
     }
 
     fn lww(
         &self,
         base: Option<&Value>,
         sides: [&Side; 2],
-        by_automerge: ByAutomerge<'_, '_>,
+        by_tree: ByTree<'_, '_>,
     ) -> Result<Option<Map<String, Value>>, Error> {
-        let base = base.cloned().map_or_else(|| self.content(self.settings.genesis.as_slice(), Order::Lww), Ok)?;
-        merged_sides(&self.settings.text, &base, sides, by_automerge)
+        let base = base.cloned().unwrap_or_else(|| self.settings.template.clone().into());
+        merged_sides(&self.settings.text, &base, sides, by_tree)
     }
 
     fn ask(&self, result: &mut Merged, conflict: DocumentConflict) -> Result<(), Undecided> {
@@ -153,10 +188,11 @@ impl<'a> Whole<'a> {
 
     /// The concurrent versions of the document. A deleted one is null.
     pub(crate) fn conflict(&self) -> Conflict {
-        let scope = &self.history.scope;
+        let scope = self.history.scope;
         let changes = self.lineage.candidates(scope);
         let listed = &changes[changes.len().saturating_sub(WHOLE_CANDIDATES_MAX)..];
-        let candidate = |&change| Some(self.history.candidate(change, self.value(change).ok()?.unwrap_or_default()));
+        let candidate =
+            |&change| Some(self.history.merger.candidate(change, self.value(change).ok()?.unwrap_or_default()));
         Conflict {
             path: String::new(),
             ancestor: self.lineage.plan(scope).ancestor.and_then(|ancestor| self.base(ancestor).ok()?),
@@ -165,7 +201,7 @@ impl<'a> Whole<'a> {
     }
 
     fn writer(&self, change: usize) -> Candidate {
-        self.history.candidate(change, Value::Null)
+        self.history.merger.candidate(change, Value::Null)
     }
 
     /// The side that consists of the changes `included`.
@@ -187,25 +223,17 @@ impl<'a> Whole<'a> {
 
     /// The change that has last written a field. `None` for a list or a text, which changes without being written.
     fn last_edit(&self, path: &[String], included: &ChangeSet) -> Option<usize> {
-        let (pasts, mut containers) = (&self.history.pasts, vec![ROOT]);
-        let mut last = None;
+        let (graph, mut register, mut last) = (self.history.pasts.graph, DOCUMENT, None);
         for name in path {
-            let slots = std::mem::take(&mut containers).into_iter().map(|map| Slot::Field(map, name.clone()));
-            let mut edits = Vec::new();
-            for register in slots.filter_map(|slot| pasts.graph.register(&slot)) {
-                let mut unseen = included.clone();
-                for write in register.writes.iter().rev() {
-                    if unseen.contains(write.link.change) {
-                        containers.push(write.operation.clone());
-                        if write.link.role.is_edit() {
-                            unseen.difference_with(&pasts.of(write.link.change));
-                            edits.push(write);
-                        }
-                    }
-                }
-            }
-            let time = |change: usize| (self.writer(change).time, pasts.graph.rank(change));
-            last = edits.into_iter().max_by_key(|write| (write.value.is_some(), time(write.link.change))).or(last);
+            let Some(inner) = graph.registers[register].details().fields.get(name.as_str()) else { break };
+            register = *inner;
+            let edits = graph.registers[register].writes.iter().filter(|write| write.link.role.is_edit());
+            let edits = edits
+                .map(|write| write.link.change)
+                .filter(|edit| included.contains(*edit) && self.history.merger.counts(*edit));
+            let edits = graph.latest(edits).into_iter().map(|edit| graph.registers[register].write(edit));
+            let time = |change: usize| (self.writer(change).time, graph.rank(change));
+            last = edits.max_by_key(|write| (write.value.is_some(), time(write.link.change))).or(last);
         }
         let is_sequence = |value: &automerge::Value<'_>| value.to_objtype().is_some_and(|kind| kind.is_sequence());
         last.filter(|write| !write.value.as_ref().is_some_and(is_sequence)).map(|write| write.link.change)
@@ -224,6 +252,7 @@ impl<'a> Whole<'a> {
             || (node.annotation.is_some() && node.parents.iter().all(|parent| graph.changes[*parent].deletes()));
         Ok(Some(match &node.annotation {
             _ if creates => return Ok(None),
+            _ if !self.saw_shown(change) => self.content(&heads, Order::Lww)?,
             Some(annotation) => self.annotated(annotation, &heads, |field| &field.before)?,
             None if node.is_plain || node.is_of_client() => self.content(&heads, Order::Automerge)?,
             None => return self.computed_base(change, &heads),
@@ -234,7 +263,9 @@ impl<'a> Whole<'a> {
         let node = &self.history.pasts.graph.changes[change];
         Ok(Some(match &node.annotation {
             _ if node.deletes() => return Ok(None),
-            _ if node.mark == ChangeMark::Begins => self.content(&[node.hash], Order::Lww)?,
+            _ if node.mark == ChangeMark::Begins || !self.saw_shown(change) => {
+                self.content(&[node.hash], Order::Lww)?
+            }
             Some(annotation) => self.annotated(annotation, &[node.hash], |field| &field.after)?,
             None if node.is_plain || node.is_of_client() => self.content(&[node.hash], Order::Automerge)?,
             None => return self.computed_value(change),
@@ -286,7 +317,7 @@ impl<'a> Whole<'a> {
         let first = std::iter::successors(Some(change), earlier).last().unwrap_or(change);
         let before = self.walk(&graph.hashes(&graph.changes[first].parents), Order::Lww)?;
         let (content, seen) = (Value::Object(before.settle(&|_| None)), self.base(Base::Before(first))?);
-        let merge = ThreeWay { text: &self.settings.text, incoming_wins: &|_| true, by_automerge: &|| None };
+        let merge = ThreeWay { text: &self.settings.text, incoming_wins: &|_| true, by_tree: &|| None };
         let value = merge.at(&mut Vec::new(), [Some(&content), seen.as_ref().or(Some(&content)), Some(&written)])?;
         let Some(mut value) = value else { return Ok(None) };
         // A write can end a conflict with the value that the built-in order has shown before.
@@ -301,7 +332,11 @@ impl<'a> Whole<'a> {
     }
 
     fn walk(&self, heads: &[ChangeHash], order: Order) -> Result<Walked, Error> {
-        Reader { heads: Some(heads), ..self.history.reader }.walk(order)
+        let mut merger = self.history.merger.at(heads);
+        merger.rules.order = order;
+        merger.lives.shown =
+            merger.lives.shown.iter().copied().filter(|life| self.history.merger.counts(*life)).collect();
+        merger.walk()
     }
 
     fn content(&self, heads: &[ChangeHash], order: Order) -> Result<Value, Error> {

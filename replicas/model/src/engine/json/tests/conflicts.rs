@@ -30,8 +30,11 @@ fn lww_picks_the_latest_time_and_json_the_highest_operation_id() {
 fn equal_candidates_are_a_conflict_only_for_resolvers() {
     let merged = diverged(json!({"a": 0}), &[json!({"a": {"x": [1]}})], &[json!({"a": {"x": [1]}})]);
     assert_eq!((merged.read(), merged.view(Chooser::Lww).conflicts), (json!({"a": {"x": [1]}}), 0));
-    let resolver = Test { wants: Wants::default(), resolve: sum };
+    let resolver = Test { wants: wants(false, &["/a"]), resolve: sum };
     assert_eq!(merged.view(Chooser::Resolver(&resolver)).conflicts, 1);
+    let merged = diverged(json!({"a": 0}), &[json!({"a": 1})], &[json!({"a": 1})]);
+    let resolver = Test { wants: Wants::default(), resolve: sum };
+    assert_eq!((merged.view(Chooser::Lww).conflicts, merged.view(Chooser::Resolver(&resolver)).conflicts), (0, 1));
     assert_eq!(merged.document.conflicts().unwrap().conflicts[0].candidates.len(), 2);
 }
 
@@ -109,7 +112,7 @@ fn candidates_are_ordered_by_operation_id() {
 }
 
 #[test]
-fn conflicts_inside_a_candidate_are_not_listed() {
+fn conflicts_inside_a_candidate_are_listed_as_its_variants() {
     let engine = engine(JsonSettings::default());
     let (mut one, mut two, mut three) =
         (Replica::new(&engine, "one"), Replica::new(&engine, "two").at(100), Replica::new(&engine, "three").at(200));
@@ -122,7 +125,8 @@ fn conflicts_inside_a_candidate_are_not_listed() {
     exchange(&mut one, &mut two);
     exchange(&mut one, &mut three);
     let paths: Vec<_> = one.document.conflicts().unwrap().conflicts.into_iter().map(|conflict| conflict.path).collect();
-    assert_eq!(paths, ["/b/y"], "a put over a map removes it with its conflicts");
+    assert_eq!(paths, ["/a", "/b/y"]);
+    assert_eq!(one.candidates("/a"), json!([{"x": 2}, 3, {"x": 1}]));
     let merged = diverged(json!({}), &[json!({"m": {"x": 1}}), json!({"m": {"x": 2}})], &[json!({"m": {"x": 3}})]);
     let conflicts = merged.document.conflicts().unwrap().conflicts;
     assert_eq!((conflicts.len(), conflicts[0].path.as_str()), (1, "/m"));
@@ -150,7 +154,9 @@ fn a_patch_ends_the_conflicts_that_it_names() {
     assert_eq!((merged.read(), merged.view(Chooser::Lww).conflicts), (json!({"a": 2, "m": {"x": 2, "y": 2}}), 1));
     merged.patch(json!({"m": {"z": 3}}));
     let expected = json!({"a": 2, "m": {"x": 2, "y": 2, "z": 3}});
-    assert_eq!((merged.read(), merged.view(Chooser::Lww).conflicts), (expected, 0));
+    assert_eq!((merged.read(), merged.view(Chooser::Lww).conflicts), (expected, 1), "an edit inside replaces nothing");
+    merged.patch(json!({"m": 3}));
+    assert_eq!(merged.view(Chooser::Lww).conflicts, 0);
 }
 
 fn two_conflicts() -> Replica {

@@ -120,40 +120,39 @@ fn a_new_document_by_a_writer_who_did_not_know_the_deleted_one_has_only_the_new_
     assert_eq!(core.document.conflicts().unwrap(), ConflictSet::default());
 }
 
-/// An offline edge changes a document that is meanwhile deleted and created again.
 #[test]
-fn a_late_change_to_the_old_document_is_refused() {
-    let (mut core, mut edge) = two();
-    core.delete();
-    core.put(json!({"a": "new"}));
-    let late = edge.patch(json!({"old": {"x": 2}})).unwrap();
-    let refused = core.document.merge_from(&late, &edge.author, 1).unwrap_err();
-    assert!(refused.to_string().contains("deleted and created again"), "{refused}");
-    assert_eq!(core.read(), json!({"a": "new"}));
-    // An edge that knows the new document can change it.
-    edge = Replica::new(&engine(JsonSettings::default()), "edge");
-    edge.pull(&core);
-    let change = edge.patch(json!({"b": 1})).unwrap();
-    core.document.merge_from(&change, &edge.author, 1).unwrap();
-    assert_eq!(core.read(), json!({"a": "new", "b": 1}));
+fn an_edit_of_the_deleted_document_is_a_conflict_with_the_new_one_until_it_is_settled() {
+    let (new, old) = (json!({"a": "new", "b": 1}), json!({"a": 1, "old": {"x": 2}}));
+    for chosen in [&new, &old] {
+        let (mut one, mut two) = two();
+        one.delete();
+        one.put(json!({"a": "new"}));
+        two.patch(json!({"old": {"x": 2}}));
+        exchange(&mut one, &mut two);
+        two.patch(json!({"b": 1}));
+        let renewed = renew::next_epoch(&two.document, Chooser::Lww);
+        for document in [two.document.clone(), renewed] {
+            two.document = document;
+            assert_eq!((two.read(), two.candidates("")), (new.clone(), json!([new, old])));
+            intent::settle(&mut two, "", chosen.clone());
+            assert_eq!((&two.read(), two.view(Chooser::Lww).conflicts), (chosen, 0));
+        }
+    }
 }
 
-/// If two replicas delete a document and create it again, the later one is refused at the core. It is also refused if
-/// the old document was changed meanwhile.
 #[test]
-fn two_documents_under_one_key_are_never_mixed() {
-    let (mut core, mut edge) = two();
-    core.delete();
-    core.put(json!({"a": "core"}));
-    edge.delete();
-    let new = edge.put(json!({"b": "edge"})).unwrap();
-    core.document.merge_from(&new, &edge.author, 1).unwrap_err();
-    assert_eq!(core.read(), json!({"a": "core"}));
-    let (mut core, mut edge) = two();
-    core.patch(json!({"a": 2}));
-    edge.delete();
-    let new = edge.put(json!({"b": "edge"})).unwrap();
-    let refused = core.document.merge_from(&new, &edge.author, 1).unwrap_err();
-    assert!(refused.to_string().contains("changed meanwhile"), "{refused}");
-    assert_eq!(core.read(), json!({"a": 2, "old": {"x": 1}}));
+fn a_key_that_is_created_again_has_its_template_and_merges_like_a_fresh_one() {
+    let engine = templated();
+    let [mut one, mut two, mut new] = ["one", "two", "new"].map(|name| Replica::new(&engine, name));
+    one.put(json!({"body": "old", "tags": ["old"], "title": "old", "guest": "Ann"}));
+    one.delete();
+    two.pull(&one);
+    one.put(json!({"tags": ["tea"]}));
+    assert_eq!(one.read(), json!({"body": "", "items": {}, "tags": ["tea"], "title": "untitled"}));
+    two.put(json!({"items": {"jam": 1}}));
+    new.put(json!({"body": "new"}));
+    exchange(&mut one, &mut two);
+    exchange(&mut one, &mut new);
+    let merged = json!({"body": "new", "items": {"jam": 1}, "tags": ["tea"], "title": "untitled"});
+    assert_eq!((new.read(), new.view(Chooser::Lww).conflicts), (merged, 0));
 }

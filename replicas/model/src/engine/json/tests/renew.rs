@@ -23,7 +23,7 @@ pub(super) fn open(document: &JsonDocument) -> Vec<Conflict> {
     conflicts
 }
 
-fn next_epoch(document: &JsonDocument, chooser: Chooser<'_>) -> JsonDocument {
+pub(super) fn next_epoch(document: &JsonDocument, chooser: Chooser<'_>) -> JsonDocument {
     document.rewritten(&context(&author("core")), chooser).unwrap().expect("all conflicts can be carried over")
 }
 

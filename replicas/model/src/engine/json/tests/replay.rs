@@ -435,7 +435,9 @@ fn an_annotation_has_golden_bytes() {
         notes: vec!["o".to_owned()],
     };
     let golden = "a6616b65426c696e646178f5616681a2616f820741096162f66173a1616e01616481a2617081616e616102616e81616f";
-    assert_eq!(hex::encode(annotation.encode()), golden);
+    let mut bytes = Vec::new();
+    ciborium::into_writer(&annotation, &mut bytes).unwrap();
+    assert_eq!(hex::encode(bytes), golden);
     assert_eq!(ciborium::from_reader::<Annotation, _>(&hex::decode(golden).unwrap()[..]).unwrap(), annotation);
 }
 

@@ -96,10 +96,9 @@ fn a_patch_also_writes_equal_values() {
     check_patch_counts_as_written(
         json!({"a": {"b": 1}}),
         json!({"a": {"b": 2}}),
-        json!({"a": {"b": 1}}),
-        json!({"a": {"b": 1}}),
+        json!({"a": {"b": 1, "c": 1}}),
+        json!({"a": {"b": 1, "c": 1}}),
     );
-    check_patch_counts_as_written(json!({"a": [1]}), json!({"a": "x"}), json!({"a": [1]}), json!({"a": [1]}));
     check_patch_counts_as_written(
         json!({"a": null, "b": 1}),
         json!({"a": 2, "b": 1}),
@@ -194,15 +193,16 @@ fn rejected_writes_leave_the_document_unchanged() {
 }
 
 #[test]
-fn text_merges_by_character() {
+fn text_merges_by_word() {
     let engine = templated();
     let (mut one, mut two) = (Replica::new(&engine, "one"), Replica::new(&engine, "two"));
     one.put(json!({"title": "a", "body": "hello", "items": {}, "tags": [], "notes": {"text": "n"}}));
     two.pull(&one);
-    one.put(json!({"title": "a", "body": "hello world", "items": {}, "tags": [], "notes": {"text": "n1"}}));
-    two.patch(json!({"body": "oh, hello", "notes": {"text": "2n"}}));
+    one.put(json!({"title": "a", "body": "hello world", "items": {}, "tags": [], "notes": {"text": "n 1"}}));
+    two.patch(json!({"body": "oh, hello", "notes": {"text": "2 n"}}));
     exchange(&mut one, &mut two);
-    let expected = json!({"title": "a", "body": "oh, hello world", "items": {}, "tags": [], "notes": {"text": "2n1"}});
+    let expected =
+        json!({"title": "a", "body": "oh, hello world", "items": {}, "tags": [], "notes": {"text": "2 n 1"}});
     assert_eq!((one.read(), one.view(Chooser::Lww).conflicts), (expected, 0));
 }
 

@@ -1,0 +1,305 @@
+//! An index of a document's changes, and of the writes to each field. Automerge could answer the same questions only by
+//! reading the whole history for each. A document without concurrent changes gets no index.
+//!
+//! Changes are numbered in the order of their arrival. That order differs between replicas, so no result may depend on
+//! it: see [`Graph::rank`].
+
+pub(super) mod clock;
+mod digests;
+pub(super) mod lives;
+mod operations;
+pub(super) mod registers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use automerge::{ActorId, Automerge, Change, ChangeHash, ObjId, ReadDoc};
+use parking_lot::Mutex;
+
+use self::clock::Clock;
+use self::digests::Digest;
+use self::registers::{Container, Operation, Position, Register};
+use super::actor::ActorKind;
+use super::limits::CONTENDED_WITHIN_CHANGES;
+use super::marks::ChangeMark;
+use super::provenance::{Ends, LoserId, Provenance};
+use super::replay::annotation::{Annotation, WriteKind};
+use super::replay::plan::{Link, Role};
+use super::walk::milliseconds;
+
+/// A set of lives or of creations, sorted.
+pub(crate) type Members = Arc<[usize]>;
+
+/// Whether two sets share a member. The template has no life, and counts in all.
+pub(crate) fn overlap(one: &[usize], other: &[usize]) -> bool {
+    let (few, many) = if one.len() < other.len() { (one, other) } else { (other, one) };
+    few.is_empty() || few.iter().any(|member| many.binary_search(member).is_ok())
+}
+
+/// The memory of a change or an operation in the index without its values, in bytes.
+const ENTRY_MEMORY_BYTES: usize = 400;
+
+/// The index of one document. Its clones share it, since usually only one of them is used further.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct GraphCache(Arc<Mutex<Cached>>);
+
+#[derive(Debug, Default)]
+struct Cached {
+    heads: Vec<ChangeHash>,
+    graph: Option<Arc<Graph>>,
+}
+
+impl GraphCache {
+    /// The index of all changes. Unless it `is_needed`, `None` if they follow one another and have no annotations.
+    pub(crate) fn of(&self, document: &Automerge, is_needed: bool) -> Option<Arc<Graph>> {
+        if !is_needed && document.stats().num_changes < 2 {
+            return None;
+        }
+        let mut cached = std::mem::take(&mut *self.0.lock());
+        let heads = document.get_heads();
+        let is_foreign = cached.heads.iter().any(|head| document.get_change_meta_by_hash(head).is_none());
+        if is_foreign || (is_needed && cached.graph.is_none()) {
+            cached = Cached::default();
+        }
+        if cached.heads != heads || heads.is_empty() {
+            let mut changes = document.get_changes(&cached.heads);
+            if is_needed || cached.graph.is_some() || !is_chain(&cached.heads, &changes) {
+                if cached.graph.is_none() && !cached.heads.is_empty() {
+                    changes = document.get_changes(&[]);
+                }
+                let graph = Arc::make_mut(cached.graph.get_or_insert_with(|| Arc::new(Graph::new())));
+                changes.iter().for_each(|change| graph.add(change, document));
+            }
+            cached.heads = heads;
+        }
+        let graph = cached.graph.clone();
+        *self.0.lock() = cached;
+        graph
+    }
+
+    /// The index as the last view has left it.
+    pub(crate) fn last(&self) -> Option<Arc<Graph>> {
+        self.0.lock().graph.clone()
+    }
+}
+
+fn is_chain(heads: &[ChangeHash], changes: &[Change]) -> bool {
+    let mut last = heads.first().copied();
+    changes.iter().all(|change| {
+        last.replace(change.hash()).is_none_or(|last| change.deps().contains(&last)) && !Annotation::may_be_in(change)
+    })
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct ChangeNode {
+    pub(crate) hash: ChangeHash,
+    /// The latest changes that it builds on.
+    pub(crate) parents: Vec<usize>,
+    actor: ActorId,
+    pub(crate) writer: ActorKind,
+    clock: Clock,
+    sequence: u64,
+    /// The time that the writer claims. The effective time may be corrected later.
+    pub(crate) time: i64,
+    /// The number of edits in the longest chain that ends here.
+    depth: usize,
+    pub(crate) mark: ChangeMark,
+    pub(crate) annotation: Option<Annotation>,
+    /// Whether Automerge's content is the view here, because nothing in the past of the change needed a decision.
+    pub(crate) is_plain: bool,
+    /// Whether the change or one in its past has an annotation.
+    pub(crate) follows_annotation: bool,
+    /// Whether the change or one in its past is by a replica that reads the tree.
+    follows_tree: bool,
+    /// Whether it restores the document after a concurrent delete.
+    pub(crate) is_edit: bool,
+    pub(crate) lives: Members,
+}
+
+impl ChangeNode {
+    pub(crate) fn is_of_client(&self) -> bool {
+        self.writer == ActorKind::Client
+    }
+
+    /// A legacy replica creates a document again by editing the deleted one.
+    fn begins_anew(&self) -> bool {
+        self.mark == ChangeMark::Begins && self.writer.reads_tree()
+    }
+
+    pub(crate) fn deletes(&self) -> bool {
+        self.annotation.as_ref().is_some_and(|annotation| annotation.deletes)
+    }
+
+    fn kind(&self) -> WriteKind {
+        match &self.annotation {
+            Some(annotation) => annotation.kind,
+            None if self.is_of_client() => WriteKind::Blind,
+            None => WriteKind::Edit,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Graph {
+    pub(crate) changes: Vec<ChangeNode>,
+    numbers: BTreeMap<ChangeHash, usize>,
+    /// The writes to the document as a whole. Changes with which the core repairs or joins a history are none.
+    pub(crate) writes: BTreeMap<usize, Link>,
+    /// The length of each chain.
+    chains: Vec<u32>,
+    /// The changes that begin and end lives.
+    beginnings: Vec<usize>,
+    endings: Vec<usize>,
+    /// The first changes by replicas that read the tree. Their pasts stay as Automerge has merged them.
+    pub(crate) upgrades: Vec<usize>,
+    pub(crate) registers: Vec<Register>,
+    pub(crate) containers: Vec<Container>,
+    pub(crate) positions: Vec<Position>,
+    pub(crate) operations: BTreeMap<ObjId, Operation>,
+    /// The registers of the items that can have twins, by the register of their list and a digest.
+    twins: BTreeMap<(usize, Digest), Vec<usize>>,
+    /// The losers in texts, with the changes that have ended their conflicts.
+    pub(crate) settled: BTreeSet<(LoserId, usize)>,
+    /// Whether it has automatic settlements.
+    pub(crate) has_settlements: bool,
+    pub(crate) memory_bytes: usize,
+}
+
+impl Graph {
+    fn new() -> Self {
+        Self { registers: vec![Register::default()], containers: vec![Container::root()], ..Self::default() }
+    }
+
+    pub(crate) fn numbers(&self, hashes: &[ChangeHash]) -> Vec<usize> {
+        hashes.iter().filter_map(|hash| self.numbers.get(hash).copied()).collect()
+    }
+
+    pub(crate) fn hashes(&self, changes: &[usize]) -> Vec<ChangeHash> {
+        changes.iter().map(|change| self.changes[*change].hash).collect()
+    }
+
+    /// Orders edits alike on all replicas, each after those that it builds on. Operation ids would do that too, but
+    /// settlements change them.
+    pub(crate) fn rank(&self, change: usize) -> impl Ord + use<'_> {
+        let node = &self.changes[change];
+        (node.depth, node.time, &node.actor, node.sequence)
+    }
+
+    /// The number of edits under a resolver that were made soon after concurrent ones. 0 if Automerge clients write too,
+    /// since a new epoch makes them open another URL.
+    pub(crate) fn contended_writes(&self) -> usize {
+        let (mut count, mut until) = (0, 0);
+        for (number, node) in self.changes.iter().enumerate() {
+            if node.is_of_client() {
+                return 0;
+            }
+            if node.parents.len() > 1 {
+                until = number + CONTENDED_WITHIN_CHANGES;
+            }
+            count += usize::from(number < until && node.annotation.is_some() && node.kind() != WriteKind::Settlement);
+        }
+        count
+    }
+
+    fn add(&mut self, change: &Change, document: &Automerge) {
+        let decoded = change.decode();
+        let (annotation, operations) = Annotation::split(&decoded.operations);
+        let writer = ActorKind::of(change.actor_id());
+        let (provenance, operations) =
+            if writer.reads_tree() { Provenance::split(operations) } else { (Provenance::default(), operations) };
+        let is_of_replica = !matches!(writer, ActorKind::Client | ActorKind::Genesis);
+        let annotation = annotation.filter(|_| is_of_replica);
+        let parents = self.parents(change);
+        let before = || parents.iter().map(|parent| &self.changes[*parent]);
+        let is_late = annotation.as_ref().is_some_and(|annotation| annotation.kind == WriteKind::Late);
+        let mut node = ChangeNode {
+            hash: change.hash(),
+            actor: change.actor_id().clone(),
+            sequence: change.seq(),
+            time: milliseconds(change.timestamp()),
+            depth: before().map(|parent| parent.depth).max().unwrap_or_default(),
+            mark: ChangeMark::of(change.message().filter(|_| is_of_replica)),
+            is_plain: parents.len() < 2 && before().all(|parent| parent.is_plain) && !is_late,
+            follows_annotation: annotation.is_some() || before().any(|parent| parent.follows_annotation),
+            follows_tree: before().any(|parent| parent.follows_tree),
+            writer,
+            clock: Clock::default(),
+            is_edit: false,
+            lives: Members::default(),
+            annotation,
+            parents,
+        };
+        let number = self.changes.len();
+        if let Some(link) = self.document_link(&node, change.is_empty()) {
+            node.depth += usize::from(link.role.is_edit());
+            node.is_edit = link.role.is_edit() && !node.deletes();
+            self.writes.insert(number, link);
+        }
+        node.is_edit |= provenance.ends == Some(Ends::Former);
+        node.lives = self.join_lives(&node);
+        node.clock = self.tick(&node.parents);
+        if node.deletes() || node.begins_anew() || provenance.ends.is_some() {
+            self.endings.push(number);
+        }
+        if writer.reads_tree() && !std::mem::replace(&mut node.follows_tree, true) {
+            self.upgrades.push(number);
+        }
+        self.has_settlements |= node.mark == ChangeMark::Settles;
+        self.numbers.insert(node.hash, number);
+        self.changes.push(node);
+        self.memory_bytes += ENTRY_MEMORY_BYTES + 2 * change.raw_bytes().len();
+        self.add_operations(change.start_op().get(), operations, &provenance, document);
+    }
+
+    /// Automerge lets a change name its actor's previous one, even if another dependency builds on that.
+    fn parents(&self, change: &Change) -> Vec<usize> {
+        let mut parents = self.numbers(change.deps());
+        let own = parents.iter().copied().filter(|parent| self.changes[*parent].actor == *change.actor_id()).min();
+        let implied = own.filter(|own| parents.iter().any(|other| other != own && self.saw(*other, *own)));
+        parents.retain(|parent| Some(*parent) != implied);
+        parents
+    }
+
+    fn document_link(&self, node: &ChangeNode, is_empty: bool) -> Option<Link> {
+        let sole = if let [parent] = node.parents[..] { Some(parent) } else { None };
+        let is_repair = match node.mark {
+            ChangeMark::Repairs => true,
+            ChangeMark::None if is_empty => node.depth > 0,
+            // A legacy core removes deleted content for a writer who creates the document independently.
+            ChangeMark::None => {
+                node.annotation.is_none()
+                    && node.writer == ActorKind::Legacy
+                    && sole.is_some_and(|parent| self.changes[parent].deletes())
+            }
+            ChangeMark::Begins | ChangeMark::Settles => false,
+        };
+        if is_repair || node.writer == ActorKind::Genesis {
+            return None;
+        }
+        let role_of = |parent: usize| self.writes.get(&parent).map(|link| link.role);
+        let chooses = |annotation: &Annotation| {
+            annotation.deletes
+                || !annotation.fields.is_empty()
+                || annotation.differences.iter().any(|field| field.before != field.after)
+        };
+        let role = match node.kind() {
+            WriteKind::Settlement if !node.annotation.as_ref().is_some_and(chooses) => {
+                Role::settlement(node.parents.iter().filter_map(|parent| role_of(*parent)))
+            }
+            WriteKind::Blind | WriteKind::Late if !node.is_plain && node.mark != ChangeMark::Begins => Role::Blind,
+            _ => Role::Edit,
+        };
+        let saw_alike = |parent: &ChangeNode| {
+            role == Role::Edit
+                || ([node.kind(), parent.kind()] == [WriteKind::Blind; 2]
+                    && node.is_of_client() == parent.is_of_client())
+        };
+        let own = || node.parents.iter().copied().find(|parent| self.changes[*parent].actor == node.actor);
+        Some(Link {
+            change: self.changes.len(),
+            role,
+            shown: sole.filter(|_| node.kind() != WriteKind::Late).or_else(own),
+            continues: sole.is_some_and(|parent| role_of(parent) == Some(role) && saw_alike(&self.changes[parent])),
+        })
+    }
+}

@@ -198,7 +198,7 @@ fn a_deleted_key_is_free_for_an_edge_that_never_saw_it() {
 
 #[test]
 fn a_key_is_free_after_a_second_delete_that_the_edge_has_missed() {
-    for mut world in worlds().filter(World::has_states) {
+    for mut world in worlds() {
         world.create(0, 1).sync(0).sync(1).delete(0).sync(0).sync(1);
         world.create(0, 2).delete(0).create(1, 4).ends_with(4, 0);
     }

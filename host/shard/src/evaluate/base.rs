@@ -6,7 +6,7 @@ use skerry_model::VersionId;
 use skerry_model::document::View;
 use skerry_model::engine::rebase::{self, LateWrite};
 use skerry_model::engine::{Version, Write};
-use skerry_model::policy::{Chooser, EngineKind};
+use skerry_model::policy::{Chooser, Conflict, EngineKind};
 use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_store::OrderedStore;
@@ -28,6 +28,8 @@ pub(super) struct PastVersion {
 pub(super) struct Based<'a> {
     pub(super) write: Cow<'a, Write>,
     pub(super) base: Option<PastVersion>,
+    /// The values of others that a translated write replaces.
+    pub(super) losers: Vec<Conflict>,
 }
 
 /// Finds the version that an ETag names. If it belongs to an earlier epoch of the document, also translates the write.
@@ -62,7 +64,7 @@ pub(super) fn find<'a>(
         has_fallback: found.version.fallback.is_some(),
     };
     if found.version.epoch == working.epoch() {
-        return Ok(Based { write: Cow::Borrowed(write), base: Some(past) });
+        return Ok(Based { write: Cow::Borrowed(write), base: Some(past), losers: Vec::new() });
     }
     if let Write::Settle(_) = write {
         return Err(unknown());
@@ -73,13 +75,13 @@ pub(super) fn find<'a>(
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
-    let merged = match chooser {
-        _ if working.exists => late.merged_with(&object(&working.view)?, &*engine, chooser)?,
-        Chooser::Document(..) => late.resolved_with(None, &*engine, chooser)?,
+    let (merged, losers) = match chooser {
+        _ if working.exists => late.merged_with_losers(&object(&working.view)?, &*engine, chooser)?,
+        Chooser::Document(..) => (late.resolved_with(None, &*engine, chooser)?, Vec::new()),
         // A write brings back a document that somebody has deleted meanwhile.
-        _ => late.merged_with(late.seen, &*engine, chooser)?,
+        _ => late.merged_with_losers(late.seen, &*engine, chooser)?,
     };
-    Ok(Based { write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)), base: None })
+    Ok(Based { write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)), base: None, losers })
 }
 
 /// An ETag consists of the timeline, the version and the plugin.

@@ -10,7 +10,7 @@ use skerry_model::engine::{self, Delta, MergeDocument};
 use skerry_model::problem::Problem;
 
 use super::working_document::NewView;
-use super::write::{note_failure, reconcile, settled_view};
+use super::write::{note_failure, repair, settled_view};
 use super::{Context, WorkingDocument};
 use crate::evaluate::limits::{LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
@@ -150,13 +150,13 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
-        // If every cluster brought a removed item back, a list would have it several times.
+        let resolver = context.resolver(&collection.policy)?;
+        // Otherwise the clusters would repair each other's repairs.
         if collection.is_home(context.cluster) {
-            reconcile(context, working, &before, &mut deltas);
+            repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
         } else {
             deltas.extend(merge_document(working).clear_deleted(&before, &context.core)?);
         }
-        let resolver = context.resolver(&collection.policy)?;
         let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas)?;
         // A version to which this cluster has added changes is sent to all others, like one of its own.
         let received = (deltas.len() == 1 && !is_arbitrated).then_some(Received { from, is_copy });

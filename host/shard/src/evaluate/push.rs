@@ -17,7 +17,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use std::sync::Arc;
 
 use super::renew::renew_if_overgrown;
-use super::write::{reconcile, settled_view};
+use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
@@ -293,6 +293,9 @@ impl DocumentPush<'_> {
         }
         let merged = match self.context.catalog.engine(&self.collection.policy) {
             EngineKind::Json if changes.len() > 1 => self.merge_all(working, changes),
+            EngineKind::State if changes.len() > 1 => {
+                self.merge_all(working, changes).or_else(|_| self.merge_each(working, changes))
+            }
             EngineKind::Json | EngineKind::State | EngineKind::Strict => self.merge_each(working, changes),
         };
         let MergedChanges { verdicts, mut deltas, time_ms } = match merged {
@@ -305,7 +308,7 @@ impl DocumentPush<'_> {
             }
         };
         let viewed = catch_unwind(AssertUnwindSafe(|| {
-            reconcile(self.context, working, &before, &mut deltas);
+            repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             settled_view(self.context, self.collection, working, self.resolver, &mut deltas)
         }));
         let new = match viewed {
@@ -373,7 +376,7 @@ impl DocumentPush<'_> {
         let merged =
             catch_unwind(AssertUnwindSafe(|| document.merge_from(&change.delta, self.author, self.context.time_ms())));
         match merged {
-            Ok(Ok(delta)) => Ok((document.version() != before).then_some(delta)),
+            Ok(Ok(delta)) => Ok((document.version() != before || document.has_overruled_delete()).then_some(delta)),
             Ok(Err(error @ engine::Error::MissingDependency { .. })) if working.head().is_none() => {
                 let detail = format!("the core does not have the document any more, or never had it: {error}");
                 Err(MergeFailure::Refused(refusal(ProblemKind::DocumentNotFound, detail)))

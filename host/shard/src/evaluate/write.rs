@@ -106,11 +106,11 @@ pub(super) fn evaluate(
     }
     let based = match &request.base {
         Some(named) => base::find(rows, context, collection, working, (&request.write, named))?,
-        None => Based { write: Cow::Borrowed(&request.write), base: None },
+        None => Based { write: Cow::Borrowed(&request.write), base: None, losers: Vec::new() },
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
-        true => merge(context, collection, working, &based.write, based.base.as_ref())?,
+        true => merge(context, collection, working, based)?,
         false => strict(context, collection, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
@@ -164,9 +164,9 @@ fn merge(
     context: &Context,
     collection: &Collection,
     working: &mut WorkingDocument,
-    write: &Write,
-    base: Option<&PastVersion>,
+    Based { write, base, losers }: Based<'_>,
 ) -> Result<bool, Problem> {
+    let (write, base) = (&*write, base.as_ref());
     let resolver = context.resolver(&collection.policy)?;
     let seen = match base {
         Some(PastVersion { view, .. }) => view.as_ref().map(View::object).transpose()?,
@@ -182,12 +182,16 @@ fn merge(
         base: base.map(|base| &base.seen),
         seen: seen.as_ref(),
     };
-    let before = base.map(|_| merge.version());
+    let before = (base.is_some() || matches!(write, Write::Merge { .. })).then(|| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
     let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
-    let mut deltas = vec![delta];
+    let listed = match merge.as_json() {
+        Some(json) => json.list_losers(delta, losers, &WriteContext { time_ms: 0, ..circumstances }, basis),
+        None => Ok(delta),
+    };
+    let mut deltas = vec![listed.inspect_err(|_| working.merge = None)?];
     if let Some(before) = before {
-        reconcile(context, working, &before, &mut deltas);
+        repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
     }
     let new = match settled_view(context, collection, working, resolver.as_ref(), &mut deltas) {
         Ok(new) => new,
@@ -200,16 +204,23 @@ fn merge(
     Ok(true)
 }
 
-/// Corrects the result of a merge, see [`MergeDocument::reconcile`]. Adds this change to `deltas`. `before` is the
-/// document's version before the merge.
-///
-/// [`MergeDocument::reconcile`]: skerry_model::engine::MergeDocument::reconcile
-pub(super) fn reconcile(context: &Context, working: &mut WorkingDocument, before: &Version, deltas: &mut Vec<Delta>) {
+/// Makes the [repair](skerry_model::engine::MergeDocument::repair) that a merge needs, and adds it to `deltas`. `before` is
+/// the document's version before the merge. Views are right without it, and the next write tries again.
+pub(super) fn repair(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    resolver: Option<&Arc<dyn Resolver>>,
+    before: &Version,
+    deltas: &mut Vec<Delta>,
+) {
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
-    match merge.reconcile(before, &context.core) {
-        Ok(kept) => deltas.extend(kept),
+    let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
+    match merge.repair(before, &context.core, chooser) {
+        Ok(repaired) => deltas.extend(repaired),
         Err(error) => {
-            tracing::warn!(key = %working.key(), %error, "the result of a merge is not corrected")
+            deltas.extend(merge.clear_deleted(before, &context.core).ok().flatten());
+            tracing::warn!(key = %working.key(), %error, "Automerge clients do not get the result of a merge");
         }
     }
 }

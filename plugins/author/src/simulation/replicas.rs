@@ -186,7 +186,7 @@ impl Replicas<'_> {
             self.log.extend((!accepted.0.is_empty()).then_some(accepted));
             core.received.insert(index);
         }
-        self.log.extend(core.document.reconcile(&before, &core.author)?);
+        self.log.extend(core.document.repair(&before, &core.author, self.setup.chooser)?);
         self.refresh(CORE)?;
         Ok(true)
     }

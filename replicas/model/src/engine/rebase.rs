@@ -6,10 +6,10 @@
 
 use serde_json::{Map, Value};
 
-use super::{Author, Basis, Engine, Error, MergeDocument, Version, Viewed, Write, WriteContext};
+use super::{Author, Basis, Engine, Error, MergeDocument, Open, OpenConflicts, Version, Viewed, Write, WriteContext};
 use crate::document::View;
 use crate::ids::{Origin, Writer};
-use crate::policy::Chooser;
+use crate::policy::{Chooser, Conflict};
 
 /// A write to a version that the document no longer has.
 #[derive(Debug, Clone, Copy)]
@@ -38,18 +38,41 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<Viewed, Error> {
+        Ok(self.merged_with_losers(present, engine, chooser)?.0)
+    }
+
+    /// Like [`Self::merged_with`]. Also returns the values that have lost without a resolver's decision, for
+    /// [`JsonDocument::list_losers`](super::json::JsonDocument::list_losers).
+    ///
+    /// # Errors
+    /// The same as [`Self::merged_with`].
+    pub fn merged_with_losers(
+        &self,
+        present: &Map<String, Value>,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<(Viewed, Vec<Conflict>), Error> {
+        let losers = |conflicts: Vec<Open>| {
+            let undecided =
+                conflicts.into_iter().filter(|open| !open.by_plugin).map(|Open { mut conflict, shown, .. }| {
+                    conflict.candidates.retain(|candidate| Some(&candidate.value) != shown.as_ref());
+                    conflict
+                });
+            undecided.filter(|conflict| !conflict.candidates.is_empty()).collect()
+        };
         if let Chooser::Document(..) = chooser {
-            return self.resolved_with(Some(present), engine, chooser);
+            let document = self.beside(&Write::Put(present.clone()), engine, chooser)?;
+            return Ok((document.view(chooser)?, losers(document.open(chooser)?.conflicts)));
         }
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
         let mut document = self.concurrent_with(present, engine)?;
-        let notes = document.open(chooser)?.notes;
+        let OpenConflicts { conflicts, notes } = document.open(chooser)?;
         let replaced = document.as_json().map(|json| json.replaced_object()).transpose()?.flatten();
         let hidden = notes.into_keys().find(|name| present.contains_key(name));
         let reason = match (replaced, hidden) {
             (Some(path), _) => format!("others have changed {path} too"),
             (None, Some(name)) => format!("the resolver has a new value for its note {name}"),
-            (None, None) => return document.view(chooser),
+            (None, None) => return Ok((document.view(chooser)?, losers(conflicts))),
         };
         Err(refused(&reason))
     }

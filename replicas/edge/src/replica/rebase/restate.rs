@@ -8,7 +8,7 @@ use skerry_model::document::{self, View};
 use skerry_model::engine::json::texts;
 use skerry_model::engine::rebase::{self, LateWrite, named_fields, restated_patch, without_equal_lists};
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
-use skerry_model::policy::Chooser;
+use skerry_model::policy::{Chooser, Conflict};
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -48,6 +48,7 @@ pub(super) struct PresentVersion<'a> {
     decider: Decider,
     pub(super) view: Option<View>,
     is_decided: bool,
+    now_ms: i64,
 }
 
 impl Replica {
@@ -61,7 +62,7 @@ impl Replica {
         let outcome = self.outcome(collection, key, document).ok();
         let is_decided = outcome.as_ref().is_some_and(EvaluatedView::is_decided);
         let view = outcome.and_then(|outcome| outcome.viewed.view);
-        PresentVersion { key, engine, decider: self.decider(collection), view, is_decided }
+        PresentVersion { key, engine, decider: self.decider(collection), view, is_decided, now_ms: self.now_ms() }
     }
 }
 
@@ -88,12 +89,17 @@ impl PresentVersion<'_> {
             Overlap::Decided | Overlap::Overwritten => None,
         };
         let late = late.filter(|(_, seen)| Some(seen) != self.view.as_ref());
+        let mut losers = Vec::new();
         let operation = match (late, self.decider.chooser(self.key), document.as_json()) {
             (Some((Write::Settle(_), _)), ..) => return Err(conflict_changed()),
             (Some((write, seen)), chooser @ Chooser::Document(..), _) => {
                 let (writer, time_ms) = (&context.author.origin, context.time_ms);
                 let late = LateWrite { write: &write, seen: &seen.object()?, writer, time_ms };
-                let merged = late.resolved_with(object(self.view.as_ref())?.as_ref(), self.engine, chooser)?;
+                let merged;
+                (merged, losers) = match object(self.view.as_ref())? {
+                    Some(present) => late.merged_with_losers(&present, self.engine, chooser)?,
+                    None => (late.resolved_with(None, self.engine, chooser)?, Vec::new()),
+                };
                 match rebase::decided(&merged)? {
                     Some(merged) => Operation::Put { document: View::of(&merged)?, seen: self.view.clone() },
                     None => Operation::Delete,
@@ -104,23 +110,36 @@ impl PresentVersion<'_> {
                 let delta = json.apply_late(&write, &WriteContext { seen: Some(&seen.object()?), ..*context })?;
                 return Ok(Restated::unchanged(entry, delta));
             }
-            _ => self.restated(&entry.operation, overlap, context)?,
+            _ => self.restated(&entry.operation, overlap, context, &mut losers)?,
         };
-        let delta = apply_operation(document, &operation, self.view.as_ref(), context, basis)?;
+        let delta =
+            match (apply_operation(document, &operation, self.view.as_ref(), context, basis)?, document.as_json()) {
+                (Some(delta), Some(json)) => {
+                    Some(json.list_losers(delta, losers, &WriteContext { time_ms: self.now_ms, ..*context }, basis)?)
+                }
+                (delta, _) => delta,
+            };
         Ok(Restated { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
 
-    /// The operation as if its writer had seen this version.
-    fn restated(&self, operation: &Operation, overlap: Overlap, context: &WriteContext<'_>) -> Answer<Operation> {
+    /// The operation as if its writer had seen this version. `losers` gets the values of others that it replaces.
+    fn restated(
+        &self,
+        operation: &Operation,
+        overlap: Overlap,
+        context: &WriteContext<'_>,
+        losers: &mut Vec<Conflict>,
+    ) -> Answer<Operation> {
         let Some(shown) = self.view.as_ref().filter(|shown| !may_have_seen(operation, Some(*shown))) else {
             return Ok(operation.clone());
         };
-        let merge = |seen: Map<String, Value>, write: Write, present: &Map<String, Value>| -> Answer<_> {
+        let mut merge = |seen: Map<String, Value>, write: Write, present: &Map<String, Value>| -> Answer<_> {
             let late =
                 LateWrite { write: &write, seen: &seen, writer: &context.author.origin, time_ms: context.time_ms };
-            let merged = match overlap {
-                Overlap::Decided => late.merged_with(present, self.engine, self.decider.chooser(self.key))?,
-                Overlap::Overwritten => late.forced_on(present, self.engine)?,
+            let merged;
+            (merged, *losers) = match overlap {
+                Overlap::Decided => late.merged_with_losers(present, self.engine, self.decider.chooser(self.key))?,
+                Overlap::Overwritten => (late.forced_on(present, self.engine)?, Vec::new()),
             };
             Ok(rebase::decided(&merged)?.unwrap_or_default())
         };

@@ -14,16 +14,17 @@ use super::bytes::{Changes, SeenHeads};
 use super::difference::{longest_rising, text_edits};
 use super::marks::ChangeMark;
 use super::original::{Copier, Original};
-use super::provenance::{Ends, OperationId, Provenance};
+use super::provenance::{Ends, Loser, OperationId, Provenance};
 use super::replay::annotate::Extras;
 use super::sites::Walked;
 use super::table::from_scalar;
 use super::tree::{Cell, Content, Merger, Object, Rules};
 use super::walk::Order;
-use super::write::{Guide, PathWrite, Task, edit_text};
-use crate::engine::{Author, Error, WriteContext};
+use super::write::{Action, Guide, PathWrite, Task, edit_text};
+use crate::document;
+use crate::engine::{Author, Basis, Delta, Error, WriteContext};
 use crate::limits::DOCUMENT_BYTES_MAX;
-use crate::policy::Chooser;
+use crate::policy::{Chooser, Conflict};
 
 pub(crate) enum Fix {
     Put(ObjId, Prop, Original),
@@ -230,6 +231,36 @@ impl JsonDocument {
         changes.add(next.record_deletes(&context)?);
         *self = next;
         Ok(changes)
+    }
+
+    /// Keeps the values that a reapplied write has just replaced as candidates of conflicts. Returns the delta `written`
+    /// with one more change. The author's writes from before `context.time_ms` do not end these conflicts.
+    ///
+    /// # Errors
+    /// [`Error::Limit`] when the history is full; the document is unchanged.
+    pub fn list_losers(
+        &mut self,
+        written: Delta,
+        losers: Vec<Conflict>,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Delta, Error> {
+        let listed = |Conflict { path, candidates, .. }| {
+            let actions = candidates.into_iter().map(|candidate| Action::List(Loser { candidate, lines: None }));
+            actions.map(move |action| PathWrite { path: document::steps(&path), action })
+        };
+        let (writes, settings): (Vec<_>, _) = (losers.into_iter().flat_map(listed).collect(), self.settings.clone());
+        if writes.is_empty() {
+            return Ok(written);
+        }
+        let mut changes = Changes::decode(&written)?;
+        let listed =
+            self.write_repaired(None, context, basis.into(), ActorKind::Put, |document, Repaired { guide, .. }| {
+                let extras = Extras { guide, mark: ChangeMark::Repairs, is_needed: true, ..Extras::default() };
+                document.commit_with(&Task::at_paths(&writes, &settings.text), &extras, 0, None, context)
+            });
+        changes.add(listed?.unwrap_or_default());
+        Ok(changes.encode())
     }
 
     fn record_deletes(&mut self, context: &WriteContext<'_>) -> Result<Changes, Error> {

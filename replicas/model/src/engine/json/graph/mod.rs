@@ -121,6 +121,11 @@ impl ChangeNode {
         self.writer == ActorKind::Client
     }
 
+    /// Whether this is an edit by the same author at an earlier time.
+    pub(crate) fn predates(&self, other: &Self) -> bool {
+        self.is_edit && self.time < other.time && self.actor.to_bytes().get(..16) == other.actor.to_bytes().get(..16)
+    }
+
     /// A legacy replica creates a document again by editing the deleted one.
     fn begins_anew(&self) -> bool {
         self.mark == ChangeMark::Begins && self.writer.reads_tree()

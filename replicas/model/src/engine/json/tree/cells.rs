@@ -46,7 +46,7 @@ impl<'a> Merger<'a> {
         };
         let absorbed = writes.front.iter().filter(is_absorbed).map(|write| write.link.change).collect();
         let losers = own.details().losers.iter().filter(|(_, loser)| loser.lines.is_none());
-        let losers = losers.filter(|(site, _)| self.counts_in(*site, within) && !writes.is_replaced(*site));
+        let losers = losers.filter(|(site, _)| self.counts_in(*site, within) && !writes.end_loser(*site));
         let mut losers: Vec<_> = losers.map(|(_, loser)| loser).collect();
         losers.sort_by_cached_key(|loser| (loser.candidate.time, loser.id()));
         let losers = losers.into_iter().map(|loser| loser.candidate.clone()).collect();
@@ -67,6 +67,13 @@ impl<'a> Merger<'a> {
 impl<'a> Writes<'_, 'a> {
     fn is_replaced(&self, site: Site) -> bool {
         self.front.iter().any(|later| self.merger.graph.sees(later.site(), site, self.register))
+    }
+
+    /// A write that was reapplied after the listing of a loser has not seen that loser.
+    fn end_loser(&self, listing: Site) -> bool {
+        let graph = self.merger.graph;
+        let mut later = self.all.iter().filter(|later| graph.sees(later.site(), listing, self.register));
+        later.any(|later| !graph.changes[later.link.change].predates(&graph.changes[listing.change]))
     }
 
     /// Other writers' creations of the same first value.

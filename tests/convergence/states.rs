@@ -134,7 +134,7 @@ proptest! {
         }
     }
 
-    /// An operation on a set that was deleted and created again meanwhile is stranded, and so are operations that build
+    /// An operation on a set that was deleted and created again meanwhile may be stranded, as may operations that build
     /// on it. Nothing else is.
     #[test]
     fn sets_converge(events in events(change_of_set()), shards in prop_oneof![Just(1_u16), Just(4)], is_upgraded: bool) {

@@ -36,8 +36,8 @@ begin_epoch board/unrelated
 reconnect
 
 check "an unseen increment wins over a delete" "$(get core votes/deleted)" '{"value":105}'
-check "an increment does not reach a counter that was created anew" "$(get core votes/recreated)" '{"value":1000}'
-check "only that increment is stranded" "$(stranded)" 1
+check "an increment counts in a counter that was created anew" "$(get core votes/recreated)" '{"value":1001}'
+check "nothing is stranded" "$(stranded)" 0
 check "an unseen addition wins over a delete" "$(get core tags/deleted)" '{"items":["a","b"]}'
 check "an unseen addition wins over a removal" "$(get core tags/people)" '{"items":["ann"]}'
 check "the list loses the item that the edge has removed" "$(get core lists/tasks | grep -oE 'done|urgent')" urgent

@@ -423,6 +423,24 @@ pub trait MergePolicy: Send + Sync {
         let _ = (known, pushed, origin);
         Ok(())
     }
+
+    /// The same policy as one that can take operations out of a state, if it is one.
+    fn subtraction(&self) -> Option<&dyn Subtraction> {
+        None
+    }
+}
+
+/// A merge policy that can take deleted operations out of a state, so that an edit survives a concurrent reset.
+///
+/// After a reset, each writer counts from zero again. An *offset* says how far each writer had counted before, over all
+/// resets. It is encoded and merged like a state, so two resets that saw the same operation subtract it once.
+pub trait Subtraction {
+    /// The offset after a reset of `state`, which counts from `offset`. `None` if either is damaged, or a sum overflows.
+    fn advance(&self, offset: &Bytes, state: &Bytes) -> Option<Bytes>;
+
+    /// Makes a state that counts from the offset `from` count from the later offset `to`, without the operations between
+    /// the two. `None` if the three do not fit together.
+    fn subtract(&self, state: &Bytes, from: &Bytes, to: &Bytes) -> Option<Bytes>;
 }
 
 /// Who decides what readers see of a conflict in a document of the json engine.

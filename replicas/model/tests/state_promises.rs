@@ -9,15 +9,17 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
 use skerry_model::engine::state::{Counter, Set, StateEngine};
 use skerry_model::engine::{Author, Basis, Delta, Engine as _, MergeDocument, Version, Write, WriteContext};
-use skerry_model::policy::Chooser;
-use skerry_model::{Incarnation, Nonce};
+use skerry_model::policy::{Chooser, MergePolicy, OperationContext, PluginError};
+use skerry_model::{Incarnation, Nonce, PluginDigest};
 
 use Action::{Add, Delete, Remove};
 
 const CORE: usize = 0;
+const PLUGIN_SEED: u64 = 4;
 const STEPS: usize = 30;
 
 /// Positions in the ledger. The position of an addition is also its token.
@@ -43,13 +45,15 @@ struct Entry {
 struct Ledger(Vec<Entry>);
 
 impl Ledger {
-    /// The edits in the document after these writes. `None` if an edit would vanish: nobody has deleted it, but it builds
-    /// on content that another writer has replaced with a new document.
-    fn content(&self, writes: &Writes) -> Option<Writes> {
+    /// The edits in the document after these writes. Also tells whether one is late: it builds on content that another
+    /// writer has replaced with a new document.
+    fn content(&self, writes: &Writes) -> (Writes, bool) {
         let (deletes, edits): (Writes, Writes) = writes.iter().partition(|at| self.0[**at].action == Delete);
         let is_deleted = |edit: &usize| deletes.iter().any(|delete| self.0[*delete].knew.contains(edit));
         let mut content: Writes = edits.iter().copied().filter(|edit| !is_deleted(edit)).collect();
-        // An edit that stands revives the whole document to which it belongs.
+        let replaced: Writes =
+            edits.iter().flat_map(|edit| &(&self.0[*edit].knew - &self.0[*edit].saw) & &edits).collect();
+        // An edit that stands revives the whole document to which it belongs. All late edits belong to one document.
         loop {
             let before = content.len();
             for &edit in &edits {
@@ -57,17 +61,56 @@ impl Ledger {
                     content.extend(self.0[edit].saw.iter().chain([&edit]));
                 }
             }
+            let has_late_edit = !content.is_disjoint(&replaced);
+            if has_late_edit {
+                content.extend(&replaced);
+            }
             if content.len() == before {
-                break;
+                return (&content - &replaced, has_late_edit);
             }
         }
-        let mut replaced = edits.iter().flat_map(|edit| self.0[*edit].knew.difference(&self.0[*edit].saw));
-        (!replaced.any(|edit| content.contains(edit))).then_some(content)
     }
 
     fn tokens(&self, content: &Writes) -> Writes {
         let is_removed = |token| content.iter().any(|edit| self.0[*edit].action == Remove(token));
         content.iter().copied().filter(|edit| self.0[*edit].action == Add && !is_removed(*edit)).collect()
+    }
+}
+
+/// A built-in policy with only the functions that a plugin has.
+struct Plugin(Arc<dyn MergePolicy>);
+
+impl MergePolicy for Plugin {
+    fn digest(&self) -> Option<PluginDigest> {
+        self.0.digest()
+    }
+
+    fn state_version(&self) -> u32 {
+        self.0.state_version()
+    }
+
+    fn empty(&self) -> Result<Bytes, PluginError> {
+        self.0.empty()
+    }
+
+    fn apply(&self, state: &Bytes, operation: &Value, context: &OperationContext<'_>) -> Result<Bytes, PluginError> {
+        self.0.apply(state, operation, context)
+    }
+
+    fn merge(&self, a: &Bytes, b: &Bytes) -> Result<Bytes, PluginError> {
+        self.0.merge(a, b)
+    }
+
+    fn view(&self, state: &Bytes) -> Result<Map<String, Value>, PluginError> {
+        self.0.view(state)
+    }
+
+    fn migrate(&self, from: u32, state: &Bytes) -> Result<Bytes, PluginError> {
+        self.0.migrate(from, state)
+    }
+
+    fn delta(&self, before: &Bytes, after: &Bytes) -> Result<Option<Bytes>, PluginError> {
+        self.0.delta(before, after)
     }
 }
 
@@ -80,6 +123,7 @@ struct Replica {
 
 struct History {
     seed: u64,
+    is_plugin: bool,
     random: u64,
     ledger: Ledger,
     replicas: Vec<Replica>,
@@ -87,9 +131,11 @@ struct History {
 }
 
 impl History {
-    /// Even seeds write a counter, odd seeds a set.
+    /// Even seeds write a counter, odd seeds a set. Every fifth seed runs its policy as a plugin.
     fn new(seed: u64) -> Self {
-        let engine = StateEngine::new(if seed.is_multiple_of(2) { Arc::new(Counter) } else { Arc::new(Set) });
+        let policy: Arc<dyn MergePolicy> = if seed.is_multiple_of(2) { Arc::new(Counter) } else { Arc::new(Set) };
+        let is_plugin = seed % 5 == PLUGIN_SEED;
+        let engine = StateEngine::new(if is_plugin { Arc::new(Plugin(policy)) } else { policy });
         let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes([7; 16]) };
         let replicas = ["core", "ann", "bo", "dee"].map(|name| Replica {
             author: Author::new(name.parse().unwrap(), &incarnation),
@@ -97,11 +143,24 @@ impl History {
             knows: Writes::new(),
             unsent: Vec::new(),
         });
-        Self { seed, random: seed, ledger: Ledger::default(), replicas: replicas.into(), stranded: Writes::new() }
+        Self {
+            seed,
+            is_plugin,
+            random: seed,
+            ledger: Ledger::default(),
+            replicas: replicas.into(),
+            stranded: Writes::new(),
+        }
     }
 
     fn is_counter(&self) -> bool {
         self.seed.is_multiple_of(2)
+    }
+
+    /// `None` if an edit would vanish, because a plugin cannot keep a late edit.
+    fn content(&self, writes: &Writes) -> Option<Writes> {
+        let (content, has_late_edit) = self.ledger.content(writes);
+        (!(self.is_plugin && has_late_edit)).then_some(content)
     }
 
     fn below(&mut self, bound: usize) -> usize {
@@ -120,7 +179,7 @@ impl History {
 
     #[track_caller]
     fn check(&self, who: usize) {
-        let content = self.ledger.content(&self.replicas[who].knows);
+        let content = self.content(&self.replicas[who].knows);
         let content = content.unwrap_or_else(|| panic!("seed {}: an edit has vanished", self.seed));
         assert!(content.is_disjoint(&self.stranded), "seed {}: a stranded edit counts", self.seed);
         assert_eq!(self.read(who), (!content.is_empty()).then(|| self.ledger.tokens(&content)), "seed {}", self.seed);
@@ -140,13 +199,16 @@ impl History {
         let Some(delta) = document.apply_seen(&write, &context, Basis::new(Chooser::Lww, true)).unwrap() else {
             return;
         };
-        let saw = self.ledger.content(knows).unwrap_or_default();
+        let saw = self.ledger.content(knows).0;
         self.ledger.0.push(Entry { action, knew: knows.clone(), saw });
         knows.insert(token);
         unsent.extend(number.map(|_| (token, delta)));
     }
 
     fn write_at_random(&mut self, who: usize) {
+        if self.below(5) == 0 && self.replicas[who].unsent.is_empty() {
+            self.replicas[who].author.incarnation += 1;
+        }
         let action = match (self.below(6), self.read(who).and_then(|tokens| tokens.first().copied())) {
             (0 | 1, _) => Delete,
             (2, Some(token)) if !self.is_counter() => Remove(token),
@@ -162,7 +224,7 @@ impl History {
             let core = &mut self.replicas[CORE];
             let with_it = core.knows.iter().chain(&self.ledger.0[token].knew).copied().chain([token]).collect();
             if let Err(error) = core.document.merge_from(&delta, &author, 0) {
-                let has_reason = self.stranded.len() > stranded || self.ledger.content(&with_it).is_none();
+                let has_reason = self.stranded.len() > stranded || self.content(&with_it).is_none();
                 assert!(has_reason, "seed {}: write {token} is refused: {error}", self.seed);
                 self.stranded.insert(token);
             } else {
@@ -182,6 +244,7 @@ impl History {
         let (mut document, knows) = (self.replicas[CORE].document.scratch(), self.replicas[CORE].knows.clone());
         let edge = &mut self.replicas[who];
         if edge.unsent.iter().any(|(_, delta)| document.merge(delta).is_err()) {
+            assert!(self.is_plugin, "seed {}: an unsent write does not merge", self.seed);
             return self.push(who);
         }
         edge.knows = knows.into_iter().chain(edge.unsent.iter().map(|(token, _)| *token)).collect();
@@ -221,7 +284,7 @@ fn core_and_edges_show_what_the_ledger_says() {
     }
 }
 
-/// A cluster cannot refuse a late edit, so the ledger applies until there is one. The clusters must agree in any case.
+/// A cluster cannot refuse a late edit, so for a plugin the ledger applies until there is one. Clusters always agree.
 #[test]
 fn linked_clusters_show_what_the_ledger_says_and_agree() {
     for mut history in seeds().map(History::new) {
@@ -235,7 +298,7 @@ fn linked_clusters_show_what_the_ledger_says_and_agree() {
                 history.receive(who, &sent[sent.len() - 1 - delay]);
             }
             sent.push(history.state(who));
-            has_late_edit |= history.ledger.content(&history.replicas[who].knows).is_none();
+            has_late_edit |= history.content(&history.replicas[who].knows).is_none();
             if !has_late_edit {
                 history.check(who);
             }
@@ -285,8 +348,15 @@ fn only_an_edit_that_stands_revives_a_document() {
 }
 
 #[test]
-fn a_batch_with_a_late_edit_is_accepted_if_it_also_deletes_the_edit() {
-    let mut history = History::new(0);
+fn a_late_edit_counts_in_the_new_document() {
+    check(&[1, 2], [&[Delete, Add], &[Add]], Some(&[2, 3]));
+    check(&[1, 2], [&[Delete, Add, Delete, Add], &[Add, Add]], Some(&[4, 5, 6]));
+    check(&[1, 2], [&[Delete, Add, Delete], &[Add]], Some(&[4]));
+}
+
+#[test]
+fn a_plugin_accepts_a_batch_with_a_late_edit_if_it_also_deletes_the_edit() {
+    let mut history = History::new(PLUGIN_SEED);
     history.write(CORE, Add);
     history.pull(1);
     for who in [CORE, 1] {

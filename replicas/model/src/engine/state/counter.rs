@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::delta::{decode, encode};
 use crate::ids::{PluginDigest, Writer};
 use crate::limits::INTEGER_MAX;
-use crate::policy::{MergePolicy, OperationContext, PluginError, refused};
+use crate::policy::{MergePolicy, OperationContext, PluginError, Subtraction, refused};
 
 /// The merge policy of `counter`.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +38,14 @@ impl CounterEntry {
                 taken: self.taken.max(other.taken),
             },
         }
+    }
+
+    fn plus(self, other: Self) -> Option<Self> {
+        Some(Self { added: self.added.checked_add(other.added)?, taken: self.taken.checked_add(other.taken)?, ..self })
+    }
+
+    fn minus(self, other: Self) -> Option<Self> {
+        Some(Self { added: self.added.checked_sub(other.added)?, taken: self.taken.checked_sub(other.taken)?, ..self })
     }
 
     /// Whether `other` already includes this entry.
@@ -123,10 +131,37 @@ impl MergePolicy for Counter {
         Ok(encode(&CounterEntries::from([(core.origin.clone(), entry)])))
     }
 
+    fn subtraction(&self) -> Option<&dyn Subtraction> {
+        Some(self)
+    }
+
     fn check_pushed(&self, known: &Bytes, pushed: &Bytes, origin: &Writer) -> Result<(), String> {
         let entries = |state| entries(state).map_err(|error| error.to_string());
         let known = entries(known)?;
         let other = entries(pushed)?.into_iter().find(|(of, entry)| of != origin && !entry.is_in(known.get(of)));
         other.map_or(Ok(()), |(of, _)| Err(format!("{} counts in the name of {}", origin.name(), of.name())))
+    }
+}
+
+impl Subtraction for Counter {
+    fn advance(&self, offset: &Bytes, state: &Bytes) -> Option<Bytes> {
+        let mut offset = entries(offset).ok()?;
+        for (writer, entry) in entries(state).ok()? {
+            let total = offset.entry(writer).or_default();
+            *total = entry.plus(*total)?;
+        }
+        Some(encode(&offset))
+    }
+
+    fn subtract(&self, state: &Bytes, from: &Bytes, to: &Bytes) -> Option<Bytes> {
+        let (from, to, mut rest) = (entries(from).ok()?, entries(to).ok()?, CounterEntries::new());
+        for (writer, entry) in entries(state).ok()? {
+            let [from, to] = [&from, &to].map(|offset| offset.get(&writer).copied().unwrap_or_default());
+            let total = entry.plus(from)?;
+            if !total.is_in(Some(&to)) {
+                rest.insert(writer, total.minus(to)?);
+            }
+        }
+        Some(encode(&rest))
     }
 }

@@ -7,13 +7,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher;
 
+use super::offset::Offset;
 use super::seen::{Dot, VersionVector};
 use crate::engine::{Delta, Error};
 use crate::ids::Writer;
 use crate::limits::{INTEGER_MAX, LIVES_MAX, STATE_BYTES_MAX};
 
 /// A state, and the operations that it contains.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct CausalState {
     /// The version of the merge policy's encoding in which `state` is written.
     pub(super) state_version: u32,
@@ -28,6 +29,12 @@ pub(super) struct CausalState {
     /// `None` if the document has one life. Older releases ignore this field, and read the same document without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) separate: Option<SeparateLives>,
+    /// `None` if nothing is known about the ended operations. Older releases ignore this field and the next one, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) offset: Option<Offset>,
+    /// Whether `state` includes the late life.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_late: bool,
 }
 
 /// See [`super::lives`].
@@ -42,6 +49,9 @@ pub(super) struct SeparateLives {
 pub(super) struct Life {
     pub(super) writers: BTreeSet<Writer>,
     pub(super) state: Bytes,
+    /// Whether the life builds on ended operations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_late: bool,
 }
 
 impl CausalState {
@@ -63,14 +73,19 @@ impl CausalState {
         match &self.separate {
             Some(separate) => separate.lives.clone(),
             None if self.writers().next().is_none() => Vec::new(),
-            None => vec![Life { writers: self.writers().cloned().collect(), state: self.state.clone() }],
+            None => vec![Life {
+                writers: self.writers().cloned().collect(),
+                state: self.state.clone(),
+                is_late: self.is_late,
+            }],
         }
     }
 
     /// Checks a state from outside: a delete can only cover operations that the state contains, and each operation belongs
     /// to one life.
     pub(super) fn check(&self) -> Result<(), Error> {
-        if !(self.covered.is_in(&self.seen) && self.ended().is_in(&self.covered)) {
+        let offset_fits = self.offset.as_ref().is_none_or(|offset| offset.since.is_in(self.ended()));
+        if !(offset_fits && self.covered.is_in(&self.seen) && self.ended().is_in(&self.covered)) {
             return Err(Error::Refused { reason: "it deletes operations that it has not seen".to_owned() });
         }
         let Some(SeparateLives { lives, .. }) = &self.separate else { return Ok(()) };
@@ -93,18 +108,27 @@ impl CausalState {
         self.covered.add(&arbiter, dot);
     }
 
-    pub(super) fn bounded(self) -> Result<Self, Error> {
+    /// Checks the limits. An offset that does not fit is dropped, because only late edits need it.
+    pub(super) fn bounded(mut self) -> Result<Self, Error> {
         let (found, max) = (self.state.len(), STATE_BYTES_MAX);
         if found > max {
             return Err(Error::Limit { what: "the document's state in bytes", found, max });
         }
         self.seen.check()?;
+        if self.state_bytes() > max {
+            self.offset = None;
+        }
         Ok(self)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
+        self.state_bytes() + self.seen.memory_bytes()
+    }
+
+    fn state_bytes(&self) -> usize {
+        let offset = self.offset.as_ref().map_or(0, |offset| offset.state.len());
         let lives = self.separate.iter().flat_map(|separate| &separate.lives);
-        self.state.len() + self.seen.memory_bytes() + lives.map(|life| life.state.len()).sum::<usize>()
+        self.state.len() + offset + lives.map(|life| life.state.len()).sum::<usize>()
     }
 
     pub(super) fn encode(&self) -> Bytes {

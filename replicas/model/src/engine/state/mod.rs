@@ -8,11 +8,12 @@
 //!
 //! A delete is an operation too. The document is deleted while all its operations are ones that a delete has seen. An
 //! operation of a replica that saw the document, but not the delete, brings it back. Any other operation starts from an
-//! empty state, and merges with concurrent creations; `lives.rs` has the rules.
+//! empty state, and merges with concurrent creations and late edits; `lives.rs` has the rules.
 
 mod counter;
 mod delta;
 mod lives;
+mod offset;
 mod renumber;
 mod seen;
 mod set;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 
 use self::delta::{CausalState, LastOperation, OperationDelta, Sent, StateDelta};
 use self::lives::{LateEdits, Lives, Merge};
+use self::offset::Offset;
 use self::seen::{Dot, VersionVector};
 use super::{
     Author, Basis, Delta, Engine, Error, MergeDocument, Renewed, Repeated, Version, Viewed, Write, WriteContext,
@@ -65,8 +67,8 @@ pub fn version_in(delta: &Delta) -> Result<Version, Error> {
 
 const ARBITER: &str = "core@link";
 
-/// The writer of operations that change only a document's version. Linked clusters cannot refuse a late edit, so after a
-/// delete their results can depend on the order of their merges. Such an operation gives different results different
+/// The writer of operations that change only a document's version. Linked clusters drop a late edit that they cannot
+/// merge, so their results can depend on the order of their merges. Such an operation gives different results different
 /// versions. The clusters exchange these, and all take the highest one.
 #[must_use]
 pub fn arbiter() -> Writer {
@@ -162,7 +164,17 @@ impl StateDocument {
     }
 
     fn stored(&self, lives: &Lives<'_>) -> Result<CausalState, Error> {
-        lives.stored(!self.cluster.has_older_nodes)
+        lives.stored(self.cluster.has_older_nodes)
+    }
+
+    /// The offset after an edit that ends these operations.
+    fn offset_up_to(&self, ended: &VersionVector) -> Option<Offset> {
+        let held = self.held.as_ref().filter(|_| !self.cluster.has_older_nodes)?;
+        if held.ended() == ended {
+            return held.offset.clone();
+        }
+        let offset = Offset::of(&*self.policy, held.offset.as_ref(), held.ended())?;
+        offset.after(&*self.policy, held.lives().iter().filter(|life| held.seen.only(&life.writers).is_in(ended)))
     }
 
     fn merge_trusted(&self, known: &Bytes, new: &Bytes) -> Result<Bytes, Error> {
@@ -249,7 +261,9 @@ impl StateDocument {
                 }
                 let (state_version, mut seen, covered) = (self.policy.state_version(), self.seen(), self.covered());
                 seen.add(&author.origin, next);
-                (CausalState { state_version, state, seen, covered, behind, separate: None }.bounded()?, Some(before))
+                let (offset, is_late) = (self.offset_up_to(&behind), existing.is_some_and(|held| held.is_late));
+                let held = CausalState { state_version, state, seen, covered, behind, separate: None, offset, is_late };
+                (held.bounded()?, Some(before))
             }
             Write::Delete if existing.is_none() => return Ok(None),
             Write::Delete => {
@@ -362,7 +376,7 @@ impl MergeDocument for StateDocument {
         // If the other cluster has all our operations, it has already decided which of them count.
         let concurrent = self.held.as_ref().filter(|held| !held.seen.is_in(&other.seen));
         let mut lives = Lives::of(&*self.policy, concurrent)?;
-        // The other cluster has acknowledged its operations, so late edits are dropped and not refused.
+        // The other cluster has acknowledged its operations, so late edits cannot be refused.
         let other = Lives::of(&*self.policy, Some(&other))?;
         lives.join(other, LateEdits::Drop, &|known, new| self.merge_trusted(known, new))?;
         let mut merged = self.stored(&lives)?;
@@ -403,7 +417,7 @@ impl MergeDocument for StateDocument {
         self.delta(&Version::default())
     }
 
-    /// Accepts late edits if their author goes on to delete them. Nobody needs to decide about those.
+    /// Accepts refused late edits if their author goes on to delete them. Nobody needs to decide about those.
     fn merge_all_from(&mut self, deltas: &[&Delta], author: &Author, now_ms: i64) -> Option<Vec<Delta>> {
         let sent: Vec<_> = deltas.iter().map(|delta| Sent::decode(delta).ok()).collect::<Option<_>>()?;
         sent.iter().find(|sent| matches!(sent, Sent::State(state) if state.held.is_deleted()))?;
@@ -500,8 +514,8 @@ impl MergeDocument for StateDocument {
         let state = self.policy.renewed(&self.present(held)?, &core)?;
         let mut seen = VersionVector::default();
         seen.add(origin, first);
-        let (state_version, (covered, behind)) = (self.policy.state_version(), Default::default());
-        let held = CausalState { state_version, state, seen, covered, behind, separate: None }.bounded()?;
+        let state_version = self.policy.state_version();
+        let held = CausalState { state_version, state, seen, ..CausalState::default() }.bounded()?;
         let created = StateDelta { made: None, held: held.clone() }.encode();
         Ok(Some((Box::new(Self { held: Some(held), ..self.clone() }), created)))
     }

@@ -17,7 +17,7 @@ pub struct Renumbering {
     /// The new number for each old one. `None` after an operation that could not be renumbered, because all later states
     /// contain its old effect.
     dots: Option<BTreeMap<Dot, Dot>>,
-    /// Whether the last operation was a late edit, or built on one.
+    /// Whether the last operation was a late edit that cannot be merged, or built on one.
     pub(super) is_late: bool,
 }
 
@@ -39,7 +39,10 @@ impl Renumbering {
             Sent::Operation(operation) => OperationDelta { made, dot, ..operation }.encode(),
             Sent::State(StateDelta { mut held, .. }) => {
                 let ended = held.separate.as_mut().map(|separate| &mut separate.ended);
-                for operations in [&mut held.seen, &mut held.covered, &mut held.behind].into_iter().chain(ended) {
+                let since = held.offset.as_mut().map(|offset| &mut offset.since);
+                for operations in
+                    [&mut held.seen, &mut held.covered, &mut held.behind].into_iter().chain(ended).chain(since)
+                {
                     if let Some(old) = operations.of(&made.author) {
                         operations.add(&made.author, new(old));
                     }

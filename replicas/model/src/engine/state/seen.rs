@@ -89,6 +89,10 @@ impl VersionVector {
         Self(writers.into_iter().filter_map(|writer| Some((writer.clone(), self.of(writer)?))).collect())
     }
 
+    pub(super) fn filter_map(&self, map: impl Fn(&Writer, Dot) -> Option<Dot>) -> Self {
+        Self(self.0.iter().filter_map(|(writer, dot)| Some((writer.clone(), map(writer, *dot)?))).collect())
+    }
+
     /// The operations that are in either of the two.
     pub(super) fn join(&self, other: &Self) -> Self {
         let mut joined = self.clone();

@@ -12,7 +12,7 @@ use super::delta::{decode, encode};
 use super::seen::{Dot, VersionVector};
 use crate::document;
 use crate::ids::{PluginDigest, Writer};
-use crate::policy::{MergePolicy, OperationContext, PluginError, refused};
+use crate::policy::{MergePolicy, OperationContext, PluginError, Subtraction, refused};
 
 /// The merge policy of `set`.
 #[derive(Debug, Clone, Copy)]
@@ -156,6 +156,10 @@ impl MergePolicy for Set {
         Ok(encode(&renewed))
     }
 
+    fn subtraction(&self) -> Option<&dyn Subtraction> {
+        Some(self)
+    }
+
     fn check_pushed(&self, known: &Bytes, pushed: &Bytes, origin: &Writer) -> Result<(), String> {
         let items = |state| items(state).map_err(|error| error.to_string());
         let (known, pushed) = (items(known)?, items(pushed)?);
@@ -175,6 +179,35 @@ impl MergePolicy for Set {
         }
         Ok(())
     }
+}
+
+/// The offset of a set has only the numbers of additions, and no items.
+impl Subtraction for Set {
+    fn advance(&self, offset: &Bytes, state: &Bytes) -> Option<Bytes> {
+        let (offset, state) = (items(offset).ok()?.seen, items(state).ok()?);
+        let added = state.seen.filter_map(|writer, dot| shifted(dot, offset.of(writer), None));
+        Some(encode(&Items { seen: offset.join(&added), ..Items::default() }))
+    }
+
+    fn subtract(&self, state: &Bytes, from: &Bytes, to: &Bytes) -> Option<Bytes> {
+        let (mut rest, from, to) = (items(state).ok()?, items(from).ok()?.seen, items(to).ok()?.seen);
+        let shift = |writer: &Writer, dot| shifted(dot, from.of(writer), to.of(writer));
+        rest.seen = rest.seen.filter_map(shift);
+        for additions in rest.standing.values_mut().chain([&mut rest.single]) {
+            *additions =
+                additions.iter().filter_map(|(writer, dot)| Some((writer.clone(), shift(writer, *dot)?))).collect();
+        }
+        rest.standing.retain(|_, additions| !additions.is_empty());
+        Some(encode(&rest))
+    }
+}
+
+/// The number of an addition if its writer counts from `to` instead of `from`. `None` if `to` includes the addition.
+fn shifted(dot: Dot, from: Option<Dot>, to: Option<Dot>) -> Option<Dot> {
+    let start =
+        |offset: Option<Dot>| offset.filter(|last| last.incarnation == dot.incarnation).map_or(0, |last| last.sequence);
+    let total = Dot { sequence: dot.sequence.saturating_add(start(from)), ..dot };
+    total.follows(to).then(|| Dot { sequence: total.sequence - start(to), ..dot })
 }
 
 /// Checks that an item is the canonical JSON of a value that a document can contain.

@@ -128,13 +128,89 @@ fn a_document_that_is_created_again_starts_empty() {
     check(a.as_ref(), &json!({ "value": 1 }));
     push(&operate(&mut b, &two, json!({ "inc": 2 })), &two).unwrap();
     // The third till does not know of the delete and counted in the old document.
-    let refused = push(&operate(&mut late, &three, json!({ "inc": 9 })), &three).unwrap_err().to_string();
-    assert!(refused.contains("deleted and created again"), "{refused}");
-    check(core.as_ref(), &json!({ "value": 3 }));
+    push(&operate(&mut late, &three, json!({ "inc": 9 })), &three).unwrap();
+    check(core.as_ref(), &json!({ "value": 12 }));
     for replica in [&mut a, &mut b] {
         replica.merge(&core.delta(&Version::default()).unwrap()).unwrap();
         assert_eq!(replica.save(), core.save());
     }
+}
+
+fn reset(document: &mut Box<dyn MergeDocument>, author: &Author, operation: Value) -> [Delta; 2] {
+    [apply(document, author, &Write::Delete).unwrap().unwrap(), operate(document, author, operation)]
+}
+
+/// A counter as an older release reads it.
+fn without_new_fields(document: &dyn MergeDocument) -> Box<dyn MergeDocument> {
+    let held = CausalState::decode("the counter", &document.save()).unwrap();
+    engine(Counter).document(Some(CausalState { separate: None, offset: None, is_late: false, ..held }))
+}
+
+#[test]
+fn a_late_edit_is_refused_only_across_a_reset_without_an_offset() {
+    let (mut core, one, two) = (engine(Counter).empty(), author("core", 1), author("till-2", 1));
+    core.set_cluster(ClusterFacts { roster: None, has_older_nodes: true });
+    operate(&mut core, &two, json!({ "inc": 100 }));
+    let too_late = operate(&mut core.scratch(), &two, json!({ "inc": 50 }));
+    reset(&mut core, &one, json!({ "inc": 5 }));
+    assert_eq!(core.save(), without_new_fields(core.as_ref()).save());
+    let late = operate(&mut core.scratch(), &two, json!({ "inc": 1 }));
+    core.set_cluster(ClusterFacts::default());
+    reset(&mut core, &one, json!({ "inc": 2 }));
+    assert!(matches!(core.merge_from(&too_late, &two, AT_MS), Err(Error::CreatedAgain)));
+    core.merge_from(&late, &two, AT_MS).unwrap();
+    let mut older = without_new_fields(core.as_ref());
+    check(older.as_ref(), &json!({ "value": 3 }));
+    core.merge_from(&operate(&mut older, &two, json!({ "inc": 1 })), &two, AT_MS).unwrap();
+    check(core.as_ref(), &json!({ "value": 4 }));
+}
+
+#[test]
+fn a_renumbered_late_edit_or_reset_counts_once() {
+    let (mut old, one, two) = (engine(Counter).empty(), author("till-1", 1), author("till-2", 1));
+    operate(&mut old, &two, json!({ "inc": -5 }));
+    let (mut a, mut b) = (old.scratch(), old.scratch());
+    let (resets, late) = (reset(&mut a, &one, json!({ "inc": 2 })), [operate(&mut b, &two, json!({ "inc": -1 }))]);
+    for (mut core, name, unsent) in [(a, "till-2", &late[..]), (b, "till-1", &resets[..])] {
+        let (mut edge, author, mut earlier) = (core.scratch(), author(name, 2), Renumbering::default());
+        for (number, delta) in (1..).zip(unsent) {
+            let context =
+                WriteContext { author: &author, time_ms: AT_MS, number: Some(number), base: None, seen: None };
+            let Ok(Repeated::Made(delta)) = edge.repeat(delta, &context, &mut earlier) else { panic!() };
+            core.merge_from(&delta, &author, AT_MS).unwrap();
+        }
+        check(core.as_ref(), &json!({ "value": 1 }));
+    }
+}
+
+/// The old item and the new one are both the first addition of their writer.
+#[test]
+fn a_late_removal_does_not_hit_an_item_of_the_new_set() {
+    for has_older_nodes in [false, true] {
+        let (mut a, one, two) = (engine(Set).empty(), author("till-1", 1), author("till-2", 1));
+        operate(&mut a, &one, json!({ "add": "old" }));
+        let (mut core, mut b) = (a.scratch(), a.scratch());
+        core.set_cluster(ClusterFacts { roster: None, has_older_nodes });
+        core.merge_from(&operate(&mut b, &two, json!({ "add": "late" })), &two, AT_MS).unwrap();
+        for delta in reset(&mut a, &one, json!({ "add": "new" })) {
+            core.merge_from(&delta, &one, AT_MS).unwrap();
+        }
+        let removed = core.merge_from(&operate(&mut b, &two, json!({ "remove": "old" })), &two, AT_MS);
+        assert_eq!(removed.is_err(), has_older_nodes);
+        check(core.as_ref(), &json!({ "items": ["late", "new"] }));
+    }
+}
+
+#[test]
+fn the_items_of_a_reset_set_are_not_stored() {
+    let (mut core, one, two) = (engine(Set).empty(), author("core", 1), author("till-2", 1));
+    operate(&mut core, &two, json!({ "add": "secret" }));
+    let mut late = core.scratch();
+    operate(&mut late, &two, json!({ "add": "late" }));
+    reset(&mut core, &one, json!({ "add": "new" }));
+    core.merge_linked(&[late.delta(&Version::default()).unwrap()]).unwrap();
+    check(core.as_ref(), &json!({ "items": ["late", "new"] }));
+    assert!(!String::from_utf8_lossy(&core.save()).contains("secret"));
 }
 
 /// The core's counter after so many edges have created it concurrently.

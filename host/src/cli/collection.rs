@@ -76,7 +76,7 @@ pub(super) struct Create {
     /// Initial content of every document: JSON, @FILE, or - for standard input
     #[arg(long, value_name = "JSON")]
     template: Option<Source>,
-    /// JSON Pointer of a text field in which concurrent edits merge character by character; repeat the option for each
+    /// JSON Pointer of a text field in which concurrent edits merge by lines and words; repeat the option for each
     /// field
     #[arg(long, value_name = "POINTER")]
     text: Vec<String>,

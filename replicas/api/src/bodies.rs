@@ -35,7 +35,7 @@ pub struct CollectionSpec {
     /// The fields that every new document starts with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Map<String, Value>>,
-    /// JSON Pointers of the text fields, which merge character by character.
+    /// JSON Pointers of the text fields, whose concurrent edits merge.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub text: Vec<String>,
     /// Whether the core writes its decision about each conflict back into the document, as an ordinary change.

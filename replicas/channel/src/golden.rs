@@ -7,8 +7,8 @@ use serde_json::json;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::{Counter, StateEngine};
-use skerry_model::engine::{Author, Delta, Engine, Write, WriteContext};
-use skerry_model::policy::Policy;
+use skerry_model::engine::{Author, Basis, Delta, Engine, Write, WriteContext};
+use skerry_model::policy::{Chooser, Policy};
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, Epoch, Incarnation, Nonce, Ordinal, Origin, Scn, ShardId, Timeline,
     VersionId, Writer,
@@ -112,7 +112,8 @@ fn written(engine: &dyn Engine, write: &Write) -> (Delta, Vec<u8>) {
     let author = Author::new(Writer::edge(&"shop".parse().unwrap(), ClusterId::from_bytes([3; 16])), &incarnation);
     let context = WriteContext { author: &author, time_ms: 1_000, number: Some(1), base: None, seen: None };
     let mut document = engine.empty();
-    let delta = document.apply(write, &context).unwrap().unwrap();
+    let basis = Basis::new(Chooser::Lww, true).with_legacy_core(true);
+    let delta = document.apply_seen(write, &context, basis).unwrap().unwrap();
     (delta, document.version().0.to_vec())
 }
 

@@ -33,13 +33,15 @@ use crate::subscription::Subscription;
 
 /// The oldest version of the protocol that this program speaks.
 pub const OLDEST_PROTOCOL: u16 = 1;
+/// From this version on, the core's views are merged trees, and not Automerge's own merges. The messages are the same.
+pub const TREE_PROTOCOL: u16 = 2;
 
 static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
 /// The newest version of the protocol that this program speaks. Edge and core use the newest one that both speak.
 #[must_use]
 pub fn newest_protocol() -> u16 {
-    OLDEST_PROTOCOL + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed))
+    TREE_PROTOCOL + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed))
 }
 
 /// Lets this process speak one more version of the protocol, for tests of upgrades. Has no effect in a release build.

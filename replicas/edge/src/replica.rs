@@ -421,6 +421,7 @@ impl Replica {
                 secret: None,
                 may: None,
                 asked: None,
+                protocol: None,
                 deleted: BTreeMap::new(),
             },
             Some(stored) if anew => {

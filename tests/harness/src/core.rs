@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use skerry_channel::message::{OLDEST_PROTOCOL, Pull, Pulled, Push, Pushed, Welcome};
+use skerry_channel::message::{Pull, Pulled, Push, Pushed, Welcome, newest_protocol};
 use skerry_channel::push::receiver::{Judgement, judge};
 use skerry_channel::rights::Rights;
 use skerry_host::consensus::state_machine::Progress;
@@ -121,7 +121,7 @@ impl Core {
     #[must_use]
     pub fn welcome(&self) -> Welcome {
         Welcome {
-            protocol: OLDEST_PROTOCOL,
+            protocol: newest_protocol(),
             cluster: CLUSTER,
             timeline: TIMELINE,
             shards: self.count(),

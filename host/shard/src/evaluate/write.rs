@@ -164,7 +164,7 @@ fn merge(
     context: &Context,
     collection: &Collection,
     working: &mut WorkingDocument,
-    Based { write, base, losers }: Based<'_>,
+    Based { write, base, mut losers }: Based<'_>,
 ) -> Result<bool, Problem> {
     let (write, base) = (&*write, base.as_ref());
     let resolver = context.resolver(&collection.policy)?;
@@ -173,8 +173,10 @@ fn merge(
         None => seen(working)?,
     };
     let has_fallback = base.map_or_else(|| working.has_fallback(), |base| base.has_fallback);
-    let basis = Basis::new(chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str()), !has_fallback);
+    let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
+    let basis = Basis::new(chooser, !has_fallback);
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
+    skerry_model::engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
     let circumstances = WriteContext {
         author: &context.core,
         time_ms: context.time_ms(),

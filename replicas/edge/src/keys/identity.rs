@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use skerry_channel::message::TREE_PROTOCOL;
 use skerry_channel::rights::Rights;
 use skerry_channel::subscription::Subscription;
 use skerry_model::limits::ORIGIN_CHARS_MAX;
@@ -45,6 +46,9 @@ pub(crate) struct Identity {
     /// What the application wants to hold, if the edge may not read all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked: Option<Subscription>,
+    /// The sync protocol of the last welcome. `None` in a folder of an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) protocol: Option<u16>,
     /// The names of the last deleted collections. Changes to them may still be stranded, or be sent again after a restore.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) deleted: BTreeMap<CollectionId, CollectionName>,
@@ -67,6 +71,10 @@ pub(crate) struct FormerCluster {
 }
 
 impl Identity {
+    pub(crate) fn has_legacy_core(&self) -> bool {
+        self.protocol < Some(TREE_PROTOCOL)
+    }
+
     /// Notes a move to a linked cluster. The caller must take a new incarnation.
     pub(crate) fn move_to(&mut self, found: KnownCluster) {
         let until = self.incarnation.number;
@@ -160,6 +168,7 @@ mod tests {
             secret: None,
             may: None,
             asked: None,
+            protocol: None,
             deleted: BTreeMap::new(),
         };
         check_golden(&ROWS.key(()), "01");

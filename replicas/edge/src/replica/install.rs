@@ -181,6 +181,7 @@ impl Replica {
             Some(own) if own.timeline != found.timeline => {
                 let Some(restored) = &welcome.restored else { return Ok(Welcomed::OtherTimeline(found.timeline)) };
                 self.set_clock(sent_ms, welcome.now_ms);
+                self.identity.protocol = Some(welcome.protocol);
                 self.follow(found, restored, findings, welcome.catalog)?;
                 if restored.linked.is_some_and(|linked| linked.is_name_removed) {
                     self.leave_name(&before.replica)?;
@@ -197,6 +198,7 @@ impl Replica {
             }
         }
         self.set_clock(sent_ms, welcome.now_ms);
+        self.identity.protocol = Some(welcome.protocol);
         if self.identity != before {
             self.put_identity();
         }

@@ -73,7 +73,7 @@ impl Replica {
             (None, None) => (None, true),
         };
         let decider = self.decider(&target.collection);
-        let basis = decider.basis(&at.key, is_decided);
+        let basis = decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core());
         self.skip_used_numbers(target.shard, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
         let evaluated = self.evaluate(target.shard, scratch, &request.write, version, seen, basis);

@@ -225,6 +225,7 @@ pub struct Basis<'a> {
     /// `None` if the collection has a resolver that this replica cannot run.
     chooser: Option<Chooser<'a>>,
     is_decided: bool,
+    has_legacy_core: bool,
 }
 
 impl<'a> Basis<'a> {
@@ -232,13 +233,20 @@ impl<'a> Basis<'a> {
     /// resolver's decision.
     #[must_use]
     pub fn new(chooser: Chooser<'a>, is_decided: bool) -> Self {
-        Self { chooser: Some(chooser), is_decided }
+        Self { chooser: Some(chooser), is_decided, has_legacy_core: false }
     }
 
-    /// The same for a replica that cannot run the collection's resolver. It may still show a decision of the core.
+    /// With `true`, the core shows Automerge's own merges, and the write follows the rules of such a core. Otherwise the
+    /// document would change when the core is upgraded.
+    #[must_use]
+    pub fn with_legacy_core(self, has_legacy_core: bool) -> Self {
+        Self { has_legacy_core, ..self }
+    }
+
+    /// Like [`Self::new`], for a replica that cannot run the collection's resolver. It may still show a decision of the core.
     #[must_use]
     pub fn without_resolver(is_decided: bool) -> Self {
-        Self { chooser: None, is_decided }
+        Self { chooser: None, is_decided, has_legacy_core: false }
     }
 }
 

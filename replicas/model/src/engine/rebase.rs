@@ -133,6 +133,27 @@ impl LateWrite<'_> {
     }
 }
 
+/// Adds the candidates that the `document` has beside the values that a late write is about to replace. Its writer has not
+/// seen them either.
+///
+/// # Errors
+/// The same as [`MergeDocument::view`].
+pub fn add_hidden_candidates(
+    losers: &mut [Conflict],
+    document: &dyn MergeDocument,
+    chooser: Chooser<'_>,
+) -> Result<(), Error> {
+    let open = if losers.is_empty() { Vec::new() } else { document.open(chooser)?.conflicts };
+    for Open { conflict, shown, .. } in open {
+        let is_same = |lost: &&mut Conflict| {
+            lost.path == conflict.path
+                && lost.candidates.iter().any(|candidate| Some(&candidate.value) == shown.as_ref())
+        };
+        losers.iter_mut().find(is_same).into_iter().for_each(|lost| lost.candidates.clone_from(&conflict.candidates));
+    }
+    Ok(())
+}
+
 /// An author in the temporary document.
 fn core(actor: u8) -> Author {
     Author { origin: Origin::core().into(), incarnation: 1, actor: [actor; 16] }

@@ -10,7 +10,7 @@ use skerry_model::problem::ProblemKind;
 use skerry_model::{ShardId, VersionId};
 use skerry_store::Limit;
 
-use super::restate::patches_removed;
+use super::restate::needs_whole_document;
 use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -79,7 +79,7 @@ impl Replica {
         let is_restated = |entry: &OutboxEntry, next: Option<&View>| match entry.operation {
             Operation::Operate { .. } => !engine.delta_is_everything(),
             Operation::Delete => true,
-            _ => patches_removed(&entry.operation, next),
+            _ => needs_whole_document(&entry.operation, next),
         };
         let pending = self.pending_of(place)?;
         if !pending.iter().any(|(_, entry)| is_restated(entry, next)) {

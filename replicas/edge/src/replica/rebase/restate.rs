@@ -12,6 +12,7 @@ use skerry_model::policy::{Chooser, Conflict};
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::limits::RESTATED_DOCUMENT_BYTES_MAX;
 use crate::replica::decider::Decider;
 use crate::replica::document::{EvaluatedView, object};
 use crate::replica::write::{candidates, json};
@@ -48,6 +49,7 @@ pub(super) struct PresentVersion<'a> {
     decider: Decider,
     pub(super) view: Option<View>,
     is_decided: bool,
+    has_legacy_core: bool,
     now_ms: i64,
 }
 
@@ -62,7 +64,15 @@ impl Replica {
         let outcome = self.outcome(collection, key, document).ok();
         let is_decided = outcome.as_ref().is_some_and(EvaluatedView::is_decided);
         let view = outcome.and_then(|outcome| outcome.viewed.view);
-        PresentVersion { key, engine, decider: self.decider(collection), view, is_decided, now_ms: self.now_ms() }
+        PresentVersion {
+            key,
+            engine,
+            decider: self.decider(collection),
+            view,
+            is_decided,
+            has_legacy_core: self.identity.has_legacy_core(),
+            now_ms: self.now_ms(),
+        }
     }
 }
 
@@ -83,7 +93,7 @@ impl PresentVersion<'_> {
         {
             return Ok(decided);
         }
-        let basis = self.decider.basis(self.key, self.is_decided);
+        let basis = self.decider.basis(self.key, self.is_decided).with_legacy_core(self.has_legacy_core);
         let late = match overlap {
             Overlap::Decided if basis.may_merge_documents() => whole_write(entry, self.view.as_ref())?,
             Overlap::Decided | Overlap::Overwritten => None,
@@ -112,6 +122,7 @@ impl PresentVersion<'_> {
             }
             _ => self.restated(&entry.operation, overlap, context, &mut losers)?,
         };
+        rebase::add_hidden_candidates(&mut losers, document, self.decider.chooser(self.key))?;
         let delta =
             match (apply_operation(document, &operation, self.view.as_ref(), context, basis)?, document.as_json()) {
                 (Some(delta), Some(json)) => {
@@ -278,15 +289,21 @@ pub(super) fn may_have_seen(operation: &Operation, view: Option<&View>) -> bool 
     }
 }
 
-/// Whether a patch changes something inside an object that the writer saw and that `next` lacks. A patch could bring back
-/// only the fields that it names.
-pub(super) fn patches_removed(operation: &Operation, next: Option<&View>) -> bool {
-    fn lacks(patch: &Value, seen: &Value, next: Option<&Value>) -> bool {
-        let (Value::Object(patch), Value::Object(seen)) = (patch, seen) else { return false };
-        let Some(next) = next else { return true };
-        patch.iter().any(|(name, inner)| seen.get(name).is_some_and(|seen| lacks(inner, seen, next.get(name))))
+/// Whether merging a patch into `next` needs more than the fields that it names. That is so if it edits an object which
+/// `next` lacks, or creates one, or writes a list whose items may have moved to another list.
+pub(super) fn needs_whole_document(operation: &Operation, next: Option<&View>) -> bool {
+    fn needs(patch: &Value, seen: &Value, next: &Value, is_short: bool) -> bool {
+        match patch {
+            Value::Array(_) => is_short,
+            Value::Object(_) if !seen.is_object() => is_short || next.is_object(),
+            Value::Object(patch) => {
+                next.is_null() || patch.iter().any(|(name, inner)| needs(inner, &seen[name], &next[name], is_short))
+            }
+            _ => false,
+        }
     }
     let Operation::Patch { patch, seen: Some(seen) } = operation else { return false };
     let parsed = |json: &[u8]| serde_json::from_slice(json).unwrap_or(Value::Null);
-    lacks(&parsed(patch), &parsed(seen.bytes()), next.map(|next| parsed(next.bytes())).as_ref())
+    let next = next.map_or(&[][..], |next| next.bytes());
+    needs(&parsed(patch), &parsed(seen.bytes()), &parsed(next), next.len() <= RESTATED_DOCUMENT_BYTES_MAX)
 }

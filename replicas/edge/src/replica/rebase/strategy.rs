@@ -146,7 +146,9 @@ impl Replica {
             Strategy::AtBase(base, seen) => {
                 let (decider, context) =
                     (self.decider(target.collection), WriteContext { base: Some(&base), ..*context });
-                let (view, basis) = (seen.viewed.view.as_ref(), decider.basis(&change.key, seen.is_decided()));
+                let basis = decider.basis(&change.key, seen.is_decided());
+                let (view, basis) =
+                    (seen.viewed.view.as_ref(), basis.with_legacy_core(self.identity.has_legacy_core()));
                 // This fails if the document has too many branches. A write to the present version joins them.
                 let made = apply_operation(target.document.as_mut(), &entry.operation, view, &context, basis);
                 Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))

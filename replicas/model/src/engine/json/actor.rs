@@ -4,17 +4,17 @@
 use automerge::{ActorId, ChangeHash};
 
 use super::{GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES};
-use crate::engine::WriteContext;
+use crate::engine::{Basis, WriteContext};
 
 /// The bits of the number below those for the kind.
 const NUMBER_BITS: u32 = 29;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum ActorKind {
+    /// A replica of a release whose readers saw Automerge's content, or an edge of such a core.
+    Legacy = 0,
     Genesis,
     Client,
-    /// A replica of a release whose readers saw Automerge's content.
-    Legacy,
     /// Also settlements, and the changes that the core makes by itself.
     #[default]
     Put = 4,
@@ -39,6 +39,12 @@ impl ActorKind {
     }
 }
 
+impl Basis<'_> {
+    pub(super) fn writer(self, kind: ActorKind) -> ActorKind {
+        if self.has_legacy_core { ActorKind::Legacy } else { kind }
+    }
+}
+
 impl JsonDocument {
     /// The actor for a write. Each change of an actor must build on the one before it. So a write to past heads that
     /// lack the author's last change needs another number. (Automerge would choose another actor itself, but put bytes of
@@ -56,7 +62,8 @@ impl JsonDocument {
         }
         let numbered = |number: u64| {
             let number = (kind as u64) << NUMBER_BITS | (number % (1 << NUMBER_BITS));
-            ActorId::from([&author[..], &number.to_be_bytes()[4..]].concat())
+            let zeros = (number.max(1).leading_zeros() / 8) as usize;
+            ActorId::from([&author[..], &number.to_be_bytes()[zeros..]].concat())
         };
         let first = context.number.map_or(0, |number| number.saturating_sub(1));
         (first..=u64::MAX).map(numbered).find(is_free).expect("a document has fewer changes than there are numbers")

@@ -223,9 +223,10 @@ fn outdated_notes(history: &History<'_>, field: &Field<'_>) -> Vec<String> {
 
 /// The ancestor of a conflict under a built-in order.
 pub(super) fn ancestor(merger: &Merger<'_>, site: &ConflictSite) -> Option<Value> {
-    let history = History::new(merger);
-    let field = (site.candidates.len() <= ANCESTORS_OF_MAX).then(|| Field::new(&history, site, None));
-    field.filter(|field| site.text().is_some() || !field.follows_conflict())?.ancestor()
+    match site.text() {
+        Some(text) => Some(text.ancestor().into()),
+        None => (2..=ANCESTORS_OF_MAX).contains(&site.candidates.len()).then(|| merger.ancestor(&site.cell))?,
+    }
 }
 
 fn agrees(place: &Open) -> bool {

@@ -7,7 +7,8 @@
 //! |---|---|
 //! | have an [`IDENTIFYING`] field in common, and the first one is equal | the same item |
 //! | have an [`IDENTIFYING`] field in common, and the first one differs | different items: one is removed, one added |
-//! | have no such field, but at least one text field in common, and all of these are equal | the same item |
+//! | have an equal [`NAMING`] field | the same item |
+//! | have fields with texts or references in common, and all of these are equal | the same item |
 //! | all other cases | unclear: the new object replaces the old one as a whole |
 //!
 //! If several items could be the same, the most similar ones are.
@@ -26,6 +27,8 @@ use super::table::same;
 const IDENTIFYING: [&str; 7] = ["id", "_id", "uuid", "key", "sku", "code", "slug"];
 /// Those of them that name one thing. The others may name a kind of thing, of which a list can have two.
 pub(super) const UNIQUE_IDS: &[&str] = IDENTIFYING.split_at(3).0;
+/// Fields that identify an object until it is renamed.
+const NAMING: [&str; 2] = ["name", "title"];
 /// Where values repeat, insertions and removals explain a change well by chance. They must do so this many times better
 /// than new values in place.
 const SHIFT_ADVANTAGE_MIN: usize = 4;
@@ -58,6 +61,11 @@ fn id<'v>(object: &'v Map<String, Value>, name: &str) -> Option<&'v Value> {
     object.get(name).filter(|value| value.is_string() || value.is_number())
 }
 
+/// Whether a field has a text, or refers to something by its id.
+fn describes((name, value): &(&String, &Value)) -> bool {
+    value.is_string() || name.ends_with("Id") || name.ends_with("_id")
+}
+
 fn identity(old: &Value, new: &Value) -> ItemMatch {
     let (Value::Object(old), Value::Object(new)) = (old, new) else {
         // Two lists are treated as one item, so that their own items are compared.
@@ -66,8 +74,10 @@ fn identity(old: &Value, new: &Value) -> ItemMatch {
     if let Some((old, new)) = IDENTIFYING.iter().find_map(|name| id(old, name).zip(id(new, name))) {
         return if same(old, new) { ItemMatch::Same } else { ItemMatch::Different };
     }
-    let mut texts =
-        old.iter().filter(|(_, value)| value.is_string()).filter_map(|(name, old)| Some(*old == *new.get(name)?));
+    if NAMING.iter().find_map(|name| id(old, name).zip(id(new, name))).is_some_and(|(old, new)| old == new) {
+        return ItemMatch::Same;
+    }
+    let mut texts = old.iter().filter(describes).filter_map(|(name, old)| Some(*old == *new.get(name)?));
     match texts.next() {
         Some(true) if texts.all(|is_equal| is_equal) => ItemMatch::Same,
         _ => ItemMatch::Unclear,
@@ -77,14 +87,24 @@ fn identity(old: &Value, new: &Value) -> ItemMatch {
 /// Objects with equal keys are the same item.
 pub(super) fn identity_key(item: &Value) -> Option<String> {
     let object = item.as_object()?;
-    IDENTIFYING.iter().find_map(|name| Some(token(&(name, id(object, name)?)))).or_else(|| {
-        let texts: BTreeMap<_, _> = object.iter().filter(|(_, value)| value.is_string()).collect();
+    IDENTIFYING.iter().chain(&NAMING).find_map(|name| Some(token(&(name, id(object, name)?)))).or_else(|| {
+        let texts: BTreeMap<_, _> = object.iter().filter(describes).collect();
         (!texts.is_empty()).then(|| token(&texts))
     })
 }
 
+pub(super) fn has_unique_id(item: &Value) -> bool {
+    UNIQUE_IDS.iter().any(|id| item.get(id).is_some())
+}
+
+/// Whether items with one key in two lists are the same. Two lists can number different things alike.
+pub(super) fn is_same_elsewhere(old: &Value, new: &Value) -> bool {
+    let mut fields = old.as_object().into_iter().flat_map(Map::keys);
+    old == new || likeness(old, new) > 50 || (has_unique_id(old) && fields.all(|name| new.get(name).is_some()))
+}
+
 /// The share of the old fields or items that are unchanged, in percent.
-pub(super) fn likeness(old: &Value, new: &Value) -> usize {
+fn likeness(old: &Value, new: &Value) -> usize {
     let is_kept = |old: &Value, new: Option<&Value>| usize::from(new.is_some_and(|new| same(old, new)));
     let (unchanged, all): (usize, _) = match old {
         Value::Object(old) => (old.iter().map(|(name, old)| is_kept(old, new.get(name))).sum(), old.len()),
@@ -187,10 +207,19 @@ impl<'a> Lists<'a> {
         changed.len() <= advantage * shifted && changed.iter().all(|at| self.may_replace(*at, *at))
     }
 
+    /// Whether a write has filled blank places in a row, and has appended more of them.
+    fn is_filled_and_extended(&self) -> bool {
+        let Some((kept, [blank, appended @ ..])) = self.new.split_at_checked(self.old.len()) else { return false };
+        ["0", "false", "null", r#""""#].contains(&blank.as_str())
+            && appended.iter().all(|item| item == blank)
+            && self.old.iter().zip(kept).all(|(old, new)| old == new || old == blank)
+            && !self.wanted.iter().any(self.is_foreign)
+    }
+
     /// The old index of each new item that has one, and the old and new indices of the places that stay.
     fn pairs(&self) -> (Vec<Option<usize>>, Vec<(usize, usize)>) {
         let mut pairing = Pairing { partners: vec![None; self.new.len()], is_taken: vec![false; self.old.len()] };
-        if self.is_positional() {
+        if self.is_positional() || self.is_filled_and_extended() {
             return (pairing.partners, (0..self.old.len()).zip(0..).collect());
         }
         kept(&self.parts, self.old.len()).for_each(|(old, new)| pairing.add(old, new));

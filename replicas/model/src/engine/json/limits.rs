@@ -85,6 +85,8 @@ pub(super) const ITEMS_CHANGED_MAX: usize = 1 << 14;
 pub(super) const PAIRING_STEPS_MAX: usize = 1 << 20;
 /// Conflicts in one merge of two texts that can be ended one by one. More count as one.
 pub(super) const COLLISIONS_MAX: usize = 16;
+/// Items that are joined with their moved copies after one merge. The next merge joins more.
+pub(super) const DOUBLES_MAX: usize = 256;
 /// Versions of one candidate that are listed for the conflicts inside it.
 pub(super) const VARIANTS_MAX: usize = 32;
 /// Steps to compute the tree of a document. A step compares two writes.

@@ -29,7 +29,7 @@ impl JsonDocument {
     ) -> Result<Option<Changes>, Error> {
         let (mut length, settings) = (super::local::valid(wanted)?, self.settings.clone());
         // The write creates the document even if it has no field.
-        let mut extras = Extras { kind, is_needed: true, ..Extras::default() };
+        let mut extras = Extras { kind: basis.writer(kind), is_needed: true, ..Extras::default() };
         if !self.is_unwritten(heads.unwrap_or(&self.document.get_heads())) {
             let old = self.reader(heads).fields(&ROOT).map(|field| Fix::Delete(ROOT, (&*field.key).into()));
             let template = settings.originals.iter().map(|(name, value)| Fix::Put(ROOT, name.into(), value.clone()));

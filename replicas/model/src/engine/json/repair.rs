@@ -250,7 +250,7 @@ impl JsonDocument {
             actions.map(move |action| PathWrite { path: document::steps(&path), action })
         };
         let (writes, settings): (Vec<_>, _) = (losers.into_iter().flat_map(listed).collect(), self.settings.clone());
-        if writes.is_empty() {
+        if writes.is_empty() || basis.has_legacy_core {
             return Ok(written);
         }
         let mut changes = Changes::decode(&written)?;

@@ -65,7 +65,11 @@ impl JsonDocument {
                 (None, _) => return Err(Error::Refused { reason: format!("there is no open conflict at {pointer}") }),
             }
         }
-        self.end(&decision, ending, context, basis)
+        match ending.whole.take_if(|_| ending.ends_former) {
+            // Concurrent edits of the shown document must not land in the chosen one.
+            Some(chosen) => self.create(&document::check(chosen)?, None, context, basis, ActorKind::Put),
+            None => self.end(&decision, ending, context, basis),
+        }
     }
 
     /// See [`MergeDocument::conclude`](crate::engine::MergeDocument::conclude).
@@ -172,9 +176,10 @@ impl JsonDocument {
         let provenance =
             Provenance { settled, ends: ending.ends_former.then_some(Ends::Former), ..Provenance::default() };
         let (is_needed, settings) = (provenance != Provenance::default(), self.settings.clone());
-        let extras = Extras { guide, provenance, annotation, mark, is_needed, ..Extras::default() };
+        let kind = if is_needed { ActorKind::Put } else { basis.writer(ActorKind::Put) };
+        let extras = Extras { kind, guide, provenance, annotation, mark, is_needed, ..Extras::default() };
         let task = Task::at_paths(&ends, &settings.text);
-        if !merges_documents && ending.whole.is_none() {
+        if !merges_documents {
             return self.commit_with(&task, &extras, length, None, context);
         }
         let ended = |at| Some(ending.places.get(&at)?.clone().map_or(Choice::Remove, Choice::Value));

@@ -67,7 +67,6 @@ pub(crate) struct Walked {
     fields: Vec<(String, ViewNode)>,
     /// The conflicts, in the order of the document.
     pub(super) places: Vec<ConflictSite>,
-    /// Those of a list only if the lists inside it have none.
     pub(super) doubles: Vec<Double>,
 }
 
@@ -113,9 +112,9 @@ impl Merger<'_> {
     /// [`Error::Document`] when the document is too deep or too large.
     pub(crate) fn walk(&self) -> Result<Walked, Error> {
         let document = self.document()?;
-        let mut walk = Walk { doubles: Some(Vec::new()), ..Walk::new(self) };
+        let mut walk = Walk::new(self);
         let fields = if let ViewNode::Fields(fields) = walk.object(&document)? { fields } else { Vec::new() };
-        Ok(Walked { fields, places: walk.places, doubles: walk.doubles.unwrap_or_default() })
+        Ok(Walked { fields, places: walk.places, doubles: self.doubles(&document) })
     }
 
     /// An object in the built-in order.
@@ -141,13 +140,11 @@ struct Walk<'t> {
     gauge: Gauge<'t>,
     candidate_bytes: usize,
     places: Vec<ConflictSite>,
-    /// `None` inside a candidate.
-    doubles: Option<Vec<Double>>,
 }
 
 impl<'t> Walk<'t> {
     fn new(merger: &'t Merger<'t>) -> Self {
-        Self { merger, gauge: Gauge::default(), candidate_bytes: 0, places: Vec::new(), doubles: None }
+        Self { merger, gauge: Gauge::default(), candidate_bytes: 0, places: Vec::new() }
     }
 
     /// Counts bytes that the list of conflicts takes.
@@ -177,13 +174,8 @@ impl<'t> Walk<'t> {
                 ViewNode::Fields(nodes)
             }
             Object::List(items) => {
-                let before = self.doubles.as_ref().map(Vec::len);
                 let nodes = items.iter().enumerate().map(|(at, (_, cell))| self.cell(GaugeStep::Item(at), cell));
-                let nodes = nodes.collect::<Result<_, _>>()?;
-                if let Some(doubles) = self.doubles.as_mut().filter(|doubles| Some(doubles.len()) == before) {
-                    doubles.extend(self.merger.doubles(items, &|| self.gauge.steps()));
-                }
-                ViewNode::Items(nodes)
+                ViewNode::Items(nodes.collect::<Result<_, _>>()?)
             }
         })
     }
@@ -229,9 +221,7 @@ impl<'t> Walk<'t> {
         variants: &mut Vec<Candidate>,
     ) -> Result<Value, Error> {
         let outer = (std::mem::take(&mut self.gauge.bytes), std::mem::take(&mut self.places));
-        let doubles = self.doubles.take();
         let node = read(self)?;
-        self.doubles = doubles;
         let (bytes, inner) =
             (std::mem::replace(&mut self.gauge.bytes, outer.0), std::mem::replace(&mut self.places, outer.1));
         self.count_listed(bytes)?;

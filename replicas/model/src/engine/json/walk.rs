@@ -128,7 +128,7 @@ pub(super) struct Gauge<'a> {
 }
 
 impl<'a> Gauge<'a> {
-    pub(super) fn steps(&self) -> Vec<String> {
+    fn steps(&self) -> Vec<String> {
         let steps = self.path.iter().map(|step| match step {
             GaugeStep::Field(name) => name.to_string(),
             GaugeStep::Item(index) => index.to_string(),

@@ -24,7 +24,7 @@ pub(super) struct Written {
     /// Whether it has one of the fields [`UNIQUE_IDS`].
     pub(super) has_id: bool,
     pub(super) items: usize,
-    /// How many of the items are numbers, booleans or null.
+    /// How many of the items are numbers, booleans, null or lists.
     pub(super) numbers: usize,
 }
 
@@ -57,7 +57,9 @@ pub(super) fn written(operations: &[Op], actor: &ActorId, start: u64) -> Vec<Wri
             Key::Seq(_) => {
                 container.digest = digest(&[&own, &container.digest]);
                 container.items += 1;
-                container.numbers += usize::from(scalar.is_some_and(|item| !item.is_string()));
+                container.numbers += usize::from(
+                    scalar.map_or(operation.action == OpType::Make(ObjType::List), |item| !item.is_string()),
+                );
             }
         }
     }

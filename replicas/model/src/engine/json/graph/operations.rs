@@ -32,6 +32,8 @@ struct Indexer<'a> {
     /// How far each entry of [`Graph::twins`] was searched.
     searched: BTreeMap<(usize, Digest), usize>,
     written: BTreeSet<usize>,
+    /// The items that Automerge has in each list after the change.
+    visible: BTreeMap<usize, BTreeSet<String>>,
 }
 
 impl Graph {
@@ -44,8 +46,18 @@ impl Graph {
     ) {
         let (change, digests, searched, written) =
             (self.changes.len() - 1, OnceCell::new(), BTreeMap::new(), BTreeSet::new());
-        let mut indexer =
-            Indexer { graph: self, document, change, start, operations, provenance, digests, searched, written };
+        let mut indexer = Indexer {
+            graph: self,
+            document,
+            change,
+            start,
+            operations,
+            provenance,
+            digests,
+            searched,
+            written,
+            visible: BTreeMap::new(),
+        };
         let mut container = None;
         for (at, operation) in operations.iter().enumerate() {
             if at == 0 || operations[at - 1].obj != operation.obj {
@@ -145,7 +157,10 @@ impl Indexer<'_> {
             OpType::Increment(by) => return self.graph.registers[register].details_mut().increments.push((site, *by)),
             OpType::Delete | OpType::MarkBegin(_) | OpType::MarkEnd(_) => None,
         };
-        if is_restated || self.add_write(at, indexed, value) {
+        let may_see_twice = value.is_none() && position.is_some() && !self.node().writer.reads_tree();
+        if may_see_twice && let Some(moved) = self.other_place(at, register) {
+            self.graph.operations.insert(self.own(at), moved);
+        } else if is_restated || self.add_write(at, indexed, value) {
             self.graph.operations.insert(self.own(at), indexed);
         }
         self.graph.memory_bytes += ENTRY_MEMORY_BYTES;
@@ -200,17 +215,50 @@ impl Indexer<'_> {
             Some((known.register, known.position?, is_here, *is_move))
         });
         let (item, cause) = match original {
-            Some((_, position, true, false)) => return position,
+            Some((item, position, true, false)) => {
+                let copy = self.own(at);
+                self.graph.registers[item].details_mut().copies.push(copy);
+                return position;
+            }
             Some((item, _, true, true)) => (item, Placement::Move),
             Some((item, _, false, _)) => (item, Placement::Arrival),
             None => (self.item(at, made, lists), Placement::Insertion),
         };
-        let mut outer = made.container;
+        self.place(Position { operation: self.own(at), made, item, after, cause })
+    }
+
+    /// A client or a legacy replica sees an item twice until a repair arrives. If it removes one of the two, the item stays
+    /// where the other one is.
+    fn other_place(&mut self, at: usize, item: usize) -> Option<Operation> {
+        let (graph, heads) = (&*self.graph, [self.node().hash]);
+        let register = &graph.registers[item];
+        let elements = register.positions.iter().map(|position| &graph.positions[*position].operation);
+        let elements =
+            elements.chain(&register.details().copies).filter_map(|element| Some((element, self.known(element)?)));
+        let elements: BTreeMap<_, _> = elements.collect();
+        let is_visible = |(element, known): &(&ObjId, Operation)| {
+            let list = &graph.containers[known.site.container].operation;
+            let visible = self.visible.entry(known.site.container).or_insert_with(|| {
+                let is_shown = self.document.parents_at(list, &heads).is_ok_and(|outer| outer.visible_path().is_some());
+                self.document.keys_at(list, &heads).filter(|_| is_shown).collect()
+            });
+            visible.contains(&element.to_string())
+        };
+        let (_, other) = (elements.len() > 1).then(|| elements.into_iter().find(is_visible))??;
+        let site = Site { change: self.change, ..other.site };
+        let position =
+            Position { operation: self.own(at), made: site, item, after: other.position, cause: Placement::Move };
+        Some(Operation { site, position: Some(self.place(position)), object: None, is_restated: true, ..other })
+    }
+
+    fn place(&mut self, new: Position) -> usize {
+        let Position { made, item, cause, .. } = new;
+        let (list, mut outer) = (self.graph.containers[made.container].register, made.container);
         while cause == Placement::Arrival && !std::mem::replace(&mut self.graph.containers[outer].has_arrivals, true) {
             outer = self.graph.containers[outer].made.container;
         }
         let position = self.graph.positions.len();
-        self.graph.positions.push(Position { operation: self.own(at), made, item, after, cause });
+        self.graph.positions.push(new);
         self.graph.registers[item].positions.push(position);
         self.graph.registers[list].details_mut().positions.push(position);
         self.graph.memory_bytes += ENTRY_MEMORY_BYTES;
@@ -302,7 +350,8 @@ impl Indexer<'_> {
         if names_copy || (may_miss && !matches!(replaced[..], [last] if self.graph.are_in_a_row(last, change))) {
             replaced = self.seen_values(indexed);
         }
-        let initial = (operation.insert || self.creates(site.container)).then(|| self.value(at).digest);
+        let is_first = (operation.insert || self.creates(site.container)) && !self.provenance.items.contains_key(&at);
+        let initial = is_first.then(|| self.value(at).digest);
         // JavaScript writes each string as a Text.
         let is_string = self.node().is_of_client() && value == Some(Found::Object(ObjType::Text));
         if position.is_none()

@@ -35,6 +35,8 @@ pub(crate) struct Details {
     pub(crate) fields: BTreeMap<Arc<str>, usize>,
     /// The positions in its lists.
     pub(crate) positions: Vec<usize>,
+    /// For an item, the insertions that copy it without a move.
+    pub(super) copies: Vec<ObjId>,
     /// The creations and edits of its Texts.
     pub(crate) text_edits: Vec<Site>,
     pub(crate) increments: Vec<(Site, i64)>,
@@ -46,6 +48,7 @@ pub(crate) struct Details {
 static NO_DETAILS: Details = Details {
     fields: BTreeMap::new(),
     positions: Vec::new(),
+    copies: Vec::new(),
     text_edits: Vec::new(),
     increments: Vec::new(),
     hidden: Vec::new(),

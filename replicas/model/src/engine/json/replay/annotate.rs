@@ -87,7 +87,11 @@ impl Extras<'_> {
         }
         // Automerge makes a change without operations only on the current heads.
         let is_empty = transaction.pending_ops() == 0 && annotation.is_none() && counter > 0;
-        let bytes = if is_empty || provenance != Provenance::default() { provenance.write(transaction)? } else { 0 };
+        let bytes = if self.kind.reads_tree() && (is_empty || provenance != Provenance::default()) {
+            provenance.write(transaction)?
+        } else {
+            0
+        };
         Ok(Some(bytes + annotation.map_or(Ok(0), |annotation| annotation.write(transaction))?))
     }
 }
@@ -198,7 +202,7 @@ impl JsonDocument {
             WriteMode::Replace | WriteMode::Begin | WriteMode::AtPaths => ActorKind::Put,
         };
         self.write_repaired(heads, context, basis.into(), kind, |document, Repaired { heads, guide, walked }| {
-            let extras = Extras { kind, guide, ..Extras::default() };
+            let extras = Extras { kind: basis.writer(kind), guide, ..Extras::default() };
             let Some(walked) = walked.filter(|walked| basis.has_resolver() || !walked.places.is_empty()) else {
                 return document.commit_with(task, &extras, length, heads, context);
             };
@@ -245,7 +249,7 @@ impl JsonDocument {
         let Some(seen) = context.seen.cloned().map(Value::Object) else { return Ok(None) };
         let edit = Edit { content: self.present(heads).into(), wanted: seen.clone(), seen };
         let annotation = Some(Annotation { deletes: true, ..edit.annotation(basis.kind(), false) });
-        let extras = Extras { annotation, is_needed: true, ..Extras::default() };
+        let extras = Extras { kind: basis.writer(ActorKind::Put), annotation, is_needed: true, ..Extras::default() };
         let settings = self.settings.clone();
         self.commit_with(&Task::at_paths(&[], &settings.text), &extras, 0, heads, context)
     }
@@ -280,8 +284,10 @@ impl JsonDocument {
         let annotation =
             Annotation { fields: edit.contested(&walked, None, None).0, ..edit.annotation(WriteKind::Late, true) };
         let is_needed = !same(Some(&edit.seen), Some(&edit.wanted));
+        let reads_tree = self.actors.keys().any(|actor| ActorKind::of(actor).reads_tree());
+        let kind = if reads_tree { ActorKind::Put } else { ActorKind::Legacy };
         let extras =
-            Extras { rewrites: rewrites.collect(), annotation: Some(annotation), is_needed, ..Extras::default() };
+            Extras { kind, rewrites: rewrites.collect(), annotation: Some(annotation), is_needed, ..Extras::default() };
         let settings = self.settings.clone();
         let task = Task::replacing(&content, &merged, &settings.text);
         let changes = self.write_repaired(None, context, rules, ActorKind::Put, |document, Repaired { guide, .. }| {

@@ -131,11 +131,6 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Whether the value before the candidates was a conflict too.
-    pub(crate) fn follows_conflict(&self) -> bool {
-        matches!(self.plan(self.history.scope).ancestor, Some(Base::Before(first)) if self.write(first).replaced.len() > 1)
-    }
-
     pub(crate) fn plan(&self, scope: &ChangeSet) -> Plan {
         let has_value = |change: &usize| self.write(*change).value.is_some();
         let (values, removals): (Vec<_>, Vec<_>) = self.lineage.latest_edits(scope).into_iter().partition(has_value);

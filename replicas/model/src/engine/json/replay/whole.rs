@@ -14,7 +14,8 @@ use super::three_way::{ByTree, ThreeWay, TreeMerge, differing, into_fields, look
 use crate::document;
 use crate::engine::Error;
 use crate::engine::json::Settings;
-use crate::engine::json::graph::registers::DOCUMENT;
+use crate::engine::json::doubles::Double;
+use crate::engine::json::graph::registers::{DOCUMENT, RegisterWrite};
 use crate::engine::json::limits::WHOLE_CANDIDATES_MAX;
 use crate::engine::json::marks::ChangeMark;
 use crate::engine::json::sites::Walked;
@@ -95,13 +96,9 @@ impl<'a> Whole<'a> {
         for step in plan.steps {
             let (base, incoming) = (self.base(step.base)?, self.value(step.last)?);
             let past = pasts.of(step.last);
-            if same(base.as_ref(), merged.document.as_ref()) {
-                // A delete has not seen the edits that have lost against those which it saw.
-                if incoming.is_none() && self.has_conflicts {
-                    merged.has_delete = true;
-                } else {
-                    merged.document = incoming;
-                }
+            // A delete has not seen the edits that have lost against those which it saw.
+            if same(base.as_ref(), merged.document.as_ref()) && (incoming.is_some() || !self.has_conflicts) {
+                merged.document = incoming;
             } else if !same(base.as_ref(), incoming.as_ref()) && (incoming.is_some() || merged.document.is_some()) {
                 let by_tree = LazyCell::new(|| self.contents(&included, step.last));
                 let sides = [merged.document.as_ref(), incoming.as_ref()];
@@ -162,8 +159,7 @@ impl<'a> Whole<'a> {
         let is_rewritten = |entry: &Entry| matches!(&entry.content, Content::Object(creations, _) if !pasts.graph.containers[creations[0]].is_fresh);
         let lists =
             both.places.iter().filter(|site| site.content().is_array() && site.cell.entries.iter().any(is_rewritten));
-        let unmerged =
-            lists.map(|site| document::steps(&site.path)).chain(both.doubles.iter().map(|double| double.list.clone()));
+        let unmerged = lists.map(|site| document::steps(&site.path)).chain(both.doubles.iter().map(Double::list));
         let contents = [content(&heads)?, content(&[last])?, both.settle(&|_| None).into()];
         Some(TreeMerge { contents, unmerged: unmerged.collect() })
     }
@@ -174,6 +170,9 @@ impl<'a> Whole<'a> {
         sides: [&Side; 2],
         by_tree: ByTree<'_, '_>,
     ) -> Result<Option<Map<String, Value>>, Error> {
+        if sides[1].value.is_none() {
+            return Ok(sides[0].value.clone());
+        }
         let base = base.cloned().unwrap_or_else(|| self.settings.template.clone().into());
         merged_sides(&self.settings.text, &base, sides, by_tree)
     }
@@ -223,16 +222,24 @@ impl<'a> Whole<'a> {
 
     /// The change that has last written a field. `None` for a list or a text, which changes without being written.
     fn last_edit(&self, path: &[String], included: &ChangeSet) -> Option<usize> {
-        let (graph, mut register, mut last) = (self.history.pasts.graph, DOCUMENT, None);
+        let (merger, graph) = (self.history.merger, self.history.pasts.graph);
+        let (mut register, mut within, mut last) = (DOCUMENT, vec![DOCUMENT], None);
         for name in path {
-            let Some(inner) = graph.registers[register].details().fields.get(name.as_str()) else { break };
+            let inner = graph.registers[register].details().fields.get(name.as_str());
+            let Some(inner) = inner.filter(|_| !within.is_empty()) else { break };
             register = *inner;
-            let edits = graph.registers[register].writes.iter().filter(|write| write.link.role.is_edit());
-            let edits = edits
-                .map(|write| write.link.change)
-                .filter(|edit| included.contains(*edit) && self.history.merger.counts(*edit));
-            let edits = graph.latest(edits).into_iter().map(|edit| graph.registers[register].write(edit));
+            let counts = |write: &&RegisterWrite| {
+                included.contains(write.link.change) && merger.counts_in(write.site(), &within)
+            };
+            let writes = graph.registers[register].writes.iter().filter(counts);
+            let edits =
+                graph.latest(writes.clone().filter(|write| write.link.role.is_edit()).map(|write| write.link.change));
+            let is_replaced = |change: usize| edits.iter().any(|edit| *edit != change && graph.saw(*edit, change));
+            let objects = writes.filter_map(|write| write.object.filter(|_| !is_replaced(write.link.change)));
+            within = objects.flat_map(|object| graph.containers[object].creations.iter().copied()).collect();
+            within.sort_unstable();
             let time = |change: usize| (self.writer(change).time, graph.rank(change));
+            let edits = edits.into_iter().map(|edit| graph.registers[register].write(edit));
             last = edits.max_by_key(|write| (write.value.is_some(), time(write.link.change))).or(last);
         }
         let is_sequence = |value: &automerge::Value<'_>| value.to_objtype().is_some_and(|kind| kind.is_sequence());

@@ -61,6 +61,16 @@ fn a_moved_item_keeps_its_identity() {
         &[json!([renamed, b, c])],
         json!([b, c, both]),
     );
+    let (done, edited) = (json!({"todo": [], "done": ["tea"]}), json!({"todo": [renamed, b]}));
+    check(json!({"todo": ["tea"], "done": []}), std::slice::from_ref(&done), &[done.clone(), json!({})], done.clone());
+    check(
+        json!({"todo": [a, b]}),
+        &[json!({"todo": [b]}), json!({"done": [a]})],
+        &[edited],
+        json!({"todo": [b], "done": [renamed]}),
+    );
+    let indented = |item: &Value| json!([{"id": 2, "title": "old", "done": false, "below": [item]}, c]);
+    check(base(), &[indented(&a)], &[json!([renamed, b, c])], indented(&renamed));
     let moved = json!({"todo": [b], "done": [ticked]});
     check(json!({"todo": [a, b]}), &[moved], &[json!({"todo": [renamed, b]})], json!({"todo": [b], "done": [both]}));
 }
@@ -68,6 +78,7 @@ fn a_moved_item_keeps_its_identity() {
 #[test]
 fn values_without_an_identity_keep_their_positions() {
     check(json!([0, 1, 0, 0]), &[json!([1, 0, 0, 0])], &[json!([0, 1, 0, 2])], json!([1, 0, 0, 2]));
+    check(json!([0, 0, 0]), &[json!([5, 0, 0, 0])], &[json!([0, 7, 0])], json!([5, 7, 0, 0]));
     check(json!([[0, 0], [0, 0]]), &[json!([[1, 0], [0, 0]])], &[json!([[0, 2], [0, 3]])], json!([[1, 2], [0, 3]]));
 }
 
@@ -76,6 +87,7 @@ fn equal_additions_count_twice_unless_they_have_an_id() {
     let (tea, card) = (json!({"sku": "tea"}), card(1, "a", false));
     check(json!([]), &[json!([tea])], &[json!([tea])], json!([tea, tea]));
     check(json!([]), &[json!([card])], &[json!([card])], json!([card]));
+    check(json!([]), &[json!([card]), json!([])], &[json!([card])], json!([card]));
 }
 
 #[test]
@@ -87,11 +99,8 @@ fn concurrent_creations_merge_unless_they_are_different_records() {
         json!({"a": 1, "b": 2, "m": {"x": 1, "y": 2}}),
     );
     let defaults = json!({"mail": false, "push": false, "folders": ["in", "out", "spam"]});
-    let (one, other) = (
-        json!({"mail": true, "folders": ["in", "out"]}),
-        json!({"push": true, "folders": ["in", "work", "out", "spam"]}),
-    );
-    let expected = json!({"mail": true, "push": true, "folders": ["in", "work", "out"]});
+    let (one, other) = (json!({"mail": true}), json!({"push": true, "folders": ["in", "work", "out", "spam"]}));
+    let expected = json!({"mail": true, "push": true, "folders": ["in", "work", "out", "spam"]});
     check(Value::Null, &[defaults.clone(), one], &[defaults, other], expected);
     for [one, other] in
         [[json!({"name": "Ash", "phone": 1}), json!({"name": "Birch", "town": "Wick"})], [json!([1, 2]), json!([3, 4])]]
@@ -133,6 +142,77 @@ fn a_conflict_about_a_word_stays_open_until_that_word_is_written() {
 }
 
 #[test]
+fn a_repeated_patch_and_an_autosave_leave_a_conflict_open() {
+    let (mut one, mut two) = two(json!({"n": 1, "l": [1]}));
+    one.patch(json!({"n": 2}));
+    two.patch(json!({"n": 3}));
+    exchange(&mut one, &mut two);
+    assert_eq!([two.patch(json!({"n": 3})), one.patch(json!({"n": 3, "l": [1]}))], [None, None]);
+}
+
+#[test]
+fn a_splice_follows_a_line_that_is_moved() {
+    let (mut one, mut two) = two(json!({"text": "- [ ] milk\n- [ ] tea\n- [ ] jam\n"}));
+    one.patch(json!({"text": "- [ ] tea\n- [ ] jam\n- [ ] milk\n"}));
+    let tick = json!({"splice": [{"path": "/text", "at": 3, "remove": 1, "insert": "x"}]});
+    two.try_write(&Write::Operation(tick), Chooser::Lww).unwrap();
+    one.pull(&two);
+    assert_eq!(one.read()["text"], "- [ ] tea\n- [ ] jam\n- [x] milk\n");
+}
+
+/// An Automerge client edits the list `f`.
+fn edit_as_client(core: &mut Replica, edit: impl FnOnce(&mut AutoCommit, &automerge::ObjId)) {
+    let mut client = AutoCommit::load(&core.document.document.save()).unwrap();
+    let (_, list) = client.get(ROOT, "f").unwrap().unwrap();
+    edit(&mut client, &list);
+    let chunks = vec![client.get_last_local_change().unwrap().raw_bytes().to_vec()];
+    let delta = Changes { chunks, ..Changes::default() }.encode();
+    core.try_write(&Write::Merge { delta, epoch: Epoch::default() }, Chooser::Lww).unwrap();
+}
+
+#[test]
+fn an_item_stays_if_a_client_sees_it_twice_and_removes_one() {
+    for (removed, expected) in [(&[0][..], "a e b c d"), (&[2], "e a b c d"), (&[2, 0], "a b c d")] {
+        let list = |items: &str| json!({ "f": items.split(' ').collect::<Vec<_>>() });
+        let (mut core, mut edge) = two(list("a b c d e"));
+        core.put(list("e a b c d"));
+        edge.put(list("a e b c d"));
+        core.pull(&edge);
+        edit_as_client(&mut core, |client, list| removed.iter().for_each(|at| client.delete(list, *at).unwrap()));
+        assert_eq!(core.read(), list(expected));
+        core.put(list("e d c b a"));
+        assert_eq!(core.read(), list("e d c b a"));
+    }
+}
+
+#[test]
+fn what_a_legacy_core_has_merged_stays_as_it_is() {
+    let engine = engine(JsonSettings { template: None, text: vec!["/text".to_owned()] });
+    let [mut one, mut two] = ["one", "two"].map(|name| Replica::new(&engine, name));
+    let put = |replica: &mut Replica, document: Value| {
+        let (seen, basis) = (replica.read(), Basis::new(Chooser::Json, true).with_legacy_core(true));
+        let context = WriteContext {
+            author: &replica.author,
+            time_ms: START_MS,
+            number: None,
+            base: None,
+            seen: seen.as_object(),
+        };
+        replica.document.apply_seen(&Write::Put(object(document)), &context, basis).unwrap();
+    };
+    put(&mut one, json!({"f": ["a", "b", "c"], "o": {}, "text": "10"}));
+    two.pull(&one);
+    put(&mut one, json!({"f": ["c", "a", "b"], "new": [1], "text": "20"}));
+    put(&mut two, json!({"f": ["c", "a", "b"], "new": [2], "o": {"x": 1}, "text": "15"}));
+    one.pull(&two);
+    let mut stored = json!(AutoSerde::from(&*one.document.document));
+    assert_eq!((&one.read(), &stored["text"]), (&stored, &json!("25")));
+    one.patch(json!({"other": 1}));
+    stored["other"] = json!(1);
+    assert_eq!((one.read(), one.view(Chooser::Lww).conflicts), (stored, 1));
+}
+
+#[test]
 fn edits_inside_a_settled_object_still_merge() {
     let (mut core, mut edge) = two(json!({}));
     core.patch(json!({"slot": {"by": "ann"}}));
@@ -150,13 +230,10 @@ fn edits_inside_a_settled_object_still_merge() {
 fn an_item_that_an_automerge_client_moves_gets_each_later_edit() {
     let [a, b] = [1, 2].map(|id| card(id, "old", false));
     let (mut core, mut edge) = two(json!({"f": [a, b]}));
-    let mut client = AutoCommit::load(&core.document.document.save()).unwrap();
-    let (_, list) = client.get(ROOT, "f").unwrap().unwrap();
-    client.delete(&list, 0).unwrap();
-    client.splice(&list, 1, 0, [table::to_automerge(&card(1, "old", true), &mut Vec::new(), &|_| false)]).unwrap();
-    let chunks = vec![client.get_last_local_change().unwrap().raw_bytes().to_vec()];
-    let delta = Changes { chunks, ..Changes::default() }.encode();
-    core.try_write(&Write::Merge { delta, epoch: Epoch::default() }, Chooser::Lww).unwrap();
+    edit_as_client(&mut core, |client, list| {
+        client.delete(list, 0).unwrap();
+        client.splice(list, 1, 0, [table::to_automerge(&card(1, "old", true), &mut Vec::new(), &|_| false)]).unwrap();
+    });
     for title in ["new", "newer"] {
         edge.put(json!({"f": [card(1, title, false), b]}));
         let before = core.document.version();

@@ -127,7 +127,9 @@ impl World {
                 }
             }
             EditStep::Reload(who) => {
-                let document = &mut self.replicas[*who].document;
+                let Replica { document, author, .. } = &mut self.replicas[*who];
+                // The core does this after each merge.
+                document.clear_deleted(&document.version(), author).unwrap();
                 let loaded = self.engine.load(&document.save()).unwrap();
                 prop_assert_eq!(loaded.version(), document.version());
                 prop_assert_eq!(loaded.view(Chooser::Lww).unwrap(), document.view(Chooser::Lww).unwrap());

@@ -1,5 +1,6 @@
 //! Finds what a writer has done to each line of a text.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -21,8 +22,6 @@ pub(super) enum Fate {
     Removed,
     /// It may be edited. The first line of a paragraph that was wrapped anew has all lines, and the others have none.
     Kept(Range<usize>),
-    /// Its place has a line without any of its words. That may be a correction or another thing, so it takes no edits.
-    Replaced(usize),
     Moved(usize),
 }
 
@@ -31,7 +30,7 @@ impl Fate {
         match self {
             Self::Removed => 0..0,
             Self::Kept(lines) => lines.clone(),
-            Self::Replaced(line) | Self::Moved(line) => *line..line + 1,
+            Self::Moved(line) => *line..line + 1,
         }
     }
 }
@@ -50,6 +49,9 @@ pub(super) struct Side<'t> {
     pub(super) added: Vec<Vec<Added>>,
     /// The lines of the base that belong to the one before them.
     pub(super) joined: Vec<usize>,
+    /// The lines of the base whose partners may be corrections, or other things. They take no edits of the other side.
+    pub(super) doubtful: BTreeSet<usize>,
+    pub(super) has_repeats: bool,
     /// Whether the text is a title or the like, to which a merge should add no line.
     is_one_line: bool,
 }
@@ -63,8 +65,8 @@ struct Changed<'t> {
 }
 
 impl<'t> Changed<'t> {
-    fn new(lines: &[&'t str], number: usize, part: usize) -> Self {
-        let words: BTreeSet<_> = words(lines[number]).into_iter().map(|word| word.text).collect();
+    fn new(line: &'t str, number: usize, part: usize) -> Self {
+        let words: BTreeSet<_> = words(line).into_iter().map(|word| word.text).collect();
         Self { number, part, weight: words.iter().map(|word| weight(word)).sum(), words }
     }
 
@@ -72,22 +74,78 @@ impl<'t> Changed<'t> {
         self.words.intersection(&other.words).map(|word| weight(word)).sum()
     }
 
-    /// `None` for different lines.
-    fn likeness(&self, other: &Self) -> Option<usize> {
-        let shared = self.shared(other);
-        let percent = 200 * shared / (self.weight + other.weight);
-        let is_edited = percent >= EDITED_PERCENT || shared == self.weight.min(other.weight);
-        (percent >= MOVED_PERCENT || (is_edited && self.part == other.part)).then_some(percent)
+    fn has_replaced_words(&self, other: &Self) -> bool {
+        self.shared(other) < self.weight.min(other.weight)
     }
+
+    /// `None` for different lines.
+    fn likeness(&self, other: &Self, may_move: bool) -> Option<usize> {
+        let percent =
+            (200 * self.shared(other)).checked_div(self.weight + other.weight).filter(|shared| *shared > 0)?;
+        let is_edited = self.part == other.part && (percent >= EDITED_PERCENT || !self.has_replaced_words(other));
+        (is_edited || (may_move && percent >= MOVED_PERCENT)).then_some(percent)
+    }
+}
+
+/// Lines with equal keys are the same line.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LineKey<'t> {
+    line: Cow<'t, str>,
+    /// For a line that occurs several times, a number for the last line before it that does not.
+    section: Option<usize>,
+}
+
+/// A line without the tick of a checklist.
+fn unticked(line: &str) -> Cow<'_, str> {
+    let tick = ["[x]", "[X]"].into_iter().find(|tick| line.contains(tick));
+    tick.map_or(line.into(), |tick| line.replacen(tick, "[ ]", 1).into())
+}
+
+fn keys<'t>(texts: [&[&'t str]; 2]) -> [Vec<LineKey<'t>>; 2] {
+    let mut known = BTreeMap::new();
+    for (side, line) in (0..2).flat_map(|side| texts[side].iter().map(move |line| (side, line))) {
+        let number = known.len() + 1;
+        known.entry(unticked(line)).or_insert((number, [0, 0])).1[side] += 1;
+    }
+    texts.map(|lines| {
+        let mut section = 0;
+        let key = |line: Cow<'t, str>| {
+            let (number, counts) = known[&line];
+            let is_repeated = counts.iter().any(|count| *count > 1);
+            section = if is_repeated { section } else { number };
+            LineKey { line, section: is_repeated.then_some(section) }
+        };
+        lines.iter().copied().map(unticked).map(key).collect()
+    })
+}
+
+/// The lines that two new texts share, such as the headings of a form.
+pub(super) fn common<'t>(one: &'t str, other: &'t str) -> Vec<Cow<'t, str>> {
+    let [one, other] = [one, other].map(|text| text.split_terminator('\n').map(unticked).collect::<Vec<_>>());
+    let parts = anchored_edits(&one, &other, 1, DIFFERENCE_STEPS_MAX);
+    let shared: Vec<_> = kept(&parts, one.len()).map(|(line, _)| one[line].clone()).collect();
+    // Otherwise two different texts would alternate by paragraph.
+    if shared.iter().any(|line| weight(line) > 0) { shared } else { Vec::new() }
+}
+
+fn is_list_item(line: &str) -> bool {
+    ["- ", "* ", "+ ", "[ ]", "[x]"].iter().any(|marker| line.trim_start().starts_with(marker))
 }
 
 impl<'t> Side<'t> {
     pub(super) fn new(base: &[&str], text: &'t str) -> Self {
         let lines: Vec<_> = text.split_terminator('\n').collect();
-        let mut parts = anchored_edits(base, &lines, 1, DIFFERENCE_STEPS_MAX);
-        let (fates, added) = (vec![Fate::Removed; base.len()], vec![Vec::new(); base.len() + 1]);
-        let mut side =
-            Self { lines, fates, added, joined: Vec::new(), is_one_line: base.len() == 1 && !text.contains('\n') };
+        let keys = keys([base, &lines]);
+        let mut parts = anchored_edits(&keys[0], &keys[1], 1, DIFFERENCE_STEPS_MAX);
+        let mut side = Self {
+            lines,
+            fates: vec![Fate::Removed; base.len()],
+            added: vec![Vec::new(); base.len() + 1],
+            joined: Vec::new(),
+            doubtful: BTreeSet::new(),
+            has_repeats: keys.iter().flatten().any(|key| key.section.is_some() && weight(&key.line) > 0),
+            is_one_line: base.len() == 1 && !text.contains('\n'),
+        };
         kept(&parts, base.len()).for_each(|(old, new)| side.fates[old] = Fate::Kept(new..new + 1));
         let mut budget = StepBudget::default();
         let is_wrapped =
@@ -97,7 +155,7 @@ impl<'t> Side<'t> {
             side.fates[old.start] = Fate::Kept(new);
             side.joined.extend(old.skip(1));
         }
-        let partners = partners(base, &side.lines, &parts);
+        let partners = partners(&keys, &parts);
         partners.iter().for_each(|(new, old)| side.fates[*old] = Fate::Moved(*new));
         for part in parts {
             let near = partners.range(part.new.clone()).filter(|(_, old)| part.old.contains(old));
@@ -105,7 +163,18 @@ impl<'t> Side<'t> {
             edited.iter().for_each(|(old, new)| side.fates[*old] = Fate::Kept(*new..new + 1));
             gaps(&part, &edited).for_each(|gap| side.add_gap(base, gap, &partners));
         }
+        for (new, old) in partners.into_iter().filter(|(new, old)| side.fates[*old] == Fate::Moved(*new)) {
+            let [before, after] = [&keys[0][old], &keys[1][new]].map(|key| Changed::new(&key.line, 0, 0));
+            side.doubtful.extend(before.has_replaced_words(&after).then_some(old));
+        }
         side
+    }
+
+    /// The lines that have moved as parts of sections. What the other side has added after them moves along.
+    pub(super) fn moved_sections(&self, base: &[&str]) -> BTreeSet<usize> {
+        let together = |one: &usize, next: &usize| matches!((&self.fates[*one], &self.fates[*next]), (Fate::Moved(one), Fate::Moved(next)) if one + 1 == *next);
+        let all: Vec<_> = (0..base.len()).collect();
+        all.chunk_by(together).filter(|run| run.len() > 1 && !is_list_item(base[run[0]])).flatten().copied().collect()
     }
 
     /// Lines without a partner may replace one another if there are equally many.
@@ -115,13 +184,14 @@ impl<'t> Side<'t> {
         let (old, new): (Vec<_>, Vec<_>) = (old.collect(), new.collect());
         let mut pairs: Vec<_> = if old.len() == new.len() { old.into_iter().zip(new).collect() } else { Vec::new() };
         pairs.retain(|&(old, new)| {
-            // One letter can be the tick of a checklist.
-            if Changed::new(base, old, 0).shared(&Changed::new(&self.lines, new, 0)) > 1 {
+            let is_edited =
+                Changed::new(&unticked(base[old]), old, 0).shared(&Changed::new(self.lines[new], new, 0)) > 1;
+            let is_kept = is_edited || self.is_one_line || is_correction(base[old], self.lines[new]);
+            if is_kept {
                 self.fates[old] = Fate::Kept(new..new + 1);
-            } else if self.is_one_line || is_correction(base[old], self.lines[new]) {
-                self.fates[old] = Fate::Replaced(new);
+                self.doubtful.extend((!is_edited).then_some(old));
             }
-            self.fates[old] != Fate::Removed
+            is_kept
         });
         for Edit { old, new } in gaps(&gap, &pairs) {
             self.added[old.end].extend(new.map(|line| Added { line, moved: partners.get(&line).copied() }));
@@ -149,40 +219,54 @@ impl<'t> Side<'t> {
     }
 }
 
-/// Whether a line is one number or word, and has got another number or spelling. Otherwise it is a new line.
+/// Whether a line has got other spaces, or is one word that was replaced. In a list, another word is another item, unless it
+/// is spelled alike.
 fn is_correction(old: &str, new: &str) -> bool {
     let sole = |line| {
         let mut all =
             words(line).into_iter().filter(|word| weight(word.text) > 1 || word.text.contains(char::is_numeric));
         all.next().filter(|_| all.next().is_none()).map(|word| word.text.to_lowercase().chars().collect::<Vec<_>>())
     };
-    sole(old).zip(sole(new)).is_some_and(|(old, new)| {
-        let are_numbers = [&old, &new].iter().all(|word| !word.iter().any(|character| character.is_alphabetic()));
-        are_numbers || 2 * kept(&edits(&old, &new, CORRECTION_STEPS_MAX), old.len()).count() > old.len()
-    })
+    let is_bare = !is_list_item(old);
+    let [one, other] = [old, new].map(|line| line.split_whitespace().collect::<String>());
+    one == other
+        || sole(old).zip(sole(new)).is_some_and(|(old, new)| {
+            let are_numbers = [&old, &new].iter().all(|word| !word.iter().any(|character| character.is_alphabetic()));
+            is_bare || are_numbers || 2 * kept(&edits(&old, &new, CORRECTION_STEPS_MAX), old.len()).count() > old.len()
+        })
 }
 
 /// For changed lines of the side, the lines of the base that they are versions of.
-fn partners(base: &[&str], lines: &[&str], parts: &[Edit]) -> BTreeMap<usize, usize> {
+fn partners(keys: &[Vec<LineKey<'_>>; 2], parts: &[Edit]) -> BTreeMap<usize, usize> {
     let (mut old, mut new) = (Vec::new(), Vec::new());
     for (part, edit) in parts.iter().enumerate() {
-        old.extend(edit.old.clone().map(|line| Changed::new(base, line, part)).filter(|line| line.weight > 0));
-        new.extend(edit.new.clone().map(|line| Changed::new(lines, line, part)).filter(|line| line.weight > 0));
+        old.extend(edit.old.clone().map(|line| Changed::new(&keys[0][line].line, line, part)));
+        new.extend(edit.new.clone().map(|line| Changed::new(&keys[1][line].line, line, part)));
     }
-    let mut equal = BTreeMap::<_, VecDeque<_>>::new();
-    old.iter().for_each(|line| equal.entry(base[line.number]).or_default().push_back(line.number));
-    let partner = |line: &Changed<'_>| Some((line.number, equal.get_mut(lines[line.number])?.pop_front()?));
-    let mut partners: BTreeMap<_, _> = new.iter().filter_map(partner).collect();
-    let mut taken: BTreeSet<_> = partners.values().copied().collect();
-    old.retain(|line| !taken.contains(&line.number));
-    new.retain(|line| !partners.contains_key(&line.number));
+    let (mut partners, mut taken) = (BTreeMap::new(), BTreeSet::new());
+    for by_section in [true, false] {
+        let key = |side: usize, line: &Changed<'_>| {
+            let LineKey { line: text, section } = &keys[side][line.number];
+            (text, if by_section { Ok(section) } else { Err(line.part) })
+        };
+        let mut equal = BTreeMap::<_, VecDeque<_>>::new();
+        old.iter().for_each(|line| equal.entry(key(0, line)).or_default().push_back(line.number));
+        partners.extend(new.iter().filter_map(|line| Some((line.number, equal.get_mut(&key(1, line))?.pop_front()?))));
+        taken.extend(partners.values().copied());
+        old.retain(|line| !taken.contains(&line.number));
+        new.retain(|line| !partners.contains_key(&line.number));
+    }
     // Among very many lines, only those at about the same place are compared.
     let reach = PAIRING_STEPS_MAX / (1 + old.iter().chain(&new).map(|line| line.words.len()).sum::<usize>());
     let mut pairs = Vec::new();
     for (at, line) in new.iter().enumerate() {
         for (other_at, other) in old.iter().enumerate().take(at + reach + 1).skip(at.saturating_sub(reach)) {
             let rank = |percent| (Reverse(percent), other.part != line.part, at.abs_diff(other_at));
-            pairs.extend(other.likeness(line).map(|percent| (rank(percent), line.number, other.number)));
+            pairs.extend(
+                other
+                    .likeness(line, keys[0][other.number].section.or(keys[1][line.number].section).is_none())
+                    .map(|percent| (rank(percent), line.number, other.number)),
+            );
         }
     }
     pairs.sort_unstable();

@@ -22,6 +22,10 @@ pub(super) struct Merged {
     pub(super) collisions: Vec<Collision>,
     /// Whether an edit has won over a removal.
     pub(super) revives: bool,
+    /// Whether one side has moved or removed a line that the other one has edited.
+    pub(super) displaces: bool,
+    /// Whether lines have moved or repeat, so that their order matters beyond that of new lines.
+    pub(super) is_intricate: bool,
 }
 
 /// Lines in which both sides have changed the same words.
@@ -42,7 +46,8 @@ pub(super) fn merge(base: &str, earlier: &str, later: &str) -> Merged {
     if earlier == base || later == base || earlier == later {
         return Merged { text: changed([base, earlier, later]).to_owned(), ..Merged::default() };
     }
-    let lines: Vec<_> = base.split_terminator('\n').collect();
+    let common = if base.is_empty() { lines::common(earlier, later) } else { Vec::new() };
+    let lines: Vec<_> = base.split_terminator('\n').chain(common.iter().map(|line| &**line)).collect();
     let mut sides = [earlier, later].map(|side| Side::new(&lines, side));
     // The lines that continue a paragraph which one side has wrapped anew.
     let joined: BTreeSet<_> = sides.iter().flat_map(|side| side.joined.iter().copied()).collect();
@@ -52,19 +57,9 @@ pub(super) fn merge(base: &str, earlier: &str, later: &str) -> Merged {
     for pair in starts.windows(2) {
         blocks[pair[0]] = merged.block(&lines, &sides, pair[0]..pair[1]);
     }
-    let mover = |line: usize| sides.iter().rposition(|side| matches!(side.fates.get(line), Some(Fate::Moved(_))));
-    let mut result = Vec::new();
-    for start in starts {
-        let added = |number: usize| -> Vec<&str> {
-            let text = |added: &Added| match added.moved {
-                Some(line) => blocks[line].as_deref().filter(|_| mover(line) == Some(number)),
-                None => Some(sides[number].lines[added.line]),
-            };
-            sides[number].added[start].iter().filter_map(text).collect()
-        };
-        result.extend(both(&added(0), &added(1), base.is_empty()));
-        result.extend(blocks[start].as_deref().filter(|_| mover(start).is_none()));
-    }
+    let mut result = arranged(&lines, &sides, &blocks, &starts);
+    merged.is_intricate =
+        sides.iter().any(|side| side.has_repeats || side.fates.iter().any(|fate| matches!(fate, Fate::Moved(_))));
     let ends_line = |text: &str| if text.is_empty() { base } else { text }.ends_with('\n');
     if result.last().is_some_and(|last| last.is_empty() || changed([base, earlier, later].map(ends_line))) {
         result.push("");
@@ -78,15 +73,46 @@ pub(super) fn merge(base: &str, earlier: &str, later: &str) -> Merged {
     merged
 }
 
-/// Two insertions at one place. If one contains the other, that counts once. So do the first and last lines that two
-/// new texts share, such as a heading.
-fn both<T: PartialEq + Clone>(earlier: &[T], later: &[T], are_new_texts: bool) -> Vec<T> {
-    match edits(earlier, later, 0).pop() {
-        None => later.to_vec(),
-        Some(Edit { old, new }) if are_new_texts || old.is_empty() || new.is_empty() => {
-            [&earlier[..old.end], &later[new.start..]].concat()
+/// The merged blocks and the new lines, in their order. Of two moves, the later one counts.
+fn arranged<'t>(base: &[&str], sides: &[Side<'t>; 2], blocks: &'t [Option<String>], starts: &[usize]) -> Vec<&'t str> {
+    let mover = |line: usize| sides.iter().rposition(|side| matches!(side.fates.get(line), Some(Fate::Moved(_))));
+    let sections = sides.each_ref().map(|side| side.moved_sections(base));
+    let is_carried = |number: usize, place: usize| {
+        let is_taken =
+            |line: usize| sections[1 - number].contains(&line) && matches!(sides[number].fates[line], Fate::Kept(_));
+        place.checked_sub(1).is_some_and(is_taken)
+            && sides[number].added[place].iter().all(|added| added.moved.is_none())
+    };
+    let added = |number: usize, place: usize| {
+        let (mut lines, other) = (Vec::new(), &sides[1 - number]);
+        for &Added { line, moved } in if is_carried(number, place) { &[][..] } else { &sides[number].added[place] } {
+            match moved {
+                None => lines.push(sides[number].lines[line]),
+                Some(old) if mover(old) == Some(number) => {
+                    let carried = if is_carried(1 - number, old + 1) { &other.added[old + 1][..] } else { &[] };
+                    lines.extend(
+                        blocks[old].as_deref().into_iter().chain(carried.iter().map(|added| other.lines[added.line])),
+                    );
+                }
+                Some(_) => {}
+            }
         }
-        Some(_) => [earlier, later].concat(),
+        lines
+    };
+    let at = |start: &usize| {
+        both(&added(0, *start), &added(1, *start))
+            .into_iter()
+            .chain(blocks[*start].as_deref().filter(|_| mover(*start).is_none()))
+    };
+    starts.iter().flat_map(at).collect()
+}
+
+/// Two insertions at one place. If one contains the other, that counts once.
+fn both<T: PartialEq + Clone>(earlier: &[T], later: &[T]) -> Vec<T> {
+    match edits(earlier, later, 0).pop() {
+        Some(Edit { new, .. }) if new.is_empty() => earlier.to_vec(),
+        Some(Edit { old, .. }) if !old.is_empty() => [earlier, later].concat(),
+        _ => later.to_vec(),
     }
 }
 
@@ -94,9 +120,12 @@ impl Merged {
     /// Merges a line, or a paragraph that was wrapped anew. `None` if it is removed.
     fn block(&mut self, lines: &[&str], sides: &[Side<'_>; 2], block: Range<usize>) -> Option<String> {
         let base = lines[block.clone()].join("\n");
-        let is_replaced =
-            block.len() == 1 && sides.iter().any(|side| matches!(side.fates[block.start], Fate::Replaced(_)));
-        match sides.each_ref().map(|side| side.block(block.clone())) {
+        let is_doubtful = block.len() == 1 && sides.iter().any(|side| side.doubtful.contains(&block.start));
+        let texts = sides.each_ref().map(|side| side.block(block.clone()));
+        let is_edited = |side: usize| texts[side].as_ref().is_some_and(|text| *text != base);
+        self.displaces |=
+            (0..2).any(|side| is_edited(side) && !matches!(sides[1 - side].fates[block.start], Fate::Kept(_)));
+        match texts {
             [None, None] => None,
             [Some(kept), None] | [None, Some(kept)] => {
                 let revives = !only_removes(&base, &kept);
@@ -108,7 +137,7 @@ impl Merged {
             }
             [Some(earlier), Some(later)] => {
                 let by_words =
-                    if is_replaced { None } else { words::merge([&base, &earlier, &later], &mut self.revives) };
+                    if is_doubtful { None } else { words::merge([&base, &earlier, &later], &mut self.revives) };
                 let [lost, shown] = by_words.unwrap_or([earlier, later]);
                 self.collisions.extend((lost != shown).then(|| Collision { base, shown: shown.clone(), lost }));
                 Some(shown)
@@ -129,7 +158,7 @@ pub(super) fn without_other_lines([before, after]: &[String; 2], present: &str) 
 }
 
 /// Merges as Automerge would: all insertions stay, and all removals count.
-pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> Merged {
+pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> String {
     let [base, sides @ ..] = [base, earlier, later].map(|text| text.chars().collect::<Vec<_>>());
     let mut all = Vec::new();
     for side in &sides {
@@ -142,7 +171,7 @@ pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> Merged
         done = done.max(old.end);
     }
     text.extend(&base[done..]);
-    Merged { text, ..Merged::default() }
+    text
 }
 
 /// Whether two texts have the same lines with the same words, in any order.

@@ -31,6 +31,35 @@ fn a_tick_stays_with_its_line() {
 }
 
 #[test]
+fn a_repeated_line_belongs_to_its_section() {
+    let days = |days: &str| {
+        days.split(' ')
+            .map(|day| format!("{}\n- [{}] run\n", &day[..3], &day[3..].replace('_', " ")))
+            .collect::<String>()
+    };
+    let check = |texts: [&str; 4]| check(&days(texts[0]), &days(texts[1]), &days(texts[2]), &days(texts[3]));
+    check(["Mon_ Tue_", "Tue_ Wed_", "Mon_ Tuex", "Tuex Wed_"]);
+    check(["Mon_ Tue_", "Tue_ Mon_", "Monx Tue_", "Tue_ Monx"]);
+    check(["Mon_", "Monx Tue_", "Monx", "Monx Tue_"]);
+}
+
+#[test]
+fn a_new_line_moves_with_its_section() {
+    check(
+        "# A\na1\n# B\nb1\nb2\n",
+        "# B\nb1\nb2\n# A\na1\n",
+        "# A\na0\na1\na2\n# B\nb1\nb2\n",
+        "# B\nb1\nb2\n# A\na0\na1\na2\n",
+    );
+}
+
+#[test]
+fn a_similar_line_elsewhere_takes_no_edits() {
+    let (may, june) = ("- [x] pay the rent for May", "- [ ] tea\n- [ ] pay the rent for June");
+    collides("- [ ] pay the rent for May\n- [ ] tea", &format!("{may}\n- [ ] tea"), june, june, may);
+}
+
+#[test]
 fn different_words_of_a_line_merge() {
     check("Paint the attic", "Please paint the attic", "Paint the cellar", "Please paint the cellar");
     check("Hello world", "Goodbye world", "Hello moon", "Goodbye moon");
@@ -44,6 +73,10 @@ fn no_word_or_number_is_spliced() {
     collides("pay 100 now", "pay 200 now", "please pay 150 now", "please pay 150 now", "please pay 200 now");
     collides("at 10:30", "at 11:30", "at 10:45", "at 10:45", "at 11:30");
     collides("Sum\n10\n", "Sum\n25\n", "Sum\n47\n", "Sum\n47\n", "25");
+    collides("Total: \n", "Total: 12\n", "Total: 15\n", "Total: 15\n", "Total: 12");
+    collides("# Draft\n", "# Plan\n", "# Budget\n", "# Budget\n", "# Plan");
+    collides("三十五元", "四十五元", "三十八元", "三十八元", "四十五元");
+    collides("the red door", "the blue door", "the green gate", "the green gate", "the blue gate");
     collides("cat", "cart", "cats", "cats", "cart");
     assert_eq!(merge("", "tea", "jam").text, "tea\njam");
     assert_eq!(merge("buy", "buy tea", "buy jam").text, "buy tea jam");
@@ -54,6 +87,7 @@ fn the_same_edit_counts_once() {
     check("teh tide is low", "the tide is high", "the tide is low", "the tide is high");
     check("one\ntwo\nsix", "six\none\ntwo", "six\none\ntwo\nten", "six\none\ntwo\nten");
     check("one\n", "one\ntwo\n", "one\ntwo\nsix\n", "one\ntwo\nsix\n");
+    check("", "# Work\n- [x] run\n# Home\n", "# Work\n- [ ] run\n# Home\ntea\n", "# Work\n- [x] run\n# Home\ntea\n");
     assert_eq!(merge("", "# List\ntea\n", "# List\njam\n").text, "# List\ntea\njam\n");
 }
 

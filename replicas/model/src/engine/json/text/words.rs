@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{both, changed};
-use crate::engine::json::difference::{anchored_edits, kept};
+use crate::engine::json::difference::{Edit, anchored_edits, kept};
 use crate::engine::json::limits::{ANCHOR_WORDS, DIFFERENCE_STEPS_MAX};
 
 /// At the end of a word, each of these is a word of its own.
@@ -67,6 +67,20 @@ struct Replacement<'w, 't> {
     new: &'w [Word<'t>],
 }
 
+impl Replacement<'_, '_> {
+    /// Without spaces, only some distance shows that two edits are in different words.
+    fn may_share_a_word(&self, next: &Self) -> bool {
+        let ends = [self.new.last(), next.new.first()];
+        next.old.start <= self.old.end + 1
+            && ends.iter().all(|word| word.is_some_and(|word| word.text.starts_with(is_unspaced)))
+    }
+}
+
+/// Two numbers at one place are two answers to one question.
+fn is_number(words: &[Word<'_>]) -> bool {
+    words.first().is_some_and(|word| weight(word.text) > 0 && !word.text.contains(char::is_alphabetic))
+}
+
 /// Merges the base, the earlier and the later version. Returns the result if the earlier side wins its collisions, and if
 /// the later one does. `None` if words would grow together.
 pub(super) fn merge(texts: [&str; 3], revives: &mut bool) -> Option<[String; 2]> {
@@ -78,13 +92,25 @@ pub(super) fn merge(texts: [&str; 3], revives: &mut bool) -> Option<[String; 2]>
         for (old, new) in kept(&edits, old.len()).filter(|(old, new)| own[*new].space != original[*old].space) {
             base[old].space = own[new].space.or(base[old].space);
         }
-        all.extend(edits.into_iter().map(|edit| Replacement { side, old: edit.old, new: &own[edit.new] }));
+        for Edit { old, new } in edits {
+            match old.len() == new.len() {
+                true => all.extend(old.zip(new).map(|(old, new)| Replacement {
+                    side,
+                    old: old..old + 1,
+                    new: &own[new..=new],
+                })),
+                false => all.push(Replacement { side, old, new: &own[new] }),
+            }
+        }
     }
     all.sort_by_key(|edit| (edit.old.start, edit.old.end));
     let (mut results, mut done, mut rest) = ([Vec::new(), Vec::new()], 0, &all[..]);
     while let [first, ..] = rest {
         let (mut old, mut count) = (first.old.clone(), 1);
-        while let Some(next) = rest.get(count).filter(|next| next.old.start < old.end || next.old == old) {
+        while let Some(next) = rest
+            .get(count)
+            .filter(|next| next.old.start < old.end || next.old == old || rest[count - 1].may_share_a_word(next))
+        {
             (old.end, count) = (old.end.max(next.old.end), count + 1);
         }
         for (result, mut words) in results.iter_mut().zip(overlapping(&base, old.clone(), &rest[..count], revives)) {
@@ -123,10 +149,10 @@ fn overlapping<'t>(
     });
     let merged = match [0, 1].map(|side| own(side).any(|edit| !edit.new.is_empty())) {
         [false, false] => Vec::new(),
-        [true, true] if old.is_empty() => both(&earlier, &later, false),
+        [true, true] if old.is_empty() && !(is_number(&earlier) && is_number(&later)) => both(&earlier, &later),
         [true, true] if earlier != later => return [earlier, later],
         [is_earlier, is_later] => {
-            *revives |= is_earlier != is_later && edits.len() > 1;
+            *revives |= is_earlier != is_later && edits.iter().any(|edit| edit.side != edits[0].side);
             if is_later { later } else { earlier }
         }
     };

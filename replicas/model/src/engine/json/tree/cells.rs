@@ -49,6 +49,7 @@ impl<'a> Merger<'a> {
         let losers = losers.filter(|(site, _)| self.counts_in(*site, within) && !writes.end_loser(*site));
         let mut losers: Vec<_> = losers.map(|(_, loser)| loser).collect();
         losers.sort_by_cached_key(|loser| (loser.candidate.time, loser.id()));
+        losers.dedup();
         let losers = losers.into_iter().map(|loser| loser.candidate.clone()).collect();
         let is_hiding = own.is_irregular && self.replays() && writes.are_hiding();
         Ok(Some(Cell { register, within: within.clone(), entries, winner, absorbed, is_hiding, losers }))
@@ -89,7 +90,7 @@ impl<'a> Writes<'_, 'a> {
     }
 
     /// The latest changes that have replaced or removed a value. Whoever replaces a first value replaces its twins too.
-    /// Otherwise the same migration at a second edge would bring a default back.
+    /// Otherwise the same migration at a second edge would bring a default back. But an addition wins over a removal.
     pub(super) fn removers(&self, write: &'a RegisterWrite) -> Vec<usize> {
         let graph = self.merger.graph;
         let sees =
@@ -100,7 +101,9 @@ impl<'a> Writes<'_, 'a> {
         };
         let removes = |later: &&&RegisterWrite| {
             sees(later, write)
-                || (later.initial.is_none() && self.twins(write).any(|twin| sees(later, twin) && !keeps(later, twin)))
+                || (later.initial.is_none()
+                    && later.value.is_some()
+                    && self.twins(write).any(|twin| sees(later, twin) && !keeps(later, twin)))
         };
         // An increment replaces the other values of a conflict.
         let increments = self.increments.iter().filter(|(site, _)| {
@@ -115,7 +118,7 @@ impl<'a> Writes<'_, 'a> {
             Found::Scalar(scalar) if self.removers(write).is_empty() => scalar.as_ref(),
             _ => return None,
         };
-        if self.twins(write).any(|twin| twin.operation > write.operation) {
+        if self.twins(write).any(|twin| twin.operation > write.operation && !self.is_replaced(twin.site())) {
             return None;
         }
         let twins: Vec<_> =

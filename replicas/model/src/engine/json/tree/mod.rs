@@ -35,6 +35,7 @@ use super::graph::{Graph, Members, overlap};
 use super::limits::TREE_STEPS_MAX;
 use super::original::{Original, Parts};
 use super::replay::plan::{ChangeSet, Pasts};
+use super::table::from_scalar;
 use super::walk::{Order, Reader};
 use super::within;
 use crate::document;
@@ -126,7 +127,7 @@ pub(crate) struct Entry {
     pub(crate) change: usize,
     /// The change that gives the value its writer and its time.
     pub(crate) author: usize,
-    /// An edit that has revived the value.
+    /// The first edit that has revived the value.
     pub(crate) revival: Option<usize>,
     pub(crate) content: Content,
 }
@@ -259,6 +260,19 @@ impl<'a> Merger<'a> {
     /// A value with the writer and the time of a change.
     pub(crate) fn candidate(&self, change: usize, value: Value) -> Candidate {
         self.reader.candidate(&self.graph.changes[change].hash, value)
+    }
+
+    /// The value of a field or item in the past that all its candidates share. `None` if that was a conflict too.
+    pub(crate) fn ancestor(&self, cell: &Cell) -> Option<Value> {
+        let (graph, writes) = (self.graph, || cell.entries.iter().map(|entry| entry.revival.unwrap_or(entry.change)));
+        let is_common = |change: &usize| writes().all(|write| write != *change && graph.saw(write, *change));
+        let heads = graph.hashes(&graph.latest((0..writes().min()?).filter(is_common)));
+        let past = self.at(&heads).of_lives(&self.lives.shown);
+        match &past.cell(cell.register, &cell.within, &mut Vec::new()).ok()??.entries[..] {
+            [Entry { content: Content::Scalar(scalar), .. }] => Some(from_scalar(scalar)),
+            [Entry { content: Content::Object(_, object), .. }] => past.value(object).ok(),
+            _ => None,
+        }
     }
 
     /// The latest edit in the shown lives.

@@ -1,5 +1,6 @@
 //! Which of the maps, lists and Texts that were written to one field or item are alive, and which of them are one object.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::ObjType;
@@ -150,7 +151,7 @@ impl<'a> Writes<'_, 'a> {
         let last = group.iter().max_by_key(|creation| (merger.time(author(creation)).0, &creation.write.operation));
         let last = last.expect("a group has a creation");
         let is_concurrent = |edit: usize| last.removers.iter().all(|by| !graph.saw(edit, *by));
-        let revival = last.edits.iter().copied().max_by_key(|edit| (is_concurrent(*edit), graph.rank(*edit)));
+        let revival = last.edits.iter().copied().max_by_key(|edit| (is_concurrent(*edit), Reverse(graph.rank(*edit))));
         let creations = members(group);
         let object = merger.object(&creations, path)?;
         Ok(Entry {

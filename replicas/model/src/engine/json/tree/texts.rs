@@ -1,6 +1,6 @@
 //! The content of a Text. Automerge merges splices by character. If two writers have saved the whole text, their edits are
 //! [replayed](crate::engine::json::replay) with a [three-way merge](crate::engine::json::text) instead. The same is needed if
-//! they have written into different copies.
+//! they have written into different copies, or if a saved text moves or removes a line that a splice edits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,35 +165,57 @@ impl Edits<'_, '_> {
         let is_in_one_text =
             self.tips.iter().all(|tip| self.site(*tip).container == latest.container && !self.blind.contains(tip))
                 && one_saw_all(container.repairs.iter().copied().filter(|repair| self.is_seen(*repair)).collect());
-        if by_character && is_in_one_text {
+        let is_common = |edit: &Site| self.tips.iter().all(|tip| graph.saw(*tip, edit.change));
+        if is_in_one_text && self.all.iter().filter(is_saved).all(is_common) {
             let edits = graph.registers[container.register].details().text_edits.iter();
             let edits = edits.filter(|edit| edit.container == latest.container).map(|edit| &edit.change);
             merged.is_stored = edits.chain(&container.repairs).all(|change| self.is_seen(*change));
             merged.text = self.read(latest.container, (!merged.is_stored).then_some(&self.tips))?;
             return Ok(merged);
         }
-        self.replay(&mut merged, by_character && self.blind.is_empty())?;
-        // Automerge keeps the order of concurrent insertions when more of them arrive.
-        if is_in_one_text && merged.losers.is_empty() {
+        let needs_lines = self.replay(&mut merged, by_character && self.blind.is_empty())?;
+        // Automerge knows where each splice was, and keeps the order of concurrent insertions when more of them arrive.
+        if is_in_one_text && !needs_lines && merged.losers.is_empty() {
             let stored = self.read(latest.container, Some(&self.tips))?;
-            if text::differ_in_order_only(&stored, &merged.text) {
+            if by_character || text::differ_in_order_only(&stored, &merged.text) {
                 merged.text = stored;
             }
         }
         Ok(merged)
     }
 
-    fn replay(&self, merged: &mut MergedText, by_character: bool) -> Result<(), Error> {
+    /// The base of a step. That of a new text is its first content, if a merged text began the same.
+    fn base(&self, base: Base, merged: &[usize]) -> Result<String, Error> {
+        let graph = self.merger.graph;
+        let found = self.value(base)?;
+        let Base::Before(change) = base else { return Ok(found) };
+        let creates = |edit: &&Site| graph.containers[edit.container].made.change == edit.change;
+        if found.is_empty() && creates(&&self.site(change)) {
+            let own = self.value(Base::After(change))?;
+            for other in
+                self.all.iter().filter(creates).filter(|other| merged.iter().any(|last| graph.saw(*last, other.change)))
+            {
+                if self.value(Base::After(other.change))? == own {
+                    return Ok(own);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns whether the result depends on the identity of lines.
+    fn replay(&self, merged: &mut MergedText, by_character: bool) -> Result<bool, Error> {
         let merger = self.merger;
         let link = |&Site { change, .. }: &Site| {
             let role = if self.blind.contains(&change) { Role::Blind } else { Role::Edit };
             Link { change, role, shown: None, continues: false }
         };
         let plan = Lineage::new(&merger.pasts, self.all.iter().map(link)).plan(merger.scope());
-        let Some(mut latest) = plan.start.or(plan.steps.first().map(|step| step.last)) else { return Ok(()) };
+        let Some(mut latest) = plan.start.or(plan.steps.first().map(|step| step.last)) else { return Ok(false) };
+        let (mut included, mut needs_lines) = (Vec::from_iter(plan.start), false);
         merged.text = plan.start.map(|start| self.value(Base::After(start))).transpose()?.unwrap_or_default();
         for step in plan.steps {
-            let mut edit = [self.value(step.base)?, self.value(Base::After(step.last))?];
+            let mut edit = [self.base(step.base, &included)?, self.value(Base::After(step.last))?];
             if self.foreign.contains(&step.last) {
                 edit = text::without_other_lines(&edit, &merged.text);
             }
@@ -201,8 +223,13 @@ impl Edits<'_, '_> {
             let mut sides = [(latest, std::mem::take(&mut merged.text)), (step.last, incoming)];
             sides.sort_by_key(|(change, _)| merger.time(*change));
             let [(loser, earlier), (winner, later)] = sides;
-            let merge = if by_character { text::merge_characters } else { text::merge };
-            let result = merge(&base, &earlier, &later);
+            let mut result = text::merge(&base, &earlier, &later);
+            if by_character && !result.displaces {
+                result =
+                    text::Merged { text: text::merge_characters(&base, &earlier, &later), ..text::Merged::default() };
+            }
+            needs_lines |= result.displaces || result.is_intricate;
+            included.push(step.last);
             merged.losers.extend(result.collisions.into_iter().map(|collision| Loser {
                 candidate: merger.candidate(loser, Value::String(collision.lost)),
                 lines: Some(ContestedLines {
@@ -212,7 +239,7 @@ impl Edits<'_, '_> {
             }));
             (merged.text, latest) = (result.text, winner);
         }
-        Ok(())
+        Ok(needs_lines)
     }
 
     /// A writer repairs a text before it edits it. So Automerge has what the writer saw, before and after the edit.

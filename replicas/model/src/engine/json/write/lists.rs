@@ -68,7 +68,9 @@ impl Writer<'_, '_, '_> {
         }
         for (at, wanted) in (before..).zip(items) {
             match (self.transfers.arrive(wanted, lists), self.scalar(wanted)) {
-                (Some((item, seen)), _) => self.place(list, at, &item, [seen, wanted])?,
+                // A plain value has nothing inside that could win over a removal, so its arrival is a write.
+                (Some((item, _)), Some(_)) => self.draft.copier().insert(list, at, &item, true)?,
+                (Some((item, seen)), None) => self.place(list, at, &item, [seen, wanted])?,
                 (None, Some(scalar)) => self.draft.transaction.insert(list, at, scalar)?,
                 (None, None) => self.create(list, Prop::Seq(at), wanted, true)?,
             }

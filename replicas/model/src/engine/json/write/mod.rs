@@ -133,7 +133,7 @@ impl<'d> Draft<'_, 'd> {
         let (transfers, path) = (Transfers::of(task, self), Vec::new());
         let mut writer = Writer { task, draft: self, transfers, path, in_lists: 0, items: 0, characters: 0 };
         match task.kind {
-            WriteMode::Patch => writer.patch_fields(&ROOT, task.seen, task.wanted, !writer.is_repetition())?,
+            WriteMode::Patch => writer.patch()?,
             WriteMode::Replace | WriteMode::Begin => writer.put_fields(&ROOT, task.seen, task.wanted)?,
             WriteMode::AtPaths => task.writes.iter().try_for_each(|write| writer.at_path(write))?,
             WriteMode::Splice => writer.splice()?,
@@ -303,14 +303,22 @@ impl Writer<'_, '_, '_> {
         if is_done { Ok(()) } else { self.replace(container, property, wanted) }
     }
 
-    /// Whether the patch changes nothing, and patches of this replica have written its plain values.
-    fn is_repetition(&self) -> bool {
-        let is_own =
-            |name: &String| match shown_value(self.draft.transaction, &ROOT, name.into(), &self.draft.guide.shown) {
-                Some((Found::Scalar(_), ObjId::Id(_, actor, _), _)) => actor == *self.draft.actor,
-                _ => true,
-            };
-        changes_nothing(self.task.wanted, self.task.seen) && self.task.wanted.keys().all(is_own)
+    /// Whether a patch of this replica has written a plain value.
+    fn is_own(&self, map: &ObjId, name: &Prop) -> bool {
+        matches!(self.draft.shown(map, name.clone()), Some(ObjId::Id(_, actor, _)) if actor == *self.draft.actor)
+    }
+
+    fn patch(&mut self) -> Result<(), AutomergeError> {
+        let Task { seen, wanted: patch, .. } = *self.task;
+        let is_unchanged = changes_nothing(patch, seen);
+        // An autosave of the whole document says nothing about any field.
+        if is_unchanged && seen.len() > 1 && seen.keys().all(|name| patch.contains_key(name)) {
+            return Ok(());
+        }
+        let mut plain =
+            patch.iter().filter(|(name, value)| !value.is_null() && self.held(&ROOT, &(*name).into()).is_none());
+        let is_repetition = is_unchanged && plain.all(|(name, _)| self.is_own(&ROOT, &name.into()));
+        self.patch_fields(&ROOT, seen, patch, !is_repetition)
     }
 
     /// Unless the patch `confirms` them, plain values that stay the same are written only to end a conflict.
@@ -340,7 +348,8 @@ impl Writer<'_, '_, '_> {
         let contested = self.draft.guide.contested.get(&self.path);
         let is_computed = contested.is_some_and(|content| seen.is_none_or(|seen| !same(seen, content)));
         let Value::Object(fields) = patch else {
-            let is_confirmed = (confirms || contested.is_some()) && self.scalar(patch).is_some();
+            let is_confirmed =
+                (confirms || (contested.is_some() && !self.is_own(map, name))) && self.scalar(patch).is_some();
             return match patch {
                 Value::Null => self.draft.transaction.delete(map, name.clone()),
                 _ if is_computed || is_confirmed => self.replace(map, name, patch),

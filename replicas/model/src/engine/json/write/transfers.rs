@@ -7,11 +7,15 @@ use automerge::ObjId;
 use serde_json::{Map, Value};
 
 use super::{Draft, Task, WriteMode};
-use crate::engine::json::items::{identity_key, likeness};
+use crate::engine::json::items::{identity_key, is_same_elsewhere};
 use crate::engine::json::original::Original;
 
-/// The number of lists around an item, and its [`identity_key`].
+/// The number of lists around an item, and its [`key`].
 type Key = (usize, String);
+
+fn key(item: &Value) -> Option<String> {
+    identity_key(item).or_else(|| item.as_str().filter(|name| !name.is_empty()).map(|_| item.to_string()))
+}
 
 #[derive(Default)]
 pub(super) struct Transfers<'v>(BTreeMap<Key, Transfer<'v>>);
@@ -53,13 +57,14 @@ impl<'v> Items<'v> {
             Value::Object(fields) => self.add_fields(fields, other.and_then(Value::as_object), path),
             Value::Array(items) if Some(value) != other => {
                 let lists = 1 + path.iter().filter(|step| matches!(step, Step::Item(..))).count();
+                // In a list that keeps its length, strings may be positional.
+                let has_names =
+                    lists == 1 && other.and_then(Value::as_array).is_none_or(|other| other.len() != items.len());
                 for (at, item) in items.iter().enumerate() {
                     path.push(Step::Item(at, item));
-                    if let Some(key) = identity_key(item) {
-                        self.0
-                            .entry((lists, key))
-                            .and_modify(|known| *known = None)
-                            .or_insert_with(|| Some((path.clone(), item)));
+                    if let Some(key) = key(item) {
+                        let found = || (item.is_object() || has_names).then(|| (path.clone(), item));
+                        self.0.entry((lists, key)).and_modify(|known| *known = None).or_insert_with(found);
                     }
                     self.add(item, None, path);
                     path.pop();
@@ -98,8 +103,7 @@ impl<'v> Transfers<'v> {
         old.add_fields(task.seen, Some(patched.flatten().as_ref().unwrap_or(task.wanted)), &mut Vec::new());
         let transfer = |(key, found): (Key, Option<(Vec<Step<'v>>, &'v Value)>)| {
             let ((from, seen), (to, wanted)) = (found?, named.0.get(&key)?.as_ref()?);
-            // Two lists can number different things alike.
-            if share_a_list(&from, to) || likeness(seen, wanted) <= 50 {
+            if share_a_list(&from, to) || !is_same_elsewhere(seen, wanted) {
                 return None;
             }
             let name = |step: &Step<'_>| match step {
@@ -113,7 +117,7 @@ impl<'v> Transfers<'v> {
     }
 
     pub(super) fn has(&self, item: &Value, lists: usize) -> bool {
-        !self.0.is_empty() && identity_key(item).is_some_and(|key| self.0.contains_key(&(lists, key)))
+        !self.0.is_empty() && key(item).is_some_and(|key| self.0.contains_key(&(lists, key)))
     }
 
     /// Whether a new value has such an item inside it.
@@ -130,12 +134,12 @@ impl<'v> Transfers<'v> {
 
     /// The item in Automerge, and as the writer saw it.
     pub(super) fn arrive(&mut self, item: &Value, lists: usize) -> Option<((ObjId, Original), &'v Value)> {
-        let transfer = self.0.get_mut(&(lists, identity_key(item)?))?;
+        let transfer = self.0.get_mut(&(lists, key(item)?))?;
         Some((transfer.original.take()?, transfer.seen))
     }
 
     pub(super) fn depart(&mut self, item: &Value, lists: usize, operation: usize) {
-        if let Some(transfer) = identity_key(item).and_then(|key| self.0.get_mut(&(lists, key))) {
+        if let Some(transfer) = key(item).and_then(|key| self.0.get_mut(&(lists, key))) {
             transfer.departure = Some(operation);
         }
     }

@@ -26,7 +26,7 @@ pub struct DocumentConflict {
     pub key: String,
     /// The document that the writer of `incoming` saw; `None` if it saw none.
     pub base: Option<Document>,
-    /// The result of the writes that were merged so far. It differs from `base`, and need not descend from it.
+    /// The writes that were merged so far. It need not descend from `base`, and equals it only beside a delete.
     pub current: Side,
     /// The write to merge. It differs from `base`. If it equals `current`, two writers made the same edit.
     pub incoming: Side,

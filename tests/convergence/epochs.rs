@@ -583,3 +583,34 @@ fn a_counter_forgets_edges_that_are_gone() {
     assert_eq!(Value::Object(view.object().unwrap()), json!({"value": 51 + written}));
     assert_eq!(edges[0].view(&tally).unwrap().0, view);
 }
+
+#[test]
+fn a_late_patch_follows_a_card_to_another_list_and_blends_no_records() {
+    let card = |title: &str| json!([{"id": 1, "title": title}]);
+    let slot = json!({"who": "ann", "vegan": true});
+    let writes = [json!({"todo": card("new")}), json!({"todo": card("newer")}), json!({ "slot": slot })];
+    let others = json!({"todo": [], "done": card("old"), "slot": {"who": "bo", "paid": true}});
+    let found =
+        across_an_epoch("lww", json!({"todo": card("old"), "done": []}), writes.map(Write::Patch).into(), others);
+    assert_eq!(found, (json!({"todo": [], "done": card("newer"), "slot": slot}), vec![]));
+}
+
+#[test]
+fn the_values_that_late_writes_replace_stay_candidates() {
+    let mut world = World::new(1, &[("boards", "lww")]);
+    let price = |price: u32| Write::Patch(json!({ "price": price }));
+    world.core.write(&board(), price(0)).unwrap();
+    world.settle();
+    for (edge, value) in [(0, 1), (0, 2), (1, 50)] {
+        world.edges[edge].write(&board(), price(value)).unwrap();
+    }
+    world.core.write(&board(), price(9)).unwrap();
+    while world.core.epoch(&board()) == Epoch::default() {
+        churn(&mut world, 40);
+    }
+    world.edges.iter().for_each(|edge| edge.pass(1_000));
+    world.settle();
+    let open = json!(world.edges[0].conflicts(&board()));
+    let candidates = open["conflicts"][0]["candidates"].as_array().unwrap().iter();
+    assert_eq!(candidates.filter_map(|one| one["value"].as_u64()).collect::<BTreeSet<_>>(), [2, 9, 50].into());
+}

@@ -219,6 +219,11 @@ impl Edge {
         read.ok().map(|read| (read.view, read.conflicts))
     }
 
+    /// The open conflicts of a document.
+    pub fn conflicts(&mut self, at: &Address) -> skerry_model::request::Conflicts {
+        self.replica().conflicts(at).expect("the document exists")
+    }
+
     /// Why the core refused changes, one text for each stranded change.
     pub fn stranded(&mut self) -> Vec<String> {
         let stranded = self.replica().stranded(None, usize::MAX).expect("simulated storage works");

@@ -180,7 +180,8 @@ impl Ledger {
         let rewritten: Vec<_> = decided.filter(is_changed).map(|pointer| place(&seen.paths[pointer]).clone()).collect();
         let target = matches!(intent.kind, Kind::Write | Kind::Words).then_some(place(&intent.path));
         let overruled = target.into_iter().chain(&rewritten).flat_map(|place| candidates.inside(place));
-        // Of two neighbours that swap places, either may be the one that has moved.
+        // Of two neighbours that swap places, either may be the one that has moved. A text is merged by its content, so there
+        // the lines that a line has passed may count as moved instead.
         let list = &intent.path[intent.path.len().saturating_sub(2)];
         let mut reordered: BTreeSet<_> = match intent.kind {
             Kind::Move => seen.orders[list]
@@ -191,7 +192,7 @@ impl Ledger {
                 .collect(),
             _ => BTreeSet::new(),
         };
-        if reordered.len() > 2 || intent.kind == Kind::Transfer {
+        if (reordered.len() > 2 && !is_line(place(&intent.path))) || intent.kind == Kind::Transfer {
             reordered = BTreeSet::from([place(&intent.path).clone()]);
         }
         let own = 1 << self.edits.len();
@@ -253,8 +254,11 @@ impl Outcome<'_> {
         for (token, path) in self.shown.tokens.iter().chain(&self.candidates.tokens) {
             let written = self.edits.iter().find_map(|edit| edit.written.get(token));
             assert_eq!(written.map(place), Some(place(path)), "promise 3: nobody has written {token} there");
+            // A resolver can choose a whole list from which somebody else has taken an item.
+            let is_chosen = self.any(|edit| edit.rewrites(token))
+                && self.any(|edit| edit.intent.kind == Kind::Transfer && path.contains(place(&edit.intent.path)));
             assert!(
-                self.shown.tokens.iter().filter(|(own, _)| own == token).count() < 2,
+                is_chosen || self.shown.tokens.iter().filter(|(own, _)| own == token).count() < 2,
                 "promise 3: {token} is doubled"
             );
         }
@@ -299,14 +303,15 @@ impl Outcome<'_> {
             // The edit must be one of the deleted document. The document has the same life if it has the same creation.
             let author = self.edits.iter().find(|author| author.written.contains_key(token)).unwrap();
             let creates = |first: &Edit| first.intent.path.len() == 1 && !first.deletes;
+            let continues_revived = self.any(|earlier| {
+                let is_replaced = self.any(|first| creates(first) && first.saw(earlier) && edit.saw(first));
+                let saw_it = earlier.wanted.has(token) || earlier.removed.contains(token);
+                saw_it && !earlier.deletes && earlier.saw(removal) && edit.saw(earlier) && !is_replaced
+            });
             return self.undeleted().any(|other| other.own == edit.own)
                 && !creates(edit)
                 && self.any(|first| creates(first) && author.saw(first) && edit.saw(first))
-                && (edit.wanted.has(token)
-                    || edit.removed.contains(token)
-                    || !edit.saw(removal)
-                    || self.candidates.has(token)
-                    || !edit.saw(author));
+                && (continues_revived || !edit.saw(removal) || self.candidates.has(token) || !edit.saw(author));
         }
         let stands = self
             .shown

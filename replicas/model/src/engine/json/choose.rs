@@ -111,13 +111,14 @@ impl JsonDocument {
 
     /// The first [`CONFLICTS_MAX`] conflicts as the tree has them, with their ancestors.
     pub(super) fn all_conflicts(&self) -> Result<ConflictSet, Error> {
-        self.read(None, Chooser::Json.into(), |walked, merger| {
+        self.read(None, Chooser::Lww.into(), |walked, merger| {
             let conflict = |site: &ConflictSite| Conflict {
                 path: site.path.clone(),
                 ancestor: merger.and_then(|merger| ancestor(merger, site)),
                 candidates: [&site.candidates[..], &site.losers].concat(),
             };
-            let mut conflicts: Vec<_> = walked.places.iter().take(CONFLICTS_MAX).map(conflict).collect();
+            let sites = walked.places.iter().filter(|site| site.candidates.len() + site.losers.len() > 1);
+            let mut conflicts: Vec<_> = sites.take(CONFLICTS_MAX).map(conflict).collect();
             conflicts.sort_by(|one, other| one.path.cmp(&other.path));
             Ok(ConflictSet { conflicts })
         })
@@ -185,7 +186,7 @@ impl JsonDocument {
             Chooser::Lww | Chooser::Json => None,
             Chooser::Resolver(resolver) => Some(decision.by_fields(walked, history, &fields, resolver)),
             Chooser::Document(resolver, key) => {
-                let whole = Whole::new(history, &self.settings, resolver, key, walked);
+                let whole = Whole::new(history, &self.settings, resolver, key);
                 let decided = decision.by_document(walked, history, &whole, resolver.version());
                 if let (Some(open), Detail::Conflicts) = (&mut decision.whole, detail) {
                     open.conflict = whole.conflict();

@@ -71,8 +71,10 @@ impl Merger<'_> {
                 [old, new].map(|(path, cell, value)| (steps(&path), self.candidate(cell.entries[0].author, value)));
             // Joining one pair must not move or remove another one.
             let nests = |one: &[String], other: &[String]| one.starts_with(other) || other.starts_with(one);
-            let mut earlier = doubles.iter().flat_map(|double| [&double.old.0, &double.new.0]);
-            if !nests(&old.0, &new.0) && !earlier.any(|path| nests(path, &old.0) || nests(path, &new.0)) {
+            let overlaps = |path: &[String]| nests(path, &old.0) || nests(path, &new.0);
+            if !nests(&old.0, &new.0)
+                && !doubles.iter().any(|double| overlaps(&double.old.0) || overlaps(&double.new.0))
+            {
                 doubles.push(Double { base, old, new });
             }
         }

@@ -24,7 +24,7 @@ pub(super) struct Written {
     /// Whether it has one of the fields [`UNIQUE_IDS`].
     pub(super) has_id: bool,
     pub(super) items: usize,
-    /// How many of the items are numbers, booleans, null or lists.
+    /// How many of the items are numbers, booleans, null, empty strings or lists.
     pub(super) numbers: usize,
 }
 
@@ -57,9 +57,10 @@ pub(super) fn written(operations: &[Op], actor: &ActorId, start: u64) -> Vec<Wri
             Key::Seq(_) => {
                 container.digest = digest(&[&own, &container.digest]);
                 container.items += 1;
-                container.numbers += usize::from(
-                    scalar.map_or(operation.action == OpType::Make(ObjType::List), |item| !item.is_string()),
-                );
+                container.numbers +=
+                    usize::from(scalar.map_or(operation.action == OpType::Make(ObjType::List), |item| {
+                        item.as_str().is_none_or(str::is_empty)
+                    }));
             }
         }
     }

@@ -100,6 +100,11 @@ impl Graph {
             let continues = shown.is_some() && roles().eq([role]);
             write.link = Link { role, shown, continues, ..write.link };
             write.base = named.map(|(_, base)| (*base).clone());
+            // Automerge may not have had the object that a resolver has shown to the writer.
+            if let (Some(object), Some(Some(base))) = (write.object, &write.base) {
+                let object = &mut self.containers[object];
+                object.is_fresh &= !(base.is_object() || base.is_array() || object.kind == ObjType::Text);
+            }
             register.writes.push(write);
             register.is_irregular |= role != Role::Edit;
         }
@@ -310,7 +315,7 @@ impl Indexer<'_> {
         let is_plain = |replaced: &OpId| self.known(&id(replaced)).is_some_and(|replaced| replaced.object.is_none());
         let is_new_field = made.position.is_none() && operation.pred.len() < 2 && operation.pred.iter().all(is_plain);
         let list = (kind == ObjType::List).then(|| self.value(at));
-        let tuple = list.filter(|list| list.items > 1 && list.numbers == list.items);
+        let tuple = list.filter(|list| list.items > 1 && list.numbers > 0);
         self.graph.containers.push(Container {
             operation: self.own(at),
             kind,

@@ -82,7 +82,7 @@ impl Extras<'_> {
             }
         }
         let Draft { transaction, provenance, .. } = draft;
-        if !self.is_needed && transaction.pending_ops() == before {
+        if !self.is_needed && transaction.pending_ops() == before && provenance.settled.is_empty() {
             return Ok(None);
         }
         // Automerge makes a change without operations only on the current heads.
@@ -139,9 +139,9 @@ impl Edit {
                 continue;
             }
             bases.extend(FieldBase::new(&site.operations[site.cell.winner], seen.cloned()));
-            let is_resolved =
-                site.text().is_none() && resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
-            if (is_resolved || !same(content, seen)) && !same(seen, wanted) {
+            let is_resolved = resolver.is_some_and(|resolver| resolver.wants().covers(&site.path));
+            let edits_text = site.text().is_some() && wanted.is_some_and(Value::is_string);
+            if (is_resolved || !same(content, seen)) && !same(seen, wanted) && !edits_text {
                 let rewrite = |(moved, value)| Rewrite { paths: [path, moved], value, late_base: None };
                 rewrites.extend(moved.zip(wanted.cloned()).map(rewrite));
             }

@@ -65,8 +65,6 @@ pub(crate) struct Whole<'a> {
     settings: &'a Settings,
     resolver: &'a dyn DocumentResolver,
     key: &'a str,
-    /// Whether the tree has different candidates for a field.
-    has_conflicts: bool,
     lineage: Lineage<'a>,
     /// The computed bases of writes without an annotation.
     bases: RefCell<BTreeMap<usize, Option<Value>>>,
@@ -78,10 +76,8 @@ impl<'a> Whole<'a> {
         settings: &'a Settings,
         resolver: &'a dyn DocumentResolver,
         key: &'a str,
-        walked: &Walked,
     ) -> Self {
-        let has_conflicts = walked.places.iter().any(|site| !site.agrees());
-        Self { history, settings, resolver, key, has_conflicts, lineage: history.lineage(), bases: RefCell::default() }
+        Self { history, settings, resolver, key, lineage: history.lineage(), bases: RefCell::default() }
     }
 
     pub(crate) fn replay(&self, scope: &ChangeSet) -> Result<Merged, Undecided> {
@@ -96,11 +92,11 @@ impl<'a> Whole<'a> {
         for step in plan.steps {
             let (base, incoming) = (self.base(step.base)?, self.value(step.last)?);
             let past = pasts.of(step.last);
-            // A delete has not seen the edits that have lost against those which it saw.
-            if same(base.as_ref(), merged.document.as_ref()) && (incoming.is_some() || !self.has_conflicts) {
+            // A delete has missed an edit, even if that has lost a conflict and left the document as it was.
+            if same(base.as_ref(), merged.document.as_ref()) && incoming.is_some() {
                 merged.document = incoming;
             } else if !same(base.as_ref(), incoming.as_ref()) && (incoming.is_some() || merged.document.is_some()) {
-                let by_tree = LazyCell::new(|| self.contents(&included, step.last));
+                let by_tree = LazyCell::new(|| self.contents(base.as_ref(), &included, step.last));
                 let sides = [merged.document.as_ref(), incoming.as_ref()];
                 let needs_tree = !merged.departs && sides.into_iter().flatten().any(|side| self.is_nested(side));
                 let exact = needs_tree.then(|| by_tree.as_ref()?.at(&[], sides)??.as_object().cloned()).flatten();
@@ -111,7 +107,7 @@ impl<'a> Whole<'a> {
                 } else {
                     self.lww(base.as_ref(), [&current, &incoming], &|| by_tree.as_ref())?
                 };
-                let (key, base) = (self.key.to_owned(), base.and_then(into_fields));
+                let (key, base) = (self.key.to_owned(), base.clone().and_then(into_fields));
                 self.ask(&mut merged, DocumentConflict { key, base, current, incoming, merged: lww })?;
             }
             included.union_with(&past);
@@ -151,14 +147,16 @@ impl<'a> Whole<'a> {
         plan
     }
 
-    fn contents(&self, included: &ChangeSet, last: usize) -> Option<TreeMerge> {
+    fn contents(&self, base: Option<&Value>, included: &ChangeSet, last: usize) -> Option<TreeMerge> {
         let pasts = self.history.pasts;
         let content = |heads: &[usize]| self.content(&pasts.graph.hashes(heads), Order::Lww).ok();
         let heads = pasts.latest(included.clone());
         let both = self.walk(&pasts.graph.hashes(&[&heads[..], &[last]].concat()), Order::Lww).ok()?;
         let is_rewritten = |entry: &Entry| matches!(&entry.content, Content::Object(creations, _) if !pasts.graph.containers[creations[0]].is_fresh);
-        let lists =
-            both.places.iter().filter(|site| site.content().is_array() && site.cell.entries.iter().any(is_rewritten));
+        let lists = both.places.iter().filter(|site| {
+            base.and_then(|base| base.pointer(&site.path)).is_some_and(Value::is_array)
+                && site.cell.entries.iter().any(is_rewritten)
+        });
         let unmerged = lists.map(|site| document::steps(&site.path)).chain(both.doubles.iter().map(Double::list));
         let contents = [content(&heads)?, content(&[last])?, both.settle(&|_| None).into()];
         Some(TreeMerge { contents, unmerged: unmerged.collect() })

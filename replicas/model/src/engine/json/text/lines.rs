@@ -146,24 +146,31 @@ impl<'t> Side<'t> {
             has_repeats: keys.iter().flatten().any(|key| key.section.is_some() && weight(&key.line) > 0),
             is_one_line: base.len() == 1 && !text.contains('\n'),
         };
-        kept(&parts, base.len()).for_each(|(old, new)| side.fates[old] = Fate::Kept(new..new + 1));
+        let mut partners: BTreeMap<_, _> = kept(&parts, base.len()).map(|(old, new)| (new, old)).collect();
         let mut budget = StepBudget::default();
         let is_wrapped =
             |part: &mut Edit| is_wrapped(&base[part.old.clone()], &side.lines[part.new.clone()], &mut budget);
+        let (mut between, mut rest) = (Vec::new(), Edit { old: 0..base.len(), new: 0..side.lines.len() });
         for Edit { old, new } in parts.extract_if(.., is_wrapped) {
+            between.push(Edit { old: rest.old.start..old.start, new: rest.new.start..new.start });
+            (rest.old.start, rest.new.start) = (old.end, new.end);
             side.fates[old.clone()].fill(Fate::Kept(0..0));
             side.fates[old.start] = Fate::Kept(new);
             side.joined.extend(old.skip(1));
         }
-        let partners = partners(&keys, &parts);
+        partners.extend(changed_partners(&keys, &parts));
         partners.iter().for_each(|(new, old)| side.fates[*old] = Fate::Moved(*new));
-        for part in parts {
+        for part in between.into_iter().chain([rest]) {
             let near = partners.range(part.new.clone()).filter(|(_, old)| part.old.contains(old));
-            let edited = longest_rising(near.map(|(new, old)| (*old, *new)).collect());
-            edited.iter().for_each(|(old, new)| side.fates[*old] = Fate::Kept(*new..new + 1));
-            gaps(&part, &edited).for_each(|gap| side.add_gap(base, gap, &partners));
+            let staying = longest_rising(near.map(|(new, old)| (*old, *new)).collect());
+            staying.iter().for_each(|(old, new)| side.fates[*old] = Fate::Kept(*new..new + 1));
+            gaps(&part, &staying).for_each(|gap| side.add_gap(base, gap, &partners));
         }
-        for (new, old) in partners.into_iter().filter(|(new, old)| side.fates[*old] == Fate::Moved(*new)) {
+        let is_far = |old: usize, new: usize| {
+            let part = parts.get(parts.partition_point(|part| part.new.end <= new));
+            part.is_some_and(|part| part.new.contains(&new) && !part.old.contains(&old))
+        };
+        for (new, old) in partners.into_iter().filter(|(new, old)| is_far(*old, *new)) {
             let [before, after] = [&keys[0][old], &keys[1][new]].map(|key| Changed::new(&key.line, 0, 0));
             side.doubtful.extend(before.has_replaced_words(&after).then_some(old));
         }
@@ -237,7 +244,7 @@ fn is_correction(old: &str, new: &str) -> bool {
 }
 
 /// For changed lines of the side, the lines of the base that they are versions of.
-fn partners(keys: &[Vec<LineKey<'_>>; 2], parts: &[Edit]) -> BTreeMap<usize, usize> {
+fn changed_partners(keys: &[Vec<LineKey<'_>>; 2], parts: &[Edit]) -> BTreeMap<usize, usize> {
     let (mut old, mut new) = (Vec::new(), Vec::new());
     for (part, edit) in parts.iter().enumerate() {
         old.extend(edit.old.clone().map(|line| Changed::new(&keys[0][line].line, line, part)));

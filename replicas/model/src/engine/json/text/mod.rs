@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use self::lines::{Added, Fate, Side};
-pub(super) use self::words::only_removes;
+pub(super) use self::words::new_words;
 use super::difference::{Edit, edits, text_edits};
 use super::limits::COLLISIONS_MAX;
 
@@ -128,7 +128,7 @@ impl Merged {
         match texts {
             [None, None] => None,
             [Some(kept), None] | [None, Some(kept)] => {
-                let revives = !only_removes(&base, &kept);
+                let revives = new_words(&base, &kept).next().is_some();
                 self.revives |= revives;
                 revives.then_some(kept)
             }

@@ -1,5 +1,6 @@
 //! Merges two versions of a line by words. A word ends at white space, so a price, a time or an address is one word.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{both, changed};
@@ -49,15 +50,13 @@ pub(super) fn weight(word: &str) -> usize {
     word.chars().filter(|character| character.is_alphanumeric()).count()
 }
 
-/// Whether `after` has only words of `before`.
-pub(crate) fn only_removes(before: &str, after: &str) -> bool {
-    let [before, after] = [before, after].map(|text| {
-        let mut all: Vec<_> = words(text).into_iter().map(|word| word.text).collect();
-        all.sort_unstable();
-        all
-    });
-    let mut before = before.into_iter();
-    after.into_iter().all(|word| before.any(|other| other == word))
+/// The words that `after` has more often than `before`.
+pub(crate) fn new_words<'t>(before: &'t str, after: &'t str) -> impl Iterator<Item = &'t str> {
+    let mut counts = BTreeMap::<_, isize>::new();
+    for (text, step) in [(before, -1), (after, 1)] {
+        words(text).into_iter().for_each(|word| *counts.entry(word.text).or_default() += step);
+    }
+    counts.into_iter().filter(|(_, count)| *count > 0).map(|(word, _)| word)
 }
 
 /// One side's replacement of some words of the base.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::{Cell, Merger, PathStep};
 use crate::engine::Error;
 use crate::engine::json::graph::Members;
-use crate::engine::json::graph::registers::Placement;
+use crate::engine::json::graph::registers::{Placement, Position};
 
 /// Where an item is.
 struct Place {
@@ -64,8 +64,13 @@ impl Merger<'_> {
         let insertions =
             own().filter(|(_, own)| own.cause == Placement::Insertion && self.counts_in(own.made, creations));
         let moves = || own().filter(|(_, own)| own.cause != Placement::Insertion && self.counts_in(own.made, &within));
-        let latest = self.graph.latest(moves().map(|(_, own)| own.made.change));
-        let latest = latest.into_iter().max_by_key(|change| self.time(*change));
+        let last = |counts: &dyn Fn(&Position) -> bool| {
+            let latest = self.graph.latest(moves().filter(|(_, own)| counts(own)).map(|(_, own)| own.made.change));
+            latest.into_iter().max_by_key(|change| self.time(*change))
+        };
+        // Sorting the old list does not bring an item back from another one.
+        let arrival = last(&|own| own.cause == Placement::Arrival);
+        let latest = last(&|own| arrival.is_none_or(|arrival| self.graph.saw(own.made.change, arrival)));
         Place {
             insertion: insertions.min_by_key(|(_, own)| &own.operation).map(|(position, _)| position),
             last_move: moves().rfind(|(_, own)| Some(own.made.change) == latest).map(|(position, _)| position),

@@ -77,7 +77,16 @@ impl<'a> Writes<'_, 'a> {
                 merger.spend(graph.changes.len())?;
                 let mut arrived = BTreeSet::new();
                 merger.edits_of_arrivals(&*merger.object(&[*number].into(), path)?, &mut arrived);
-                edits.extend(arrived.into_iter().filter(is_unseen));
+                // A remover has seen such an edit here only if it has seen the item arrive.
+                let is_seen_here = |(edit, arrival): &(usize, usize)| {
+                    removers.iter().any(|by| graph.saw(*by, *edit) && graph.saw(*by, *arrival))
+                };
+                edits.extend(
+                    arrived
+                        .into_iter()
+                        .filter(|pair| merger.counts(pair.0) && !is_seen_here(pair))
+                        .map(|(edit, _)| edit),
+                );
             }
         }
         let mut found: Vec<_> =
@@ -170,18 +179,28 @@ impl<'a> Merger<'a> {
         all[creation].copies.iter().map(|copy| &all[*copy]).chain([&all[creation]])
     }
 
-    /// The edits of items that have come from other lists, wherever they were made.
-    fn edits_of_arrivals(&self, object: &Object, edits: &mut BTreeSet<usize>) {
-        for cell in object.cells() {
+    /// The edits of items that have come from other lists, wherever they were made. Each with a change of an arrival.
+    fn edits_of_arrivals(&self, object: &Object, edits: &mut BTreeSet<(usize, usize)>) {
+        let items = if let Object::List(items) = object { &items[..] } else { &[] };
+        for (position, cell) in items.iter().filter(|(_, cell)| cell.within.is_empty()) {
+            let (graph, mut own) = (self.graph, Vec::new());
             for entry in &cell.entries {
-                edits.extend(cell.within.is_empty().then_some(entry.change));
-                if let Content::Object(creations, inner) = &entry.content {
-                    let arrived = creations.iter().filter(|_| cell.within.is_empty());
-                    edits.extend(arrived.flat_map(|creation| self.containers(*creation)).flat_map(|own| &own.edits));
-                    self.edits_of_arrivals(inner, edits);
+                own.push(entry.change);
+                if let Content::Object(creations, _) = &entry.content {
+                    own.extend(
+                        creations.iter().flat_map(|creation| self.containers(*creation)).flat_map(|inner| &inner.edits),
+                    );
                 }
             }
+            let places = graph.registers[cell.register].positions.iter().map(|other| &graph.positions[*other]);
+            let arrivals = places.filter(|place| place.cause == Placement::Arrival).map(|place| place.made.change);
+            let arrivals = arrivals.filter(|arrival| graph.saw(graph.positions[*position].made.change, *arrival));
+            for arrival in graph.latest(arrivals) {
+                edits.extend(own.iter().map(|edit| (*edit, arrival)));
+            }
         }
+        let inner = object.cells().flat_map(|cell| &cell.entries).filter_map(|entry| entry.content.object());
+        inner.for_each(|inner| self.edits_of_arrivals(inner, edits));
     }
 
     /// An object that a writer has seen revived stays, whatever that writer does inside it.
@@ -201,7 +220,7 @@ impl<'a> Merger<'a> {
     /// Whether an object has something from the edits of a removed creation. A removal or a new order is nothing.
     fn has_effect(&self, removed: &Creation<'_>, creations: &Members, object: &Object) -> bool {
         if let Object::Text(text) = object {
-            return self.has_new_words(text, creations, &removed.edits, &removed.removers);
+            return self.has_new_words(text, creations, &removed.edits);
         }
         let is_edit = |change: usize| removed.edits.contains(&change);
         object.cells().any(|cell| {

@@ -106,8 +106,8 @@ impl Merger<'_> {
         let mut merged = edits.merged(Site { container: creations[0], ..graph.containers[creations[0]].made })?;
         let recorded =
             details.losers.iter().filter(|(site, loser)| loser.lines.is_some() && self.counts_in(*site, creations));
-        // Until an edit builds on the record, the replay finds the same losers, or better ones.
-        let earlier = recorded.clone().filter(|(site, _)| edits.is_seen(site.change)).map(|(_, loser)| loser.clone());
+        let earlier =
+            recorded.clone().filter(|(site, _)| edits.continue_from(site.change)).map(|(_, loser)| loser.clone());
         let losers = merged.losers.drain(..).chain(earlier).map(|loser| (loser.id(), loser));
         let is_settled = |id| graph.settled.range((id, 0)..=(id, usize::MAX)).any(|(_, by)| self.counts(*by));
         let open = losers.filter(|(id, _)| !is_settled(*id));
@@ -115,26 +115,35 @@ impl Merger<'_> {
             open.map(|(id, loser)| ((loser.candidate.time, id, loser.winner().to_owned()), loser)).collect();
         merged.losers = open.into_values().collect();
         self.spend(merged.losers.len() * merged.text.len())?;
-        let is_recorded = |loser: &Loser| recorded.clone().any(|(_, known)| known == loser);
+        let is_recorded = |loser: &Loser| {
+            recorded.clone().any(|(site, known)| {
+                known == loser
+                    && (edits.tips.iter().all(|tip| graph.saw(site.change, *tip)) || edits.continue_from(site.change))
+            })
+        };
         merged.unrecorded = merged.losers.iter().filter(|loser| !is_recorded(loser)).cloned().collect();
         Ok(merged)
     }
 
-    /// Whether `edits` have left words in a text that its `removers` did not see.
-    pub(super) fn has_new_words(
-        &self,
-        now: &MergedText,
-        creations: &Members,
-        edits: &BTreeSet<usize>,
-        removers: &[usize],
-    ) -> bool {
-        let register = self.graph.containers[creations[0]].register;
-        let mut own = self.graph.registers[register].details().text_edits.iter();
-        own.any(|edit| edits.contains(&edit.change) && self.counts_in(*edit, creations)) && {
-            let heads = self.graph.hashes(removers);
-            let seen = self.at(&heads).of_lives(&self.lives.shown).text(register, creations);
-            !now.losers.is_empty() || !seen.is_ok_and(|seen| text::only_removes(&seen.text, &now.text))
-        }
+    /// Whether `edits` have left words in a text.
+    pub(super) fn has_new_words(&self, now: &MergedText, creations: &Members, edits: &BTreeSet<usize>) -> bool {
+        let all =
+            self.graph.registers[self.graph.containers[creations[0]].register].details().text_edits.iter().copied();
+        let all = all.filter(|edit| self.counts_in(*edit, creations));
+        // A settlement is no edit, so it takes none back.
+        let is_settled = all.clone().any(|site| {
+            !self.graph.changes[site.change].is_edit && edits.iter().any(|edit| self.graph.saw(site.change, *edit))
+        });
+        let all = all.filter(|edit| edits.contains(&edit.change)).collect();
+        let own = Edits { merger: self, all, tips: Vec::new(), blind: BTreeSet::new(), foreign: BTreeSet::new() };
+        let losers = now.losers.iter().filter_map(|loser| loser.candidate.value.as_str());
+        let present: BTreeSet<_> = losers.chain([&*now.text]).flat_map(|text| text::new_words("", text)).collect();
+        own.all.iter().rev().any(|edit| match [Base::Before, Base::After].map(|base| own.value(base(edit.change))) {
+            [Ok(before), Ok(after)] => {
+                text::new_words(&before, &after).any(|word| is_settled || present.contains(word))
+            }
+            _ => true,
+        })
     }
 }
 
@@ -145,6 +154,16 @@ impl Edits<'_, '_> {
 
     fn is_seen(&self, change: usize) -> bool {
         self.tips.iter().any(|tip| self.merger.graph.saw(*tip, change))
+    }
+
+    /// Whether somebody has edited the text as it was at a change. Until then, the replay finds the losers that this change
+    /// has recorded, or better ones.
+    fn continue_from(&self, change: usize) -> bool {
+        let graph = self.merger.graph;
+        let later = self.all.iter().map(|edit| edit.change).filter(|edit| *edit == change || !graph.saw(change, *edit));
+        let later: Vec<_> = later.collect();
+        let is_first = |at: usize| !later[..at].iter().any(|other| graph.saw(later[at], *other));
+        (0..later.len()).any(|at| graph.saw(later[at], change) && is_first(at))
     }
 
     fn merged(&self, creation: Site) -> Result<MergedText, Error> {

@@ -297,7 +297,7 @@ impl Writer<'_, '_, '_> {
             (Some((ObjType::List, list)), Some(Value::Array(seen)), Value::Array(wanted)) => {
                 self.draft.transaction.length(&list) == seen.len() && self.put_items(&list, seen, wanted)?
             }
-            (Some((ObjType::Text, text)), _, Value::String(wanted)) => self.put_text(&text, wanted)?,
+            (Some((ObjType::Text, text)), _, Value::String(wanted)) => self.put_text(&text, seen, wanted)?,
             _ => false,
         };
         if is_done { Ok(()) } else { self.replace(container, property, wanted) }
@@ -352,6 +352,9 @@ impl Writer<'_, '_, '_> {
                 (confirms || (contested.is_some() && !self.is_own(map, name))) && self.scalar(patch).is_some();
             return match patch {
                 Value::Null => self.draft.transaction.delete(map, name.clone()),
+                Value::String(_) if self.draft.guide.losers.get(&self.path).is_some_and(|lost| !lost.is_empty()) => {
+                    self.put(map, name, seen, patch)
+                }
                 _ if is_computed || is_confirmed => self.replace(map, name, patch),
                 _ => self.put(map, name, seen, patch),
             };

@@ -26,7 +26,12 @@ pub(crate) fn edit_text(
 
 impl Writer<'_, '_, '_> {
     /// Returns `false` and changes nothing if a new Text is cheaper.
-    pub(super) fn put_text(&mut self, text: &ObjId, wanted: &str) -> Result<bool, AutomergeError> {
+    pub(super) fn put_text(
+        &mut self,
+        text: &ObjId,
+        seen: Option<&Value>,
+        wanted: &str,
+    ) -> Result<bool, AutomergeError> {
         let held = self.draft.transaction.text(text)?;
         let [before, after] = [&held, wanted].map(|text| text.chars().collect::<Vec<_>>());
         let edits = text_edits(&before, &after);
@@ -36,14 +41,17 @@ impl Writer<'_, '_, '_> {
         {
             return Ok(false);
         }
-        self.settle_words(&self.path.clone(), &held, wanted);
+        self.settle_words(&self.path.clone(), seen.and_then(Value::as_str).filter(|seen| *seen == held), wanted);
         edit_text(self.draft.transaction, text, edits, &after).map(|()| true)
     }
 
-    /// Ends the conflicts about the words that an edit changes.
-    fn settle_words(&mut self, path: &[String], before: &str, after: &str) {
+    /// Ends the conflicts about the words that an edit changes. Without `before`, the writer saw the text of a
+    /// resolver, and accepts all its decisions.
+    fn settle_words(&mut self, path: &[String], before: Option<&str>, after: &str) {
         let losers = self.draft.guide.losers.get(path).into_iter().flatten();
-        self.draft.provenance.settled.extend(losers.filter(|loser| loser.is_settled_by(before, after)).map(Loser::id));
+        self.draft.provenance.settled.extend(
+            losers.filter(|loser| before.is_none_or(|before| loser.is_settled_by(before, after))).map(Loser::id),
+        );
     }
 
     /// Splices each Text whose content is what the writer saw. Other texts are written as a whole, for example when a
@@ -54,7 +62,7 @@ impl Writer<'_, '_, '_> {
             let (Some(seen), Some(wanted)) = (text_at(task.seen, &path), text_at(task.wanted, &path)) else { continue };
             match self.draft.locate(&path).and_then(|(map, name)| self.held(&map, &name)) {
                 Some((ObjType::Text, text)) if self.draft.transaction.text(&text)? == seen => {
-                    self.settle_words(&path, seen, wanted);
+                    self.settle_words(&path, Some(seen), wanted);
                     for splice in task.splices.iter().filter(|splice| splice.steps() == path) {
                         let removed = splice.remove.try_into().expect("it fits a Text that was read");
                         self.draft.transaction.splice_text(&text, splice.at, removed, &splice.insert)?;

@@ -176,7 +176,7 @@ fn merge(
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
     let basis = Basis::new(chooser, !has_fallback);
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
-    skerry_model::engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
+    engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
     let circumstances = WriteContext {
         author: &context.core,
         time_ms: context.time_ms(),

@@ -195,7 +195,8 @@ proptest! {
             let chooser = Chooser::Resolver(&resolver);
             let resolved = one.document.carried_over(&context, chooser).unwrap().unwrap().view(chooser).unwrap();
             prop_assert_eq!(&resolved.view, &one.view(chooser).view);
-            prop_assert!(resolved == one.view(chooser) || next.view(chooser).unwrap() != one.view(chooser));
+            let unsettled = one.document.rewritten(&context, chooser).unwrap().unwrap();
+            prop_assert!(resolved == one.view(chooser) || unsettled.view(chooser).unwrap() != one.view(chooser));
             prop_assert_eq!(renew::open(&next), renew::open(&one.document));
         }
         // New replicas that merge all changes at once, or one by one, have the same content too.

@@ -183,7 +183,7 @@ fn lines_of_an_order_do_not_mix() {
 
 /// A document is deleted and created again in the core, while an offline device changes the old one.
 #[test]
-fn a_late_change_is_stranded_and_not_mixed_into_a_new_document() {
+fn a_late_change_is_a_conflict_and_not_mixed_into_a_new_document() {
     let mut cluster = Cluster::start(BINARIES, 1, 1);
     create(&cluster.url(0), "items", "lww");
     let mut edge = Edge::start(&cluster, "van");
@@ -197,8 +197,11 @@ fn a_late_change_is_stranded_and_not_mixed_into_a_new_document() {
     assert_eq!(write(&edge.url(), "PATCH", "items", "lamp", &json!({ "stock": 2 })), 200);
     cluster.start_node(0);
     cluster.ready();
-    until("the change to be stranded", || (sync_status(&edge, "stranded") == 1).then_some(()));
     for url in [cluster.url(0), edge.url()] {
+        let former = until("the conflict", || {
+            read(&url, "items", "lamp/conflicts")?.pointer("/conflicts/0/candidates/1/value").cloned()
+        });
+        assert_eq!(former, json!({ "name": "lamp", "stock": 2 }));
         until("the new lamp", || (read(&url, "items", "lamp")? == json!({ "name": "another lamp" })).then_some(()));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use skerry_runtime::standard;
-use skerry_tests::processes::{Edge, Process, http, until};
+use skerry_tests::processes::{Edge, Process, http, run, until};
 
 use crate::browser::{Browser, DOWN, ENTER, TAB};
 use crate::guest::{Choice, Guest};
@@ -146,13 +146,11 @@ pub(crate) fn a_plugin_is_tried_deployed_and_rolled_back(browser: &Browser) {
 pub(crate) fn stranded_work_is_found_at_the_core_and_decided_at_the_edge(browser: &Browser) {
     let (cluster, url) = cluster(1, 1);
     let keys = ["rope", "tent"];
-    keys.iter().for_each(|key| put(&url, key, &json!({ "old": true })));
     let edge = Edge::start(&cluster, "shop");
     edge.synced();
     send("POST", &format!("{}/v1/sync/offline", edge.url()), None);
     for key in keys {
-        send("PATCH", &document(&edge.url(), key), Some(&json!({ "sold": 1 })));
-        send("DELETE", &document(&url, key), None);
+        run(BINARIES.edge, &edge.url(), &["put", "items", key, r#"{"sold": 1}"#, "--if-none-match", "*"]).unwrap();
         put(&url, key, &json!({ "new": true }));
     }
     browser.open(&page(&edge.url(), "rope"));
@@ -170,12 +168,14 @@ pub(crate) fn stranded_work_is_found_at_the_core_and_decided_at_the_edge(browser
     browser.click("Waiting");
     browser.sees("shop 2");
 
+    send("DELETE", &document(&url, "rope"), None);
+    run(BINARIES.edge, &edge.url(), &["sync"]).unwrap();
     browser.open(&format!("{}/?page=waiting", edge.url()));
     browser.click("Retry");
     browser.inspect("stranded");
     browser.click("Apply it");
     browser.loses("items/rope");
-    until_reads(&url, "rope", &json!({ "new": true, "sold": 1 }));
+    until_reads(&url, "rope", &json!({ "sold": 1 }));
     browser.click("Discard");
     browser.click("Delete this change for good");
     browser.sees("No change is stranded");

@@ -113,8 +113,11 @@ fn written(engine: &dyn Engine, write: &Write) -> (Delta, Vec<u8>) {
     let context = WriteContext { author: &author, time_ms: 1_000, number: Some(1), base: None, seen: None };
     let mut document = engine.empty();
     let basis = Basis::new(Chooser::Lww, true).with_legacy_core(true);
-    let delta = document.apply_seen(write, &context, basis).unwrap().unwrap();
-    (delta, document.version().0.to_vec())
+    let delta = match write {
+        Write::Operation(_) => document.apply(write, &context),
+        _ => document.apply_seen(write, &context, basis),
+    };
+    (delta.unwrap().unwrap(), document.version().0.to_vec())
 }
 
 #[test]

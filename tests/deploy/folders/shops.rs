@@ -137,14 +137,16 @@ fn make_conflicts(binaries: Binaries, berlin: &Cluster) -> Edge {
         sell(&shop.url(), "peg", pegs);
     }
     send("PATCH", &document(&first.url(), "items", "map"), &json!({ "price": 7 }));
-    berlin.cli(&["delete", "items", "map"]).unwrap();
-    send("PUT", &document(&core, "items", "map"), &json!({ "edition": 2 }));
+    // The map has no room for a price.
+    send("PUT", &document(&core, "items", "map"), &json!({ "image": "x".repeat((1 << 20) - 14) }));
     for shop in [&third, &second, &first] {
         sell(&shop.url(), "rope", 1);
         tell(shop, &["online", "sync"]);
     }
     until_reads(&first.url(), "peg", &json!({ "remaining": 27 }));
     assert_eq!(first.status().unwrap()["stranded"], 1);
+    send("PUT", &document(&core, "items", "map"), &json!({ "edition": 2 }));
+    until_reads(&first.url(), "map", &json!({ "edition": 2 }));
     for mut shop in [second, third] {
         assert!(shop.process().stop());
         fs::remove_dir_all(shop.data()).unwrap();

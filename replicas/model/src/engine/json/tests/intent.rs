@@ -151,6 +151,12 @@ fn a_repeated_patch_and_an_autosave_leave_a_conflict_open() {
 }
 
 #[test]
+fn a_line_that_was_added_and_removed_revives_no_text() {
+    let edits = [json!({"text": "- tea\n- jam\n"}), json!({"text": "- tea\n"})];
+    assert_eq!(merged(json!({"text": "- tea\n"}), [&[json!({"text": null})], &edits]).read(), json!({}));
+}
+
+#[test]
 fn a_splice_follows_a_line_that_is_moved() {
     let (mut one, mut two) = two(json!({"text": "- [ ] milk\n- [ ] tea\n- [ ] jam\n"}));
     one.patch(json!({"text": "- [ ] tea\n- [ ] jam\n- [ ] milk\n"}));

@@ -140,7 +140,11 @@ impl Merger<'_> {
         let present: BTreeSet<_> = losers.chain([&*now.text]).flat_map(|text| text::new_words("", text)).collect();
         own.all.iter().rev().any(|edit| match [Base::Before, Base::After].map(|base| own.value(base(edit.change))) {
             [Ok(before), Ok(after)] => {
-                text::new_words(&before, &after).any(|word| is_settled || present.contains(word))
+                // Other lines have the same bullets and punctuation.
+                let is_mark = |word: &&str| word.chars().all(|any| any.is_ascii_punctuation());
+                let (marks, words): (Vec<_>, Vec<_>) = text::new_words(&before, &after).partition(is_mark);
+                let written = if words.is_empty() { marks } else { words };
+                written.into_iter().any(|word| is_settled || present.contains(word))
             }
             _ => true,
         })

@@ -1,56 +1,28 @@
 //! Rust bindings for the worlds in plugins/wit.
-
-#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(
+#![allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
+#![allow(
     clippy::allow_attributes_without_reason,
     clippy::missing_errors_doc,
     clippy::large_futures,
     reason = "generated"
 )]
+
 mod generated {
     wasmtime::component::bindgen!({ path: "../wit", world: "resolver" });
 }
 
-#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(
-    clippy::allow_attributes_without_reason,
-    clippy::missing_errors_doc,
-    clippy::large_futures,
-    reason = "generated"
-)]
 mod generated_policy {
     wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy" });
 }
 
-#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(
-    clippy::allow_attributes_without_reason,
-    clippy::missing_errors_doc,
-    clippy::large_futures,
-    reason = "generated"
-)]
 mod generated_delta {
     wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy-with-delta" });
 }
 
-#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(
-    clippy::allow_attributes_without_reason,
-    clippy::missing_errors_doc,
-    clippy::large_futures,
-    reason = "generated"
-)]
 mod generated_document {
     wasmtime::component::bindgen!({ path: "../wit", world: "document-resolver" });
 }
 
-#[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(
-    clippy::allow_attributes_without_reason,
-    clippy::missing_errors_doc,
-    clippy::large_futures,
-    reason = "generated"
-)]
 mod generated_shares {
     wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy-with-shares" });
 }

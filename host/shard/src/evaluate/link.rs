@@ -151,7 +151,7 @@ impl LinkedMerge<'_> {
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
         let resolver = context.resolver(&collection.policy)?;
-        // Otherwise the clusters would repair each other's repairs.
+        // Only the home repairs, so that clusters do not repair each other's repairs.
         if collection.is_home(context.cluster) {
             repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
         } else {

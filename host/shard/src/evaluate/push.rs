@@ -293,9 +293,10 @@ impl DocumentPush<'_> {
         }
         let merged = match self.context.catalog.engine(&self.collection.policy) {
             EngineKind::Json if changes.len() > 1 => self.merge_all(working, changes),
-            EngineKind::State if changes.len() > 1 => {
-                self.merge_all(working, changes).or_else(|_| self.merge_each(working, changes))
-            }
+            EngineKind::State if changes.len() > 1 => match self.merge_all(working, changes) {
+                Err(MergeFailure::Refused(_)) => self.merge_each(working, changes),
+                merged => merged,
+            },
             EngineKind::Json | EngineKind::State | EngineKind::Strict => self.merge_each(working, changes),
         };
         let MergedChanges { verdicts, mut deltas, time_ms } = match merged {

@@ -82,6 +82,9 @@ pub(crate) struct OutboxEntry {
     /// document, so it must not be merged by content into another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lost_creation: Option<u64>,
+    /// Whether others have deleted the document that the writer saw, and have created another one under its key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) replaced: bool,
     /// The change that a restore had lost, if this is its retry. Another restore may bring it back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retry_of: Option<Original>,
@@ -111,6 +114,7 @@ impl OutboxEntry {
             withdrawn: None,
             create_only: false,
             lost_creation: None,
+            replaced: false,
             retry_of: None,
         }
     }

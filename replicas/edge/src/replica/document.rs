@@ -130,7 +130,7 @@ impl Replica {
             };
             *is_key_taken = document.view(Chooser::Lww).is_ok_and(|viewed| viewed.view.is_some()) && !is_own();
         }
-        let may_reapply = !*is_key_taken && entry.lost_creation.is_none();
+        let may_reapply = !*is_key_taken && entry.lost_creation.is_none() && !entry.replaced;
         if self.waits_for_core(pending) {
             match self.has_restored(pending.slot.shard, place) {
                 // The change will be reapplied once all of the restored core's content has arrived. Until then its

@@ -85,6 +85,16 @@ enum Content {
     Apart(Box<UnmergedDocument>),
 }
 
+impl Content {
+    fn load(&self, engine: &dyn Engine) -> Option<Box<dyn MergeDocument>> {
+        match self {
+            Self::Strict => None,
+            Self::Merged(document) => Some(document.scratch()),
+            Self::Apart(apart) => apart.history.load(engine).ok(),
+        }
+    }
+}
+
 /// A document that is stored without merging its new deltas.
 struct UnmergedDocument {
     /// The saved document and all unmerged deltas, including those of the batch.
@@ -685,6 +695,7 @@ impl Replica {
         // Unsent changes to a document that the core has never sent are of the first epoch.
         let begins_epoch = before.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
         if begins_epoch {
+            self.mark_replaced(&place, |engine| content.load(engine))?;
             self.restate_unsent(&collection, &place, head.view.as_ref())?;
         }
         let is_strict = matches!(content, Content::Strict);

@@ -54,6 +54,7 @@ impl Replica {
             replayed: false,
             withdrawn: None,
             lost_creation: None,
+            replaced: false,
             ..entry.clone()
         });
         self.tally.kept_bytes += row.len() as u64;

@@ -104,6 +104,7 @@ use self::bytes::{Changes, Corrections, Saved, SeenHeads};
 use self::choose::Detail;
 use self::graph::GraphCache;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
+use self::marks::ChangeMark;
 use self::merge::{ChangeSource, UntrustedSender, guarded};
 use self::original::{Original, Parts, Source};
 pub use self::replay::three_way::merged;
@@ -521,7 +522,8 @@ impl MergeDocument for JsonDocument {
 
     fn is_known_deleted_to(&self, delta: &Delta) -> bool {
         let knows = |change: automerge::Change| {
-            self.is_unwritten(change.deps()) || marks::ChangeMark::Begins.is_in(change.message())
+            self.is_unwritten(change.deps())
+                || ChangeMark::of(change.actor_id(), change.message()) == ChangeMark::Begins
         };
         let first = Changes::decode(delta).ok().and_then(|changes| changes.chunks.into_iter().next());
         first.and_then(|first| chunk::decode(&first).ok()).is_none_or(knows)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
-use skerry_model::engine::MergeDocument;
+use skerry_model::engine::{Engine, MergeDocument};
 use skerry_model::problem::ProblemKind;
 use skerry_model::{ShardId, VersionId};
 use skerry_store::Limit;
@@ -63,6 +63,34 @@ impl Replica {
         }
         self.take_incarnation(None);
         self.reapply_after(id, published)
+    }
+
+    /// Marks the unsent edits of a document if the `next` epoch holds another document. A merge by content would blend
+    /// the two.
+    pub(in crate::replica) fn mark_replaced(
+        &mut self,
+        place: &DocumentId,
+        next: impl FnOnce(&dyn Engine) -> Option<Box<dyn MergeDocument>>,
+    ) -> Result<(), Error> {
+        let edits = self.pending_of(place)?.into_iter().take_while(|(_, entry)| !entry.recreates);
+        let edits: Vec<_> = edits.filter(|(pending, _)| pending.phase == PendingPhase::Waiting).collect();
+        let Some(engine) = self.engines.get(&place.collection).filter(|_| !edits.is_empty()) else { return Ok(()) };
+        let (Ok((Some(_), mut old)), Some(mut next)) = (self.published(place, engine.as_ref()), next(engine.as_ref()))
+        else {
+            return Ok(());
+        };
+        if next.as_json().zip(old.as_json()).is_some_and(|(next, old)| next.replaces(old)) {
+            for (pending, entry) in edits {
+                let entry = match entry.operation {
+                    Operation::Delete | Operation::Nothing => {
+                        OutboxEntry { operation: Operation::Nothing, seen: None, ..entry }
+                    }
+                    _ => OutboxEntry { replaced: true, ..entry },
+                };
+                self.put_waiting(place, pending.slot, &entry);
+            }
+        }
+        Ok(())
     }
 
     /// Restates unsent operations before the history that they belong to is deleted. `next` is the view in the next epoch.

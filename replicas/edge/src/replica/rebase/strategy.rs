@@ -162,6 +162,10 @@ impl Replica {
         earlier.replaced = repeated.as_ref().err().cloned();
         match (repeated, entry.lost_creation) {
             (Ok(Repeated::Impossible), Some(position)) => Err(follows_lost_creation(local.slot.shard, position)),
+            (Ok(Repeated::Impossible), None) if entry.replaced => {
+                let detail = "others have deleted the document, and have created another one with this key";
+                Err(Problem::new(ProblemKind::Refused, detail))
+            }
             (repeated, _) => repeated,
         }
     }

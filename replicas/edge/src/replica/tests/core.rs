@@ -59,6 +59,10 @@ struct CoreDocument {
     log: Vec<(VersionId, Delta)>,
 }
 
+fn author() -> Author {
+    Author::new(Origin::core().into(), &Incarnation { number: 1, nonce: Nonce::from_bytes([0; 16]) })
+}
+
 impl Core {
     pub(crate) fn new(shards: u16) -> Self {
         let mut core = Self {
@@ -147,10 +151,16 @@ impl Core {
     /// Replaces the history of a JSON document by one change.
     pub(crate) fn begin_epoch(&mut self, key: &str) {
         let (place, content) = ((CollectionId::new(1), key.parse().unwrap()), self.view(key).unwrap());
-        let ended = self.documents.remove(&place).unwrap().epoch;
         // With the same time and content, the change would be the first one of the old history.
         self.now_ms += 1_000;
+        // Only a long history is replaced.
+        self.write(key, &super::put(serde_json::json!({ "padding": content.to_string().repeat(200) })));
         self.write(key, &super::put(content));
+        let CoreDocument { mut document, epoch: ended, .. } = self.documents.remove(&place).unwrap();
+        let time_ms = i64::try_from(self.now_ms).unwrap();
+        let context = WriteContext { author: &author(), time_ms, number: None, base: None, seen: None };
+        let (next, delta) = document.renewed(&context, Chooser::Lww).unwrap().unwrap();
+        self.commit(place.clone(), next, delta);
         self.documents.get_mut(&place).unwrap().epoch = ended.next();
     }
 
@@ -184,9 +194,7 @@ impl Core {
     /// A write by a client of the core.
     pub(crate) fn write(&mut self, key: &str, write: &Write) {
         let place = (CollectionId::new(1), key.parse().unwrap());
-        let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes([0; 16]) };
-        let author = Author::new(Origin::core().into(), &incarnation);
-        let mut document = self.scratch(&place);
+        let (author, mut document) = (author(), self.scratch(&place));
         let seen = document.view(Chooser::Lww).unwrap().view.map(|view| view.object().unwrap());
         let time_ms = i64::try_from(self.now_ms).unwrap();
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: seen.as_ref() };

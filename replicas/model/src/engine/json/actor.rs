@@ -33,6 +33,10 @@ impl ActorKind {
         kinds.find(|kind| *kind as u32 == number >> NUMBER_BITS).unwrap_or(Self::Legacy)
     }
 
+    pub(crate) fn is_replica(self) -> bool {
+        !matches!(self, Self::Genesis | Self::Client)
+    }
+
     /// Whether the writer reads the merged [tree](super::tree).
     pub(crate) fn reads_tree(self) -> bool {
         matches!(self, Self::Put | Self::Patch | Self::Splice)

@@ -59,8 +59,14 @@ pub(super) struct Decision {
 impl JsonDocument {
     /// The index of the history, if a view needs it.
     pub(super) fn graph_for(&self, rules: Rules<'_>) -> Option<Arc<Graph>> {
-        let is_needed = self.shape.needs_tree || !self.overruled.is_empty();
-        if is_needed || rules.has_resolver { self.graph.of(&self.document, is_needed) } else { None }
+        if self.needs_tree() {
+            return Some(self.graph.of(&self.document));
+        }
+        rules.has_resolver.then(|| self.graph.for_replay(&self.document))?
+    }
+
+    pub(super) fn needs_tree(&self) -> bool {
+        self.shape.needs_tree || !self.overruled.is_empty()
     }
 
     pub(super) fn merger<'a>(
@@ -92,7 +98,7 @@ impl JsonDocument {
         {
             return then(plain.into(), None);
         }
-        let graph = graph.or_else(|| self.graph.of(&self.document, true)).expect("a needed graph is made");
+        let graph = graph.unwrap_or_else(|| self.graph.of(&self.document));
         let merger = self.merger(heads, &graph, rules);
         then(merger.walk()?, Some(&merger))
     }

@@ -8,13 +8,19 @@ use serde_json::{Map, Value};
 use super::JsonDocument;
 use super::actor::ActorKind;
 use super::bytes::Changes;
-use super::marks::{ChangeMark, is_settlement};
+use super::graph::ChangeNode;
+use super::marks::ChangeMark;
 use super::repair::Fix;
 use super::replay::annotate::Extras;
 use super::replay::annotation::Annotation;
 use super::write::{Task, WriteMode};
 use crate::engine::{Basis, Error, WriteContext};
 use crate::limits::TEMPLATE_BYTES_MAX;
+use crate::policy::Chooser;
+
+fn mark(change: &ChangeMetadata<'_>) -> ChangeMark {
+    ChangeMark::of(&change.actor, change.message.as_deref())
+}
 
 impl JsonDocument {
     /// Makes the first write of a document. After a delete, the change first removes the old content and copies the
@@ -47,12 +53,12 @@ impl JsonDocument {
         seen.extend(self.overruled.drain(..));
         let heads = self.document.get_heads();
         self.deleted = !self.is_unwritten(&heads) && heads.iter().all(|head| seen.contains(head));
-        // An edit that builds on all that a delete has seen leaves nothing of that delete.
+        // In a linear history, a later edit simply overrules a delete. No index is needed to see that.
         let may_matter = self.shape.has_repairs || (!seen.is_empty() && (self.shape.needs_tree || heads.len() > 1));
         if self.deleted || !may_matter {
             return;
         }
-        let graph = self.graph.of(&self.document, true).expect("a needed graph is made");
+        let graph = self.graph.of(&self.document);
         let (all, seen) = (graph.past(graph.numbers(&heads)), graph.numbers(&Vec::from_iter(seen)));
         self.deleted = graph.lives(&all, &seen).is_deleted;
         if !self.deleted && !seen.is_empty() {
@@ -63,6 +69,29 @@ impl JsonDocument {
         }
     }
 
+    /// Whether this document was created after the `earlier` one was deleted. They may belong to different epochs.
+    #[must_use]
+    pub fn replaces(&self, earlier: &Self) -> bool {
+        self.recreated_ms().is_some_and(|time| earlier.beginnings().into_iter().all(|other| other < Some(time)))
+    }
+
+    /// When the document was created again after a delete. Of concurrent creations, the earliest counts.
+    pub(super) fn recreated_ms(&self) -> Option<i64> {
+        self.beginnings().into_iter().min().flatten()
+    }
+
+    /// The times at which the shown lives began; `None` for those that did not follow a delete.
+    fn beginnings(&self) -> Vec<Option<i64>> {
+        if self.document.get_changes_meta(&[]).iter().all(|change| mark(change) != ChangeMark::Begins) {
+            return vec![None];
+        }
+        let graph = self.graph.of(&self.document);
+        let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
+        let firsts = lives.iter().map(|life| &graph.changes[*life]);
+        let time = |first: &ChangeNode| self.corrections.get(&first.hash).copied().unwrap_or(first.time);
+        firsts.map(|first| (first.mark == ChangeMark::Begins).then(|| time(first))).collect()
+    }
+
     /// A legacy replica creates a document again inside the objects of the deleted one. A concurrent edit would mix the two
     /// documents, so the later of the two changes is refused, with this reason.
     pub(super) fn other_life(&self, change: &Change) -> Option<&'static str> {
@@ -70,14 +99,16 @@ impl JsonDocument {
         if self.is_unwritten(change.deps()) || !change.deps().iter().all(|hash| self.knows(hash)) {
             return None;
         }
-        let (begins, reads_tree) =
-            (ChangeMark::Begins.is_in(change.message()), ActorKind::of(change.actor_id()).reads_tree());
+        let (begins, reads_tree) = (
+            ChangeMark::of(change.actor_id(), change.message()) == ChangeMark::Begins,
+            ActorKind::of(change.actor_id()).reads_tree(),
+        );
         if Annotation::is_delete(change) || (begins && reads_tree) {
             return None;
         }
         let unheard_of = self.document.get_changes_meta(change.deps());
         let mut legacy = unheard_of.iter().filter(|change| ActorKind::of(&change.actor) == ActorKind::Legacy);
-        if legacy.any(|change| ChangeMark::Begins.is_in(change.message.as_deref())) {
+        if legacy.any(|change| mark(change) == ChangeMark::Begins) {
             return Some("the document was deleted and created again before this change to the old document arrived");
         }
         let is_old_alive = begins && unheard_of.iter().any(|unheard| self.is_edit(unheard));
@@ -85,8 +116,7 @@ impl JsonDocument {
     }
 
     fn is_edit(&self, change: &ChangeMetadata<'_>) -> bool {
-        !is_settlement(change)
-            && !ChangeMark::Repairs.is_in(change.message.as_deref())
+        !matches!(mark(change), ChangeMark::Settles | ChangeMark::Repairs)
             && !self.document.get_change_by_hash(&change.hash).is_some_and(|change| Annotation::is_delete(&change))
     }
 }

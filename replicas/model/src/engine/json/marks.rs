@@ -1,16 +1,16 @@
 //! The message of an Automerge change of a replica: the [`Writer`](crate::Writer), followed by a mark if other replicas
 //! must treat the change specially.
 
-use automerge::ChangeMetadata;
+use automerge::ActorId;
 
-use super::REPLICA_ACTOR_BYTES;
+use super::actor::ActorKind;
 
 /// A kind of change that other replicas must recognise.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum ChangeMark {
     #[default]
     None,
-    /// The first write after a delete.
+    /// The first write after a delete, and the first change of each later epoch.
     Begins,
     /// A [repair](super::repair). Legacy cores made them as ordinary writes, to bring back removed objects.
     Repairs,
@@ -19,9 +19,16 @@ pub(crate) enum ChangeMark {
 }
 
 impl ChangeMark {
-    /// The mark in a message.
-    pub(super) fn of(message: Option<&str>) -> Self {
-        [Self::Begins, Self::Repairs, Self::Settles].into_iter().find(|mark| mark.is_in(message)).unwrap_or(Self::None)
+    /// The mark of a change. Automerge clients can write anything into their messages, so theirs have none.
+    pub(super) fn of(actor: &ActorId, message: Option<&str>) -> Self {
+        message.filter(|_| ActorKind::of(actor).is_replica()).map_or(Self::None, Self::in_message)
+    }
+
+    fn in_message(message: &str) -> Self {
+        [Self::Begins, Self::Repairs, Self::Settles]
+            .into_iter()
+            .find(|mark| message.ends_with(mark.text()))
+            .unwrap_or(Self::None)
     }
 
     fn text(self) -> &'static str {
@@ -37,19 +44,9 @@ impl ChangeMark {
     pub(super) fn message(self, author: &str) -> String {
         format!("{author}{}", self.text())
     }
-
-    /// Whether a message contains this mark.
-    pub(super) fn is_in(self, message: Option<&str>) -> bool {
-        message.is_some_and(|message| message.ends_with(self.text()))
-    }
 }
 
 /// The writer in a message.
 pub(super) fn author(message: &str) -> &str {
-    message.strip_suffix(ChangeMark::of(Some(message)).text()).unwrap_or(message)
-}
-
-/// Whether a change is an automatic settlement. Automerge clients can write anything into their messages.
-pub(super) fn is_settlement(change: &ChangeMetadata<'_>) -> bool {
-    REPLICA_ACTOR_BYTES.contains(&change.actor.to_bytes().len()) && ChangeMark::Settles.is_in(change.message.as_deref())
+    message.strip_suffix(ChangeMark::in_message(message).text()).unwrap_or(message)
 }

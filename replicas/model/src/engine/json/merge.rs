@@ -229,10 +229,11 @@ impl JsonDocument {
                 let read = Automerge::load_with_options(&self.document.save_nocompress(), options);
                 read.map_err(|error| malformed(error.to_string()))?;
             }
-            let index = self.graph_for(Chooser::Lww.into()).map_or(0, |graph| graph.memory_bytes);
-            within("the bytes of the index of a document with concurrent changes", index, GRAPH_BYTES_MAX)?;
+            if self.needs_tree() {
+                self.graph.within(&self.document, GRAPH_BYTES_MAX)?;
+            }
             // A repair and Automerge clients read Automerge's own content.
-            let stored = if index > 0 { self.reader(None).plain().map(drop) } else { Ok(()) };
+            let stored = if self.needs_tree() { self.reader(None).plain().map(drop) } else { Ok(()) };
             match self.walk(None, Chooser::Lww.into()).and(stored) {
                 // The document is too large or too deep. Reads report this error until somebody writes a smaller
                 // version.

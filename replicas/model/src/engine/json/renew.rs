@@ -32,7 +32,7 @@ use super::replay::three_way::before_decision;
 use super::sites::ConflictSite;
 use super::tree::Merger;
 use super::write::{Action, Draft, Guide, PathWrite, Task};
-use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, REPLICA_ACTOR_BYTES, marks, table};
+use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, marks, table};
 use crate::document;
 use crate::engine::{Author, Delta, Error, MergeDocument as _, WriteContext};
 use crate::ids::Writer;
@@ -126,13 +126,14 @@ impl JsonDocument {
 
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
         self.read(None, chooser.into(), |walked, merger| {
-            let mut next = self.unwritten()?;
+            let (mut next, recreated_ms) = (self.unwritten()?, self.recreated_ms());
             let is_complete = match merger {
-                Some(merger) => next.copy_tree(merger, &walked.places, context)?,
+                Some(merger) => next.copy_tree(merger, &walked.places, recreated_ms, context)?,
                 None => {
                     let content =
                         Source { document: &*self.document, shown: &BTreeSet::new() }.parts(&ROOT, ObjType::Map, 0);
-                    next.change(None, context, |draft| copy(&mut draft.copier(), &ROOT, &content))?.is_some()
+                    next.first_change(recreated_ms, context, |draft| copy(&mut draft.copier(), &ROOT, &content))?
+                        .is_some()
                 }
             };
             Ok(is_complete.then_some(next))
@@ -144,6 +145,7 @@ impl JsonDocument {
         &mut self,
         merger: &Merger<'_>,
         sites: &[ConflictSite],
+        recreated_ms: Option<i64>,
         context: &WriteContext<'_>,
     ) -> Result<bool, Error> {
         let mut contested: Vec<_> = sites.iter().filter(|site| site.candidates.len() > 1).collect();
@@ -167,7 +169,7 @@ impl JsonDocument {
             }
         }
         let (content, settings) = (merger.parts(&*merger.document()?), self.settings.clone());
-        let first = self.change(None, context, |draft| {
+        let first = self.first_change(recreated_ms, context, |draft| {
             copy(&mut draft.copier(), &ROOT, &content)?;
             draft.write(&Task::at_paths(&lines, &settings.text))
         })?;
@@ -195,7 +197,9 @@ impl JsonDocument {
             PathWrite { path: document::steps(&site.path), action: value.into() }
         };
         let (ancestors, settings): (Vec<_>, _) = (sites.iter().map(before).collect(), self.settings.clone());
-        let start = self.change(None, context, |draft| draft.write(&Task::at_paths(&ancestors, &settings.text)))?;
+        let start = self.change(None, ChangeMark::None, context, |draft| {
+            draft.write(&Task::at_paths(&ancestors, &settings.text))
+        })?;
         let (Some(start), Some(open)) = (start, open_values(merger, sites)) else { return Ok(false) };
         let (mut last, mut written) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
         for OpenValue { site, value, author, time_ms, .. } in open {
@@ -211,22 +215,36 @@ impl JsonDocument {
             // The changes of an author form one branch, or several if it has several candidates in one conflict.
             let branch = *written.entry((author.actor, &site.path)).and_modify(|count| *count += 1).or_default();
             let head = last.entry((author.actor, branch)).or_insert(start);
-            let Some(hash) = self.change(Some(&[*head]), &context, write)? else { return Ok(false) };
+            let Some(hash) = self.change(Some(&[*head]), ChangeMark::None, &context, write)? else { return Ok(false) };
             *head = hash;
         }
         self.join(context.author, context.time_ms);
         Ok(true)
     }
 
+    /// Keeps the time of a re-creation, so that an edge can tell whether its unsent edits belong to the deleted document.
+    fn first_change(
+        &mut self,
+        recreated_ms: Option<i64>,
+        context: &WriteContext<'_>,
+        write: impl FnOnce(&mut Draft<'_, '_>) -> Result<(), AutomergeError>,
+    ) -> Result<Option<ChangeHash>, Error> {
+        match recreated_ms {
+            Some(time_ms) => self.change(None, ChangeMark::Begins, &WriteContext { time_ms, ..*context }, write),
+            None => self.change(None, ChangeMark::None, context, write),
+        }
+    }
+
     /// Makes one change, even an empty one, and returns its hash. `None` if it would be too long.
     fn change(
         &mut self,
         heads: Option<&[ChangeHash]>,
+        mark: ChangeMark,
         context: &WriteContext<'_>,
         write: impl FnOnce(&mut Draft<'_, '_>) -> Result<(), AutomergeError>,
     ) -> Result<Option<ChangeHash>, Error> {
         let actor = self.actor(context, heads, ActorKind::Put);
-        let message = ChangeMark::None.message(context.author.origin.as_str());
+        let message = mark.message(context.author.origin.as_str());
         let options = || CommitOptions::default().with_message(message.clone()).with_time(context.time_ms);
         let malformed = |error: AutomergeError| Error::Malformed { what: "a document", reason: error.to_string() };
         let (mut transaction, guide) = (self.transaction(&actor, heads), Guide::default());
@@ -268,7 +286,7 @@ fn open_values<'a>(merger: &Merger<'_>, sites: &[&'a ConflictSite]) -> Option<Ve
             let change = merger.reader.document.get_change_meta_by_hash(&merger.graph.changes[entry.author].hash)?;
             let actor = change.actor.to_bytes();
             // The name of an Automerge client is its actor. The new change has the actor of a replica, and this name.
-            let origin = match REPLICA_ACTOR_BYTES.contains(&actor.len()) {
+            let origin = match ActorKind::of(&change.actor).is_replica() {
                 true => marks::author(change.message.as_deref()?),
                 false => &candidate.origin,
             };

@@ -1,5 +1,5 @@
-//! Gives Automerge the content of the [tree](super::tree). The core does that after each merge, so that Automerge clients and
-//! legacy edges see the result. Each replica does it before a write, so that the write finds what its writer saw.
+//! A repair copies the content of the [tree](super::tree) into Automerge. The core repairs after each merge, so that Automerge
+//! clients and legacy edges see the result. Each replica repairs before a write, so that the write finds what its writer saw.
 //!
 //! A repair is no edit. Two replicas may make the same one: the next repair removes what is then in Automerge twice.
 
@@ -202,7 +202,7 @@ impl JsonDocument {
         if next.shape.needs_tree && !next.deleted {
             let context = WriteContext { author, time_ms: 0, number: None, base: None, seen: None };
             let rejoin = |next: &mut Self, Repaired { guide, walked, .. }: Repaired<'_>| {
-                // A document resolver gets such items as one.
+                // A document resolver already gets a doubled item as one.
                 let doubles = walked.filter(|_| !matches!(chooser, Chooser::Document(..))).unwrap_or_default().doubles;
                 next.join_doubles(doubles, guide, author).map(Some)
             };
@@ -213,8 +213,8 @@ impl JsonDocument {
         Ok(changes)
     }
 
-    /// Writes what other replicas cannot see from the merged changes: the overruled deletes, and in a document of legacy
-    /// replicas or clients, that the tree decides from now on.
+    /// Records overruled deletes, which are no Automerge changes. A document that only legacy replicas or clients have written
+    /// also gets an empty repair, so that the tree decides all later merges.
     pub(super) fn record_merge(&mut self, before: &SeenHeads, author: &Author) -> Result<Changes, Error> {
         let context = WriteContext { author, time_ms: 0, number: None, base: None, seen: None };
         let is_legacy = self.graph_for(Chooser::Lww.into()).is_some_and(|graph| {
@@ -272,7 +272,7 @@ impl JsonDocument {
         self.commit_repair(Extras { provenance, ..Extras::default() }, &[], Some(&deleted), context)
     }
 
-    /// Its time is 0, since legacy replicas take it for a write. It must not win against one.
+    /// A repair has the time 0: legacy replicas take it for a write, and it must lose against real ones.
     pub(super) fn commit_repair(
         &mut self,
         extras: Extras<'_>,

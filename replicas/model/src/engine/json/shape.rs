@@ -20,7 +20,8 @@ impl Shape {
     /// Changes must come after those that they build on.
     pub(super) fn add(&mut self, change: &ChangeMetadata<'_>, document: &Automerge) {
         let kind = ActorKind::of(&change.actor);
-        self.has_repairs |= kind.reads_tree() && ChangeMark::Repairs.is_in(change.message.as_deref());
+        self.has_repairs |=
+            kind.reads_tree() && ChangeMark::of(&change.actor, change.message.as_deref()) == ChangeMark::Repairs;
         self.needs_tree |= self.has_repairs;
         if self.needs_tree {
             return;

@@ -6,8 +6,9 @@ use automerge::iter::{ListRange, MapRange};
 use automerge::{Automerge, ChangeHash, ObjId, ObjType, Prop, ROOT, ReadDoc, Value as Found};
 use serde_json::{Map, Value};
 
+use super::actor::ActorKind;
 use super::bytes::Corrections;
-use super::{REPLICA_ACTOR_BYTES, marks, table};
+use super::{marks, table};
 use crate::document;
 use crate::engine::Error;
 use crate::limits::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX, INTEGER_MAX};
@@ -102,7 +103,7 @@ impl<'a> Reader<'a> {
             value,
             origin: match change.message.as_deref() {
                 // Only messages of replicas name the writer. Automerge clients can write anything into theirs.
-                Some(replica) if REPLICA_ACTOR_BYTES.contains(&change.actor.to_bytes().len()) => {
+                Some(replica) if ActorKind::of(&change.actor).is_replica() => {
                     let writer = marks::author(replica);
                     writer.split('@').next().unwrap_or(writer).to_owned()
                 }

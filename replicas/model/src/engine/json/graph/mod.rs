@@ -26,6 +26,8 @@ use super::provenance::{Ends, LoserId, Provenance};
 use super::replay::annotation::{Annotation, WriteKind};
 use super::replay::plan::{Link, Role};
 use super::walk::milliseconds;
+use super::within;
+use crate::engine::Error;
 
 /// A set of lives or of creations, sorted.
 pub(crate) type Members = Arc<[usize]>;
@@ -50,31 +52,48 @@ struct Cached {
 }
 
 impl GraphCache {
-    /// The index of all changes. Unless it `is_needed`, `None` if they follow one another and have no annotations.
-    pub(crate) fn of(&self, document: &Automerge, is_needed: bool) -> Option<Arc<Graph>> {
-        if !is_needed && document.stats().num_changes < 2 {
+    /// The index of all changes.
+    pub(crate) fn of(&self, document: &Automerge) -> Arc<Graph> {
+        self.within(document, usize::MAX).expect("no index is larger than the memory")
+    }
+
+    /// The same, but gives up as soon as the index takes more than `bytes_max`.
+    ///
+    /// # Errors
+    /// [`Error::Limit`].
+    pub(crate) fn within(&self, document: &Automerge, bytes_max: usize) -> Result<Arc<Graph>, Error> {
+        let (known, mut graph) = match self.take(document) {
+            Cached { heads, graph: Some(graph) } => (heads, graph),
+            Cached { graph: None, .. } => (Vec::new(), Arc::new(Graph::new())),
+        };
+        let heads = document.get_heads();
+        if known != heads {
+            for change in document.get_changes(&known) {
+                Arc::make_mut(&mut graph).add(&change, document);
+                within("the bytes of the index of a document with concurrent changes", graph.memory_bytes, bytes_max)?;
+            }
+        }
+        *self.0.lock() = Cached { heads, graph: Some(Arc::clone(&graph)) };
+        Ok(graph)
+    }
+
+    /// The index, unless the changes follow one another and have no annotations.
+    pub(crate) fn for_replay(&self, document: &Automerge) -> Option<Arc<Graph>> {
+        if document.stats().num_changes < 2 {
             return None;
         }
-        let mut cached = std::mem::take(&mut *self.0.lock());
-        let heads = document.get_heads();
-        let is_foreign = cached.heads.iter().any(|head| document.get_change_meta_by_hash(head).is_none());
-        if is_foreign || (is_needed && cached.graph.is_none()) {
-            cached = Cached::default();
-        }
-        if cached.heads != heads || heads.is_empty() {
-            let mut changes = document.get_changes(&cached.heads);
-            if is_needed || cached.graph.is_some() || !is_chain(&cached.heads, &changes) {
-                if cached.graph.is_none() && !cached.heads.is_empty() {
-                    changes = document.get_changes(&[]);
-                }
-                let graph = Arc::make_mut(cached.graph.get_or_insert_with(|| Arc::new(Graph::new())));
-                changes.iter().for_each(|change| graph.add(change, document));
-            }
-            cached.heads = heads;
-        }
-        let graph = cached.graph.clone();
-        *self.0.lock() = cached;
-        graph
+        let (cached, heads) = (self.take(document), document.get_heads());
+        let is_linear = cached.graph.is_none()
+            && (cached.heads == heads || is_chain(&cached.heads, &document.get_changes(&cached.heads)));
+        *self.0.lock() = if is_linear { Cached { heads, graph: None } } else { cached };
+        (!is_linear).then(|| self.of(document))
+    }
+
+    /// Empties the cache, so that a panic leaves no half of an index. Drops an index that has the changes of a clone.
+    fn take(&self, document: &Automerge) -> Cached {
+        let cached = std::mem::take(&mut *self.0.lock());
+        let is_own = cached.heads.iter().all(|head| document.get_change_meta_by_hash(head).is_some());
+        if is_own { cached } else { Cached::default() }
     }
 
     /// The index as the last view has left it.
@@ -212,8 +231,7 @@ impl Graph {
         let writer = ActorKind::of(change.actor_id());
         let (provenance, operations) =
             if writer.reads_tree() { Provenance::split(operations) } else { (Provenance::default(), operations) };
-        let is_of_replica = !matches!(writer, ActorKind::Client | ActorKind::Genesis);
-        let annotation = annotation.filter(|_| is_of_replica);
+        let annotation = annotation.filter(|_| writer.is_replica());
         let parents = self.parents(change);
         let before = || parents.iter().map(|parent| &self.changes[*parent]);
         let is_late = annotation.as_ref().is_some_and(|annotation| annotation.kind == WriteKind::Late);
@@ -223,7 +241,7 @@ impl Graph {
             sequence: change.seq(),
             time: milliseconds(change.timestamp()),
             depth: before().map(|parent| parent.depth).max().unwrap_or_default(),
-            mark: ChangeMark::of(change.message().filter(|_| is_of_replica)),
+            mark: ChangeMark::of(change.actor_id(), change.message()),
             is_plain: parents.len() < 2 && before().all(|parent| parent.is_plain) && !is_late,
             follows_annotation: annotation.is_some() || before().any(|parent| parent.follows_annotation),
             follows_tree: before().any(|parent| parent.follows_tree),

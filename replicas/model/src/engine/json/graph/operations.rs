@@ -364,6 +364,9 @@ impl Indexer<'_> {
         {
             self.graph.containers[site.container].traits.extend(initial.map(|digest| (register, digest)));
         }
+        if position.is_none() && is_first {
+            self.graph.containers[site.container].parts.extend(object.map(|part| (register, part)));
+        }
         let own = &mut self.graph.registers[register];
         while own.details().increments.last().is_some_and(|(last, _)| last.change == change) {
             own.details_mut().increments.pop();

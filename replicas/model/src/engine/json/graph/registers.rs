@@ -94,6 +94,8 @@ pub(crate) struct Container {
     /// What makes it this record and no other: the plain fields at its creation, by their registers. For a list of
     /// numbers, all of them, by their count.
     pub(crate) traits: BTreeMap<usize, Digest>,
+    /// The containers in its fields at its creation, by their registers.
+    pub(crate) parts: BTreeMap<usize, usize>,
     /// The changes that have edited something inside it, at any depth.
     pub(crate) edits: Vec<usize>,
     /// Whether an item has come from another list. The edits that it got there are not in `edits`.
@@ -163,6 +165,7 @@ impl Container {
             copies: Vec::new(),
             is_fresh: false,
             traits: BTreeMap::new(),
+            parts: BTreeMap::new(),
             edits: Vec::new(),
             has_arrivals: false,
             repairs: Vec::new(),

@@ -298,7 +298,7 @@ impl JsonDocument {
 
     /// Whether writes were concurrent lately, so that the next one will probably be replayed too.
     fn is_contended(&self) -> bool {
-        let graph = self.graph.of(&self.document, false);
+        let graph = self.graph.for_replay(&self.document);
         let mut recent = graph.iter().flat_map(|graph| graph.changes.iter().rev().take(CONTENDED_WITHIN_CHANGES));
         self.document.get_heads().len() > 1 || recent.any(|change| change.parents.len() > 1)
     }

@@ -308,3 +308,21 @@ fn a_delta_with_too_many_changes_is_rejected() {
         Replica::new(&engine(JsonSettings::default()), "core").document.merge_from(&many, &one.author, 0).unwrap_err();
     assert_eq!(refused.to_string(), "the changes of a delta would be 10001, the limit is 10000");
 }
+
+#[test]
+fn an_index_stops_growing_at_its_limit() {
+    let mut one = sender();
+    (0..100).for_each(|number| drop(one.patch(json!({ "n": number }))));
+    let JsonDocument { graph, document, .. } = &one.document;
+    let Err(Error::Limit { found, .. }) = graph.within(document, 20_000) else { panic!("the index is too large") };
+    assert!(found < 22_000, "{found}");
+    assert_eq!(graph.of(document).changes.len(), 102);
+}
+
+#[test]
+fn the_message_of_a_client_is_no_mark() {
+    for mark in [ChangeMark::Begins, ChangeMark::Repairs, ChangeMark::Settles] {
+        let of = |actor: &[u8]| ChangeMark::of(&actor.into(), Some(&mark.message("ann")));
+        assert_eq!([of(&[7; 20]), of(&[7; 16])], [mark, ChangeMark::None]);
+    }
+}

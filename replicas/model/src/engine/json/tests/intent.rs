@@ -102,9 +102,11 @@ fn concurrent_creations_merge_unless_they_are_different_records() {
     let (one, other) = (json!({"mail": true}), json!({"push": true, "folders": ["in", "work", "out", "spam"]}));
     let expected = json!({"mail": true, "push": true, "folders": ["in", "work", "out", "spam"]});
     check(Value::Null, &[defaults.clone(), one], &[defaults, other], expected);
-    for [one, other] in
-        [[json!({"name": "Ash", "phone": 1}), json!({"name": "Birch", "town": "Wick"})], [json!([1, 2]), json!([3, 4])]]
-    {
+    for [one, other] in [
+        [json!({"name": "Ash", "phone": 1}), json!({"name": "Birch", "town": "Wick"})],
+        [json!({"guest": {"name": "Ash"}, "paid": true}), json!({"guest": {"name": "Birch"}, "seats": 2})],
+        [json!([1, 2]), json!([3, 4])],
+    ] {
         let core = merged(json!({}), [&[json!({ "f": one })], &[json!({ "f": other })]]);
         assert_eq!((&core.read()["f"], core.candidates("/f").as_array().unwrap().contains(&one)), (&other, true));
     }

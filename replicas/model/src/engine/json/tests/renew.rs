@@ -222,3 +222,22 @@ fn a_long_text_is_overgrown_before_its_history_is_full() {
         assert_eq!(one.document.is_overgrown(LENGTH, HISTORY_BYTES_MIN), is_overgrown);
     }
 }
+
+#[test]
+fn epochs_remember_that_a_document_was_created_again() {
+    let mut core = Replica::new(&templated(), "core");
+    let mut earlier = Vec::new();
+    for life in 0..3 {
+        core = core.at(100 * life);
+        core.put(json!({ "life": life }));
+        let (created, content) = (core.document.clone(), core.read());
+        for _ in 0..2 {
+            core.document = next_epoch(&core.document, Chooser::Lww);
+            assert_eq!(core.read(), content);
+            assert!(!core.document.replaces(&created));
+            assert!(earlier.iter().all(|earlier| core.document.replaces(earlier)));
+        }
+        earlier.extend([created, core.document.clone()]);
+        core.delete();
+    }
+}

@@ -117,7 +117,6 @@ impl<'a> Writes<'_, 'a> {
         groups
     }
 
-    /// Two bookings of one slot are two records: they were created with different values in the same field.
     fn are_one(&self, one: usize, other: usize) -> bool {
         let graph = self.merger.graph;
         let (one, other) = (&graph.containers[one], &graph.containers[other]);
@@ -127,7 +126,25 @@ impl<'a> Writes<'_, 'a> {
             && !graph.sees(one.made, other.made, self.register)
             && !graph.sees(other.made, one.made, self.register)
             && !self.merger.is_legacy_merge(one.made.change, other.made.change)
-            && one.traits.iter().all(|(field, value)| other.traits.get(field).is_none_or(|other| other == value))
+            && !self.are_different_records(one, other)
+    }
+
+    /// Two bookings of one slot were created with different values at the same path. An object without plain fields is no
+    /// record, but a map of records, such as the slots of a day.
+    fn are_different_records(&self, one: &Container, other: &Container) -> bool {
+        let (all, mut pairs) = (&self.merger.graph.containers, vec![(one, other)]);
+        while let Some((one, other)) = pairs.pop() {
+            if one.kind != other.kind || one.traits.is_empty() || other.traits.is_empty() {
+                continue;
+            }
+            if one.traits.iter().any(|(field, value)| other.traits.get(field).is_some_and(|other| other != value)) {
+                return true;
+            }
+            let parts =
+                one.parts.iter().filter_map(|(field, part)| Some((&all[*part], &all[*other.parts.get(field)?])));
+            pairs.extend(parts);
+        }
+        false
     }
 
     fn may_merge(&self, creation: usize, path: &[PathStep]) -> bool {

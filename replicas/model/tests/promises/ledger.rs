@@ -272,7 +272,12 @@ impl Outcome<'_> {
                 order.iter().all(|item| orders().any(|(_, own)| own.contains(item))),
                 "promise 2: {list} has a foreign item"
             );
-            for (edit, own) in orders() {
+            // An edit of a decided value writes all of it. If that loses the next conflict, its order is in a candidate.
+            let listed = self.candidates.orders.get(list).map_or(&[][..], Vec::as_slice);
+            let is_candidate = |edit: &Edit, own: &[String]| {
+                edit.rewritten.contains(list) && listed.windows(own.len()).any(|candidate| candidate == own)
+            };
+            for (edit, own) in orders().filter(|(edit, own)| !is_candidate(edit, own)) {
                 let touches = |other: &Edit, item: &String| {
                     other.reordered.contains(item) || other.removed.contains(item) || other.rewrites(item)
                 };

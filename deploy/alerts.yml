@@ -36,7 +36,11 @@ groups:
         annotations:
           summary: "Shard {{ $labels.shard }} has not reached the archive for ten minutes: check the store of the backups"
       - alert: SkerryArchiveDamaged
-        expr: skerry_archive_gaps > 0 or skerry_archive_refused > 0
+        # The second line finds a gap from before the first scrape, which `increase` does not see.
+        expr: >-
+          increase(skerry_archive_gaps_logged_total[1h]) > 0
+          or (skerry_archive_gaps_logged_total > 0 unless last_over_time(skerry_archive_gaps_logged_total[1d] offset 1h))
+          or skerry_archive_refused > 0
         labels: { severity: page }
         annotations:
           summary: "The archive has a gap or a damaged object: the cluster makes a new backup, prove it with skerry backup verify"

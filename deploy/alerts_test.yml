@@ -72,9 +72,21 @@ tests:
               summary: "Shard 0 has not reached the archive for ten minutes: check the store of the backups"
   - interval: 1m
     input_series:
-      - series: 'skerry_archive_gaps{instance="core-1"}'
-        values: '1x20'
+      - series: 'skerry_archive_gaps_logged_total{instance="core-1"}'
+        values: '1x100 2x100'
     alert_rule_test:
+      - eval_time: 90m
+        alertname: SkerryArchiveDamaged
+        exp_alerts: []
+      - eval_time: 110m
+        alertname: SkerryArchiveDamaged
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "core-1" }
+            exp_annotations:
+              summary: "The archive has a gap or a damaged object: the cluster makes a new backup, prove it with skerry backup verify"
+      - eval_time: 190m
+        alertname: SkerryArchiveDamaged
+        exp_alerts: []
       - eval_time: 10m
         alertname: SkerryArchiveDamaged
         exp_alerts:
@@ -202,7 +214,7 @@ tests:
         values: '0x1600'
       - series: 'skerry_archive_lag_seconds{shard="0"}'
         values: '0x1600'
-      - series: 'skerry_archive_gaps'
+      - series: 'skerry_archive_gaps_logged_total'
         values: '0x1600'
       - series: 'skerry_archive_refused'
         values: '0x1600'

@@ -92,6 +92,7 @@ struct ArchiveGauges {
     base: Gauge,
     proof: Gauge,
     gaps: Gauge,
+    gaps_logged: Counter,
     refused: Gauge,
 }
 
@@ -256,7 +257,9 @@ impl Metrics {
         registry.register("archive_base_age_seconds", base, archive.base.clone());
         let proof = "Time since the archive was restored for a test, at the leader of shard 0; 0 if it never was";
         registry.register("archive_proof_age_seconds", proof, archive.proof.clone());
-        let gaps = "Gaps in the archive that this node has logged: more than 0 is an alarm";
+        let gaps = "Gaps in the archive that this node has logged";
+        registry.register("archive_gaps_logged", gaps, archive.gaps_logged.clone());
+        let gaps = "Deprecated: use skerry_archive_gaps_logged_total";
         registry.register("archive_gaps", gaps, archive.gaps.clone());
         let refused = "1 if the last restore refused an object of the archive as damaged: an alarm";
         registry.register("archive_refused", refused, archive.refused.clone());
@@ -413,6 +416,7 @@ impl Metrics {
         self.0.disk.low.set(i64::from(node.disk().is_low()));
         // Locked before `count`, so that two concurrent requests do not add the same difference twice.
         let registry = self.0.registry.lock();
+        up_to(&self.0.archive.gaps_logged, archive.gaps());
         self.0.edges.show(sync, edges, node.clock().now_ms());
         // A failed read is logged where it happens.
         let clusters = links.describe_all().unwrap_or_default();

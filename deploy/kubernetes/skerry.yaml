@@ -17,12 +17,14 @@ spec:
     - name: nodes
       port: 8400
 ---
-# Clients and edges use this address. It leads only to nodes that are ready.
+# Clients and edges use this address. It leads only to nodes that are ready, so to none without a quorum.
 apiVersion: v1
 kind: Service
 metadata:
   name: skerry-clients
 spec:
+  # All requests of an edge must reach one node, which keeps the parts of a long message.
+  sessionAffinity: ClientIP
   selector:
     app: skerry
   ports:
@@ -143,7 +145,12 @@ spec:
               mountPath: /etc/skerry/config
             - name: certificates
               mountPath: /etc/skerry/certificates
+            - name: scratch
+              mountPath: /tmp
       volumes:
+        # For the temporary copy that `skerry backup verify` restores.
+        - name: scratch
+          emptyDir: {}
         - name: config
           configMap:
             name: skerry
@@ -246,7 +253,12 @@ spec:
               mountPath: /etc/skerry/config
             - name: certificates
               mountPath: /etc/skerry/certificates
+            - name: scratch
+              mountPath: /tmp
       volumes:
+        # For the temporary copy that `skerry backup verify` restores.
+        - name: scratch
+          emptyDir: {}
         - name: config
           configMap:
             name: skerry
@@ -349,7 +361,12 @@ spec:
               mountPath: /etc/skerry/config
             - name: certificates
               mountPath: /etc/skerry/certificates
+            - name: scratch
+              mountPath: /tmp
       volumes:
+        # For the temporary copy that `skerry backup verify` restores.
+        - name: scratch
+          emptyDir: {}
         - name: config
           configMap:
             name: skerry

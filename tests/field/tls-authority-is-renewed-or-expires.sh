@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 
 must skerry cluster cert 1=127.0.0.1 --out first
-# The same authority, three days before its end. The node's certificate is renewed now, for ten years.
+# The same authority, three days before its end. The node's certificate is renewed now, for 825 days.
 must openssl x509 -in first/ca.pem -signkey first/ca-key.pem -days 3 -out aged.pem
 cp aged.pem first/ca.pem
 rm first/node-1*
@@ -35,4 +35,4 @@ serve
 edge shop
 succeeds "the edge syncs after two renewals" at_edge shop sync
 succeeds "curl can keep the first authority" curl -fsS --cacert first/ca.pem "https://127.0.0.1:${PORT[core]}/healthz"
-check "the metric no longer shows the old authority" "$(days_left)" 3650
+check "the metric no longer shows the old authority" "$(days_left)" 825

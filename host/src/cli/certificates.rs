@@ -20,6 +20,8 @@ use skerry_model::env::{Clock, SystemClock};
 const AUTHORITY: &str = "ca";
 /// An authority must outlast many renewals of the certificates that it signs.
 const AUTHORITY_DAYS_MIN: u64 = 3_650;
+/// Apple devices refuse a server whose certificate is valid for longer, whoever has signed it.
+const APPLE_DAYS_MAX: u64 = 825;
 /// The certificate of the new authority, signed by the old one. Nodes send it with their own certificate, so clients that know
 /// only the old authority trust them.
 const CHAIN: &str = "ca-chain";
@@ -33,8 +35,9 @@ pub(super) struct Certificates {
     /// Output folder. If it already holds an authority, that one signs the new certificates
     #[arg(long, default_value = "./skerry-certificates", value_name = "FOLDER")]
     out: PathBuf,
-    /// Number of days for which the certificates of nodes are valid. A new authority is valid for at least ten years
-    #[arg(long, default_value_t = 3_650, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    /// Number of days for which the certificates of nodes are valid. Apple devices refuse more than 825. A new authority
+    /// is valid for at least ten years
+    #[arg(long, default_value_t = APPLE_DAYS_MAX, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
     days: u64,
     /// Folder with the old authority. It signs a new authority, which is created in --out. Nodes can then get their new
     /// certificates one after another
@@ -126,6 +129,10 @@ impl Certificates {
             write_new(&certificate, &(signed.pem() + &chain), PUBLIC)?;
             nodes.push(MadeNode { node: node.id, certificate, key });
         }
+        output.note(&format!("the certificates expire in {} days: renew them before that", self.days));
+        if self.days > APPLE_DAYS_MAX {
+            output.note(&format!("Apple devices refuse certificates for more than {APPLE_DAYS_MAX} days"));
+        }
         let made = Made { authority: files(&self.out, AUTHORITY).0, nodes };
         output.show(&made, told).map_err(Error::Output)
     }
@@ -192,8 +199,10 @@ impl Certificates {
         params.use_authority_key_identifier_extension = true;
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
         // Valid from an hour ago, because the clocks of the nodes differ.
-        params.not_before = (now - Duration::from_secs(3_600)).into();
-        params.not_after = (now + Duration::from_secs(days * 86_400)).into();
+        let begin = now - Duration::from_secs(3_600);
+        params.not_before = begin.into();
+        // The period includes its last second (RFC 5280, 4.1.2.5).
+        params.not_after = (begin + Duration::from_secs(days * 86_400 - 1)).into();
         Ok(params)
     }
 }

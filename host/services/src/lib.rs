@@ -12,6 +12,7 @@ pub mod documents;
 pub mod evaluator;
 pub mod links;
 pub mod plugins;
+mod proxy;
 pub mod sync;
 pub mod transactions;
 

@@ -1,5 +1,6 @@
 //! `skerry backup` and `skerry restore-point`.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -22,6 +23,8 @@ use crate::archive::restore::{self as restored, Target};
 /// node lists the whole store for each answer.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// How often a command says that its backup is not complete yet.
+const NOTE_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Backup {
@@ -147,11 +150,11 @@ impl Backup {
                 client
                     .set_archive(Some(ArchiveSpec { url: url.clone(), when_full: when_full.map(WhenFull::from) }))
                     .await?;
-                let backups = patiently("making a backup", first_backup(client)).await?;
+                let backups = while_backing_up(output, first_backup(client)).await?;
                 Ok(output.show(&backups, since)?)
             }
             Self::Create { to } => {
-                let backup = patiently("making a backup", client.create_backup(to.clone())).await?;
+                let backup = while_backing_up(output, client.create_backup(to.clone())).await?;
                 let text = |backup: &ApiBackup| {
                     let (moment, scn) = (utc(backup.time), backup.scn.rsplit('.').next().unwrap_or_default());
                     let restore = format!("skerry restore --from {to} --at {scn} --data FOLDER");
@@ -209,6 +212,18 @@ fn lines_of(lines: &[Line]) -> String {
         table.row([&line.timeline, &time(line.since), &time(line.until), &points]);
     }
     table.to_string()
+}
+
+/// Waits for a backup. Also writes lines meanwhile, because only a terminal shows a spinner.
+async fn while_backing_up<T>(output: Output, work: impl Future<Output = T>) -> T {
+    let (began, mut work) = (Instant::now(), pin!(work));
+    loop {
+        if let Ok(done) = patiently("making a backup", tokio::time::timeout(NOTE_EVERY, &mut work)).await {
+            return done;
+        }
+        let seconds = began.elapsed().as_secs();
+        output.note(&format!("still making the backup after {seconds} s: the nodes log each chunk and each failure"));
+    }
 }
 
 /// Waits until the archive has a backup.

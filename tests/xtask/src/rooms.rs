@@ -2,7 +2,7 @@
 //! (ARCHITECTURE.md, "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 22] = [
+const ROOMS: [&str; 23] = [
     "cli",
     "cache",
     "server",
@@ -13,6 +13,7 @@ const ROOMS: [&str; 22] = [
     "plugins",
     "access",
     "archive",
+    "proxy",
     "transactions",
     "documents",
     "evaluator",

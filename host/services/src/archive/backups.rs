@@ -8,7 +8,7 @@ use skerry_model::Scn;
 use skerry_model::problem::Problem;
 use tokio::time::Instant;
 
-use super::base::{self, Manifest, ShardRows};
+use super::base::{self, BackupJob, Manifest, ShardRows};
 use super::names::Line;
 use super::store::{self, Store};
 use super::{ArchiveService, Error, Proof, refusal};
@@ -24,6 +24,8 @@ struct Bases {
     newest: Option<Manifest>,
     /// One that has all rows, but no manifest yet.
     unfinished: Option<Manifest>,
+    /// A job that failed before it had stored all rows.
+    failed: Option<String>,
     proof: Option<Proof>,
     /// The note about a damaged or lost object.
     refusal: Option<Bytes>,
@@ -55,8 +57,7 @@ impl ArchiveService {
         let mut known: Option<Bases> = None;
         loop {
             tokio::time::sleep(ARCHIVE_PAUSE).await;
-            let shard = self.0.node.catalog_shard();
-            let url = shard.state.catalog().archive.clone().filter(|_| shard.raft.is_leader());
+            let url = self.url_if_leader();
             known = known.filter(|known| url.as_ref() == Some(&known.url));
             if let Some(url) = url
                 && let Err(error) = self.make_base_if_due(url, &mut known).await
@@ -71,12 +72,19 @@ impl ArchiveService {
         }
     }
 
+    /// The URL of the archive, if this node makes its base backups.
+    fn url_if_leader(&self) -> Option<String> {
+        let shard = self.0.node.catalog_shard();
+        shard.state.catalog().archive.clone().filter(|_| shard.raft.is_leader())
+    }
+
     async fn make_base_if_due(&self, url: String, known: &mut Option<Bases>) -> Result<(), Error> {
         let store = self.open(&url).await?;
         if known.is_none() {
             let (newest, now) = (base::all(&store, self.line()).await?.pop(), Instant::now());
-            let (unfinished, proof, refusal) = (None, None, None);
-            *known = Some(Bases { url, newest, unfinished, proof, refusal, next_look: now, next_inventory: now });
+            let (unfinished, failed, proof, refusal) = (None, None, None, None);
+            *known =
+                Some(Bases { url, newest, unfinished, failed, proof, refusal, next_look: now, next_inventory: now });
         }
         let Some(known) = known else { return Ok(()) };
         self.look_for_damage(&store, known).await?;
@@ -89,8 +97,13 @@ impl ArchiveService {
             None => {
                 // Shows that every leader can use the store, before anything large is uploaded.
                 self.archive_all(self.0.node.present_scn().await?).await?;
+                if let Some(failed) = known.failed.take() {
+                    base::discard(&store, self.line(), &failed).await;
+                }
                 let log_bytes = archived.iter().map(|archived| archived.bytes);
-                self.store_rows(&store, self.rows().await?, log_bytes).await?
+                let may_wait = || self.url_if_leader().as_ref() == Some(&known.url) && !self.0.node.disk().is_low();
+                let (rows, job) = (self.rows().await?, self.job(&store, &may_wait));
+                self.store_rows(&job, rows, log_bytes).await.inspect_err(|_| known.failed = Some(job.name.clone()))?
             }
         };
         let made = known.unfinished.insert(made);
@@ -159,7 +172,13 @@ impl ArchiveService {
                 stored = self.store_own(&store, shard, stored).await?.ok_or_else(purged)?;
             }
         }
-        let made = self.store_rows(&store, rows, std::iter::repeat(0)).await?;
+        // The client waits, and should learn of a failure soon.
+        let job = self.job(&store, &|| false);
+        let made = self.store_rows(&job, rows, std::iter::repeat(0)).await;
+        if made.is_err() {
+            base::discard(&store, job.line, &job.name).await;
+        }
+        let made = made?;
         base::store_manifest(&store, &made).await.map_err(Error::from)?;
         Ok(made)
     }
@@ -170,22 +189,27 @@ impl ArchiveService {
         Ok(futures::future::try_join_all(rows).await?)
     }
 
+    fn job<'a>(&self, store: &'a Store, may_wait: &'a (dyn Fn() -> bool + Sync)) -> BackupJob<'a> {
+        let node = &self.0.node;
+        let name = format!("{:020}-{}", Scn::at_millis(node.clock().now_ms()).bits(), node.id());
+        BackupJob { store, line: self.line(), name, may_wait }
+    }
+
     /// Stores the rows of all shards. `log_bytes` are the sizes of their archived logs.
     async fn store_rows(
         &self,
-        store: &Store,
+        job: &BackupJob<'_>,
         rows: Vec<ShardRows>,
         log_bytes: impl Iterator<Item = u64>,
     ) -> Result<Manifest, Error> {
-        let (line, node) = (self.line(), &self.0.node);
-        let job = format!("{:020}-{}", Scn::at_millis(node.clock().now_ms()).bits(), node.id());
-        tracing::info!(job, "making a base backup");
+        let node = &self.0.node;
+        tracing::info!(job = job.name, "making a base backup");
         let mut shards = Vec::new();
         for (rows, log_bytes) in rows.into_iter().zip(log_bytes) {
-            shards.push(rows.store(store, node.readers(), (line, &job), log_bytes).await?);
+            shards.push(rows.store(job, node.readers(), log_bytes).await?);
         }
-        let Line { cluster, timeline } = line;
-        Ok(Manifest::new((cluster, timeline), job, node.clock().now_ms(), node.members_now(), shards))
+        let Line { cluster, timeline } = job.line;
+        Ok(Manifest::new((cluster, timeline), job.name.clone(), node.clock().now_ms(), node.members_now(), shards))
     }
 
     /// Whether another base backup must be made: after a gap, when the log since the last one is larger than it, or a day

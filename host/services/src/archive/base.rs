@@ -10,10 +10,11 @@ use std::io::Read as _;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::{ClusterId, NodeId, Scn, ShardId, Timeline};
+use tokio::time::{Instant, sleep};
 
 use super::names::Line;
 use super::store::{self, Store};
-use crate::archive::limits::{ARCHIVE_OBJECT_BYTES_MAX, BASE_CHUNK_BYTES};
+use crate::archive::limits::{ARCHIVE_OBJECT_BYTES_MAX, ARCHIVE_RETRY_PAUSE, BASE_CHUNK_BYTES, BASE_CHUNK_PATIENCE};
 use crate::consensus::snapshot::{self, Outgoing, SnapshotHandle};
 use crate::env::executor::{Executor, compute};
 use crate::node::Shard;
@@ -143,6 +144,50 @@ fn chunk_name(line: Line, job: &str, shard: ShardId, number: usize, digest: &[u8
     format!("{}/{job}/{:05}/{number:08}-{}", line.bases(), shard.get(), hex::encode(&digest[..8]))
 }
 
+/// A base backup whose chunks are being stored.
+pub(super) struct BackupJob<'a> {
+    pub(super) store: &'a Store,
+    pub(super) line: Line,
+    /// The folder of the backup.
+    pub(super) name: String,
+    /// Whether the job should still wait for a store that fails.
+    pub(super) may_wait: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl BackupJob<'_> {
+    /// Stores a chunk. Waits out a failure of the store, because a new job would upload all earlier chunks again.
+    async fn put(&self, name: &str, chunk: Bytes) -> Result<(), store::Error> {
+        let mut stored = self.store.put(name, chunk.clone()).await;
+        let deadline = Instant::now() + BASE_CHUNK_PATIENCE;
+        while let Err(error) = &stored
+            && !matches!(error, store::Error::Lost { .. })
+            && Instant::now() < deadline
+            && (self.may_wait)()
+        {
+            tracing::warn!(job = self.name, %error, "a chunk of the base backup is not stored; trying again");
+            sleep(ARCHIVE_RETRY_PAUSE).await;
+            // The folder may have been unmounted meanwhile.
+            stored = self.store.check(&self.line.about(self.store.is_encrypted())).await;
+            if stored.is_ok() {
+                stored = self.store.put(name, chunk.clone()).await;
+            }
+        }
+        stored
+    }
+}
+
+/// Deletes the chunks of a job that will never get a manifest. A node need not have the right to delete.
+pub(super) async fn discard(store: &Store, line: Line, job: &str) {
+    let deleted = async {
+        let chunks = store.list(&format!("{}/{job}", line.bases())).await?;
+        let names: Vec<String> = chunks.into_iter().map(|chunk| chunk.name).collect();
+        store.delete_all(&names).await
+    };
+    if let Err(error) = deleted.await {
+        tracing::warn!(job, %error, "the chunks of a failed backup stay until skerry backup prune deletes them");
+    }
+}
+
 /// The rows of one shard at one moment.
 pub(super) struct ShardRows {
     shard: ShardId,
@@ -178,9 +223,8 @@ impl ShardRows {
     /// [`Error`].
     pub(super) async fn store(
         self,
-        store: &Store,
+        job: &BackupJob<'_>,
         readers: &dyn Executor,
-        (line, job): (Line, &str),
         log_bytes: u64,
     ) -> Result<ShardBase, Error> {
         let Self { shard, mut rows, index, scn } = self;
@@ -194,7 +238,8 @@ impl ShardRows {
             let (rest, chunk) = read.await.ok_or(Error::Aborted)?;
             let Some((digest, object)) = chunk? else { break };
             let bytes = object.len() as u64;
-            store.put(&chunk_name(line, job, shard, chunks.len(), &digest), object).await?;
+            job.put(&chunk_name(job.line, &job.name, shard, chunks.len(), &digest), object).await?;
+            tracing::info!(job = job.name, %shard, chunk = chunks.len(), bytes, "stored a chunk of the base backup");
             chunks.push(Chunk { digest, bytes });
             rows = rest;
         }

@@ -25,12 +25,32 @@ pub const ARCHIVE_ASKED_EVERY: Duration = Duration::from_secs(5);
 pub const ARCHIVE_FAILURES_MAX: u32 = 4;
 /// How long a leader waits for nodes that do not answer, before it gives up log entries that only they can have.
 pub const ARCHIVE_GAP_AFTER: Duration = Duration::from_secs(60 * 60);
-/// How long a request to the archive's store may take.
+/// How long a request to the archive's store may make no progress.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(50);
+/// A transfer whose progress cannot be seen gets one more timeout for this many bytes.
+pub const STORE_BYTES_PER_TIMEOUT: u64 = 1 << 20;
+/// Bytes of an upload that sockets and proxies are assumed to buffer.
+pub const UPLOAD_BUFFERED_BYTES_MAX: u64 = 8 << 20;
+/// The progress of an upload is counted in pieces of this size.
+pub const UPLOAD_PIECE_BYTES: usize = 64 << 10;
+/// How long a node lets the leader wait for a segment, before it responds that the upload goes on.
+pub const DELEGATED_UPLOAD_WAIT: Duration = Duration::from_secs(40);
+/// After this time without traffic, a connection to S3 is closed if it is unused, or else probed with TCP keepalive.
+pub const S3_IDLE: Duration = Duration::from_secs(15);
+/// How often a single HTTP request is repeated at once, so that one failed page does not restart a long listing.
+pub const S3_QUICK_RETRIES: usize = 2;
+/// Only requests that fail within this time are repeated at once.
+pub const S3_QUICK_RETRIES_WITHIN: Duration = Duration::from_secs(2);
+/// Objects that one request deletes. S3 allows no more.
+pub const STORE_DELETES_MAX: usize = 1_000;
 /// Requests to the archive's store that a node has open.
 pub const STORE_REQUESTS_MAX: usize = 16;
 /// How often a request to the archive's store is repeated before the node reports the error.
 pub const STORE_RETRIES: usize = 3;
+/// How many of these repetitions may follow a timeout. With more, a client would give up before it learns the cause.
+pub const STORE_TIMEOUT_RETRIES: usize = 1;
+/// How long the archive repeats a chunk before it gives up the base backup, whose snapshot occupies disk space.
+pub const BASE_CHUNK_PATIENCE: Duration = Duration::from_secs(15 * 60);
 /// Bytes of rows in one object of a base backup, before compression. The last row may exceed the limit.
 pub const BASE_CHUNK_BYTES: usize = 16 << 20;
 /// Bytes of an object that is read from the archive, and of a chunk of a base backup after decompression.
@@ -51,4 +71,5 @@ const _: () = assert!(ARCHIVE_OBJECT_BYTES_MAX > SEGMENT_CONTENT_BYTES_MAX);
 // A chunk also has the lengths of its keys and values.
 const _: () = assert!(ARCHIVE_OBJECT_BYTES_MAX > 2 * BASE_CHUNK_BYTES + RECORD_BYTES_MAX);
 const _: () = assert!(ARCHIVE_PATIENCE.as_secs() > STORE_TIMEOUT.as_secs());
+const _: () = assert!(STORE_TIMEOUT.as_secs() > DELEGATED_UPLOAD_WAIT.as_secs());
 const _: () = assert!(NODE_BULK_SILENCE_MAX.as_secs() > STORE_TIMEOUT.as_secs());

@@ -10,6 +10,7 @@ use skerry_model::archive::WhenFull;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::delegated::{DelegatedUpload, STILL_UPLOADING};
 use super::segment::{Finished, SegmentWriter};
 use super::store::Store;
 use super::{ArchiveService, Error, Lag};
@@ -22,7 +23,7 @@ use crate::shard::keys::archived::{self, ArchivedLog, EntryChain};
 use crate::shard::read;
 use crate::shard::record::Effect;
 
-/// The state of a shard's archive at its leader.
+/// The state of a shard's archive at this node.
 #[derive(Default)]
 pub(super) struct ShardArchive {
     /// Since when something waits for the archive.
@@ -33,6 +34,7 @@ pub(super) struct ShardArchive {
     woken: Notify,
     /// Why the last attempt failed.
     failed: Mutex<Option<String>>,
+    delegated: DelegatedUpload,
 }
 
 /// What the archive still lacks of a shard.
@@ -163,6 +165,10 @@ impl ArchiveService {
             match self.0.node.peers().call(peer, Lane::Bulk, shard.id, request, STORE_TIMEOUT).await {
                 Ok(Response::SegmentStored(Ok(Some(to)))) => return Ok(Some(to)),
                 Ok(Response::SegmentStored(Ok(None))) => {}
+                // This node has the entries, so there is no gap, however long it takes.
+                Ok(Response::SegmentStored(Err(error))) if error == STILL_UPLOADING => {
+                    return Err(Error::Cluster(format!("node {peer}: {error}")));
+                }
                 Ok(Response::SegmentStored(Err(error))) => failed = Some(format!("node {peer}: {error}")),
                 Ok(_) => failed = Some(format!("node {peer} did not understand the request")),
                 Err(error) => failed = Some(error.to_string()),
@@ -213,6 +219,11 @@ impl ArchiveService {
     /// Answers [`Request::StoreSegment`].
     pub async fn store_for_leader(&self, shard: &Shard, from: ArchivedLog) -> Result<Option<ArchivedLog>, Error> {
         let Some(url) = shard.state.catalog().archive.clone() else { return Ok(None) };
-        self.store_own(&self.open(&url).await?, shard, from).await
+        let (service, store, id) = (self.clone(), self.open(&url).await?, shard.id);
+        let upload = async move {
+            let shard = &service.0.node.shards()[usize::from(id.get())];
+            service.store_own(&store, shard, from).await.map_err(|error| error.to_string())
+        };
+        self.of(shard).delegated.join(url, from, Box::pin(upload)).await.map_err(Error::Cluster)
     }
 }

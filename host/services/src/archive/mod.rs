@@ -33,6 +33,7 @@
 
 pub mod backups;
 pub mod base;
+mod delegated;
 pub mod encryption;
 pub mod folder;
 pub mod inventory;

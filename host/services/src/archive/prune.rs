@@ -20,8 +20,8 @@ pub struct Content<'a> {
     pub next: Option<Scn>,
 }
 
-/// The objects that are not needed to restore a moment since `since`, or a restore point. They must be deleted in this
-/// order, so that no backup loses a part before its manifest.
+/// The objects that are not needed to restore a moment since `since`, or a restore point. Manifests come first, and must
+/// be deleted first, so that no backup loses a part before its manifest.
 #[must_use]
 pub fn unneeded(content: &Content<'_>, since: Scn) -> Vec<String> {
     let is_needed = content.next.is_none_or(|next| next > since);
@@ -35,8 +35,12 @@ pub fn unneeded(content: &Content<'_>, since: Scn) -> Vec<String> {
             content.objects.iter().filter(|object| is_before(object, base)).collect()
         }
     };
-    unneeded.sort_by_key(|object| !object.ends_with("/manifest"));
+    unneeded.sort_by_key(|object| !is_manifest(object));
     unneeded.into_iter().cloned().collect()
+}
+
+pub(super) fn is_manifest(object: &str) -> bool {
+    object.ends_with("/manifest")
 }
 
 /// Whether an object belongs to an earlier backup, or has only log entries that the backup contains.

@@ -282,10 +282,11 @@ impl Archive {
                 points: archive.points.iter().map(|point| point.scn).collect(),
                 next,
             };
-            for object in prune::unneeded(&content, since) {
-                archive.store.delete(&object).await?;
-                deleted += 1;
-            }
+            let unneeded = prune::unneeded(&content, since);
+            let (manifests, rest) = unneeded.split_at(unneeded.partition_point(|object| prune::is_manifest(object)));
+            archive.store.delete_all(manifests).await?;
+            archive.store.delete_all(rest).await?;
+            deleted += unneeded.len() as u64;
         }
         damaged.map_or(Ok(deleted), |timeline| Err(Error::Damaged(timeline)))
     }

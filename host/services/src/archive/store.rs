@@ -1,23 +1,28 @@
 //! The store of an archive: a folder that all nodes share, or a bucket of an S3 server.
 
 mod http;
+mod s3;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
-use futures::StreamExt;
-use object_store::aws::AmazonS3Builder;
+use futures::{StreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{ObjectStore, ObjectStoreExt};
 use reqwest::Url;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::encryption::{self, Key};
-use crate::archive::limits::{ARCHIVE_OBJECT_BYTES_MAX, STORE_REQUESTS_MAX, STORE_RETRIES, STORE_TIMEOUT};
+use crate::archive::limits::{
+    ARCHIVE_OBJECT_BYTES_MAX, STORE_BYTES_PER_TIMEOUT, STORE_DELETES_MAX, STORE_REQUESTS_MAX, STORE_RETRIES,
+    STORE_TIMEOUT, STORE_TIMEOUT_RETRIES,
+};
 
 /// Why a store cannot be used. Nothing is lost: the cluster keeps what it has not archived yet.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +43,7 @@ pub enum Error {
     Silent { object: String },
     #[error("the store has no object {object}")]
     Missing { object: String },
-    #[error("the store failed at {object}: {source}")]
+    #[error("the store failed at {object}: {source}{}", s3::advice(source))]
     Failed { object: String, source: object_store::Error },
     /// The upload was confirmed, but a part of the object is missing.
     #[error("the store has only {found} of {expected} bytes of {object}")]
@@ -84,12 +89,9 @@ impl Stores for SystemStores {
                 Ok(Store { key: self.key.clone(), ..Store::new(Arc::new(folder), Path::default()) })
             }
             "s3" if parsed.has_host() => {
-                // `retried` repeats requests.
-                let retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-                let bucket = AmazonS3Builder::from_env().with_url(url).with_retry(retries);
-                let bucket = bucket.with_http_connector(http::Connector).build().map_err(open)?;
+                let bucket = s3::open(url).map_err(open)?;
                 let root = Path::from_url_path(parsed.path()).map_err(|error| open(error.into()))?;
-                Ok(Store { key: self.key.clone(), ..Store::new(Arc::new(bucket), root) })
+                Ok(Store { key: self.key.clone(), medium: Medium::S3, ..Store::new(Arc::new(bucket), root) })
             }
             _ => Err(refused()),
         }
@@ -104,6 +106,15 @@ pub struct Store {
     key: Option<Arc<Key>>,
     /// Requests that the store has not answered, also those for which nobody waits any more.
     requests: Arc<Semaphore>,
+    medium: Medium,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Medium {
+    /// A request shows no progress, and cannot be aborted.
+    Folder,
+    /// The HTTP client aborts a request that makes no progress.
+    S3,
 }
 
 /// An object in a listing.
@@ -117,7 +128,13 @@ impl Store {
     /// The store whose objects are below `root`, without encryption.
     #[must_use]
     pub fn new(objects: Arc<dyn ObjectStore>, root: Path) -> Self {
-        Self { objects, root, key: None, requests: Arc::new(Semaphore::new(STORE_REQUESTS_MAX)) }
+        Self {
+            objects,
+            root,
+            key: None,
+            requests: Arc::new(Semaphore::new(STORE_REQUESTS_MAX)),
+            medium: Medium::Folder,
+        }
     }
 
     /// Whether the objects are encrypted.
@@ -137,13 +154,17 @@ impl Store {
 
     async fn put_once(&self, name: &str, content: Bytes) -> Result<(), Error> {
         let (path, expected) = (self.path(name), content.len() as u64);
-        let at = path.clone();
-        self.ask(name, async move |objects| objects.put(&at, content.into()).await).await?;
-        let found = self.ask(name, async move |objects| objects.head(&path).await).await?.size;
+        self.ask(name, expected, async move |objects| objects.put(&path, content.into()).await).await?;
+        let found = self.size(name).await?;
         if found != expected {
             return Err(Error::Incomplete { object: name.to_owned(), expected, found });
         }
         Ok(())
+    }
+
+    async fn size(&self, name: &str) -> Result<u64, Error> {
+        let path = self.path(name);
+        Ok(self.ask(name, 0, async move |objects| objects.head(&path).await).await?.size)
     }
 
     /// Checks that the store still has an object.
@@ -151,8 +172,7 @@ impl Store {
     /// # Errors
     /// [`Error::Lost`] and others.
     pub async fn check(&self, name: &str) -> Result<(), Error> {
-        let path = self.path(name);
-        match self.ask(name, async move |objects| objects.head(&path).await).await {
+        match retried(|| self.size(name)).await {
             Err(Error::Missing { object }) => Err(Error::Lost { object }),
             found => found.map(|_| ()),
         }
@@ -163,18 +183,17 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
-        let get = || {
-            let path = self.path(name);
-            self.ask(name, async move |objects| {
-                let found = objects.get(&path).await?;
-                if found.meta.size > ARCHIVE_OBJECT_BYTES_MAX as u64 {
-                    return Ok(None);
-                }
-                found.bytes().await.map(Some)
-            })
-        };
-        let content = retried(get).await?.ok_or_else(|| Error::TooLarge { object: name.to_owned() })?;
+        let content = retried(|| self.get_once(name)).await?;
         Ok(encryption::decrypt(self.key.as_deref(), name, content)?)
+    }
+
+    async fn get_once(&self, name: &str) -> Result<Bytes, Error> {
+        let path = self.path(name);
+        let found = self.ask(name, 0, async move |objects| objects.get(&path).await).await?;
+        if found.meta.size > ARCHIVE_OBJECT_BYTES_MAX as u64 {
+            return Err(Error::TooLarge { object: name.to_owned() });
+        }
+        self.ask(name, found.meta.size, |_| found.bytes()).await
     }
 
     /// Deletes an object. Succeeds also if there is none.
@@ -182,11 +201,22 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
-        let path = self.path(name);
-        match self.ask(name, async move |objects| objects.delete(&path).await).await {
-            Err(Error::Missing { .. }) => Ok(()),
-            deleted => deleted,
+        self.delete_all(&[name.to_owned()]).await
+    }
+
+    /// Deletes objects, in any order. Succeeds also if some do not exist.
+    ///
+    /// # Errors
+    /// [`Error`]. Any of the objects may be deleted nevertheless.
+    pub async fn delete_all(&self, names: &[String]) -> Result<(), Error> {
+        for batch in names.chunks(STORE_DELETES_MAX) {
+            let delete = || {
+                let paths = batch.iter().map(|name| self.path(name)).collect();
+                self.ask(&batch[0], 0, |objects| delete_batch(objects, paths))
+            };
+            retried(delete).await?;
         }
+        Ok(())
     }
 
     /// Lists all objects below a path, in the order of their names. The sizes are those of their contents.
@@ -204,7 +234,7 @@ impl Store {
         let folder = self.path(below);
         let (mut listing, mut listed) = (self.objects.list(Some(&folder)), Vec::new());
         // A long list comes in pages, each of which may take a while.
-        while let Some(meta) = within(below, async { listing.next().await.transpose() }).await? {
+        while let Some(meta) = self.within(below, 0, async { listing.next().await.transpose() }).await? {
             // Some tools that copy a bucket add an empty object for each folder.
             if meta.location == folder {
                 continue;
@@ -220,29 +250,62 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub async fn folders(&self, below: &str) -> Result<Vec<String>, Error> {
-        let path = self.path(below);
-        let listed = self.ask(below, async move |objects| objects.list_with_delimiter(Some(&path)).await).await?;
+        let list = || {
+            let path = self.path(below);
+            self.ask(below, 0, async move |objects| objects.list_with_delimiter(Some(&path)).await)
+        };
+        let listed = retried(list).await?;
         let mut names: Vec<String> =
             listed.common_prefixes.iter().filter_map(|path| path.filename().map(ToOwned::to_owned)).collect();
         names.sort_unstable();
         Ok(names)
     }
 
-    /// Sends a request to the store and waits for the answer, but not for ever. A store that hangs, such as a folder of a
-    /// server that is gone, holds at most [`STORE_REQUESTS_MAX`] threads.
-    async fn ask<T, F>(&self, object: &str, request: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> Result<T, Error>
+    /// Sends a request that transfers `bytes`, and waits for the answer, but not for ever.
+    async fn ask<T, F>(
+        &self,
+        object: &str,
+        bytes: u64,
+        request: impl FnOnce(Arc<dyn ObjectStore>) -> F,
+    ) -> Result<T, Error>
     where
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let silent = || Error::Silent { object: object.to_owned() };
-        let turn = timeout(STORE_TIMEOUT, Arc::clone(&self.requests).acquire_owned()).await.map_err(|_| silent())?;
+        let turn = self.within(object, bytes, async { Ok(Arc::clone(&self.requests).acquire_owned().await) }).await?;
         let work = request(Arc::clone(&self.objects));
         let answer = tokio::spawn(async move {
             let _turn = turn;
             work.await
         });
-        within(object, async { answer.await? }).await
+        let answer = async {
+            match self.medium {
+                // The task keeps its turn, so a folder whose server is gone blocks only a few threads.
+                Medium::Folder => answer.await?,
+                Medium::S3 => AbortOnDropHandle::new(answer).await?,
+            }
+        };
+        self.within(object, bytes, answer).await
+    }
+
+    /// Waits for the answer of the store, but not for ever.
+    async fn within<T>(
+        &self,
+        object: &str,
+        bytes: u64,
+        work: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, Error> {
+        let object = || if object.is_empty() { "its top folder" } else { object }.to_owned();
+        let answer = match self.medium {
+            Medium::Folder => timeout(time_for(bytes, STORE_TIMEOUT), work).await,
+            Medium::S3 => Ok(work.await),
+        };
+        match answer {
+            Ok(Ok(done)) => Ok(done),
+            Ok(Err(object_store::Error::NotFound { .. })) => Err(Error::Missing { object: object() }),
+            Ok(Err(source)) => Err(Error::Failed { object: object(), source }),
+            Err(_elapsed) => Err(Error::Silent { object: object() }),
+        }
     }
 
     fn path(&self, name: &str) -> Path {
@@ -256,16 +319,60 @@ impl Store {
 /// Tries a request again if another attempt may help.
 async fn retried<T, F: Future<Output = Result<T, Error>>>(request: impl FnMut() -> F) -> Result<T, Error> {
     let pauses = ExponentialBuilder::default().with_max_times(STORE_RETRIES);
-    request.retry(pauses).when(|error| !matches!(error, Error::Missing { .. } | Error::Silent { .. })).await
+    let mut timeouts = 0;
+    let may_help = move |error: &Error| match error {
+        // A silent folder still works on the request.
+        Error::Missing { .. } | Error::TooLarge { .. } | Error::Silent { .. } => false,
+        Error::Failed { source, .. } if http::is_timeout(source) => {
+            timeouts += 1;
+            timeouts <= STORE_TIMEOUT_RETRIES
+        }
+        _ => true,
+    };
+    request.retry(pauses).when(may_help).await
 }
 
-/// Waits for the answer of the store, but not for ever.
-async fn within<T>(object: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
-    let object = || object.to_owned();
-    match timeout(STORE_TIMEOUT, work).await {
-        Ok(Ok(done)) => Ok(done),
-        Ok(Err(object_store::Error::NotFound { .. })) => Err(Error::Missing { object: object() }),
-        Ok(Err(source)) => Err(Error::Failed { object: object(), source }),
-        Err(_elapsed) => Err(Error::Silent { object: object() }),
+/// The time limit for an answer, if `bytes` must first be transferred without visible progress.
+fn time_for(bytes: u64, silence: Duration) -> Duration {
+    let timeouts = 1.0 + bytes as f64 / STORE_BYTES_PER_TIMEOUT as f64;
+    Duration::try_from_secs_f64(silence.as_secs_f64() * timeouts).unwrap_or(Duration::MAX)
+}
+
+async fn delete_batch(objects: Arc<dyn ObjectStore>, paths: Vec<Path>) -> object_store::Result<()> {
+    use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
+    let mut results = objects.delete_stream(stream::iter(paths).map(Ok).boxed());
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(_) => {}
+            Err(error @ NotFound { .. }) if !s3::is_of_bulk_delete(&error) => {}
+            // The messages of these errors would name every object of the batch.
+            Err(NotFound { source, .. } | PermissionDenied { source, .. } | Unauthenticated { source, .. }) => {
+                return Err(s3::generic(source));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+    use object_store::throttle::{ThrottleConfig, ThrottledStore};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_folder_gets_more_time_for_larger_objects() {
+        let slow = ThrottleConfig {
+            wait_put_per_call: 2 * STORE_TIMEOUT,
+            wait_get_per_byte: Duration::from_micros(30),
+            ..ThrottleConfig::default()
+        };
+        let store = Store::new(Arc::new(ThrottledStore::new(InMemory::new(), slow)), Path::default());
+        let large = Bytes::from(vec![7; 4 << 20]);
+        store.put("large", large.clone()).await.unwrap();
+        assert!(store.get("large").await.unwrap() == large);
+        assert!(matches!(store.put("small", "a".into()).await, Err(Error::Silent { .. })));
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::message::{Reply, Request};
 use crate::env::executor::{Executor, compute};
 use crate::links::limits::{LINK_FRAME_BYTES_MAX, LINK_SILENCE_MAX, SLOWEST_LINK_BYTES_PER_SECOND};
+use crate::proxy::HttpClients;
 
 /// How to reach another cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,15 +92,19 @@ impl Dialer for OverHttp {
     fn dial(&self, target: &Target) -> Result<Box<dyn Wire>, Problem> {
         let trust = target.authority.as_deref().map_or_else(|| Trust::of(&target.urls, None), Trust::Text);
         let tls = skerry_tls::client(trust).map_err(|error| refused(&error))?;
-        let http =
-            reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(reqwest::redirect::Policy::none());
-        let http = http.no_proxy().tls_backend_preconfigured(tls).build().map_err(|error| refused(&error))?;
+        let builder = || {
+            reqwest::Client::builder()
+                .connect_timeout(CONNECT_TIMEOUT)
+                .redirect(reqwest::redirect::Policy::none())
+                .tls_backend_preconfigured(tls.clone())
+        };
+        let http = HttpClients::new(builder, None).map_err(|error| refused(&error))?;
         Ok(Box::new(HttpWire { http, token: target.token.clone() }))
     }
 }
 
 struct HttpWire {
-    http: reqwest::Client,
+    http: HttpClients,
     token: Option<String>,
 }
 
@@ -118,7 +123,8 @@ impl Wire for HttpWire {
             None => broken(&error),
         };
         let patience = LINK_SILENCE_MAX + Duration::from_secs(frame.len() as u64 / SLOWEST_LINK_BYTES_PER_SECOND);
-        let mut request = self.http.post(format!("{url}/v1/link")).header(CONTENT_TYPE, frame::MEDIA_TYPE).body(frame);
+        let mut request =
+            self.http.for_url(url).post(format!("{url}/v1/link")).header(CONTENT_TYPE, frame::MEDIA_TYPE).body(frame);
         if let Some(token) = &self.token {
             request = request.bearer_auth(token);
         }

@@ -16,12 +16,14 @@ impl Certificates {
     }
 
     pub(crate) fn for_days(days: &str) -> Self {
+        Self::made_with(&["1=127.0.0.1", "2=127.0.0.1", "3=127.0.0.1", "--days", days])
+    }
+
+    pub(crate) fn made_with(arguments: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("certificates");
         let mut command = Command::new(BINARIES.skerry);
-        command
-            .args(["cluster", "cert", "1=127.0.0.1", "2=127.0.0.1", "3=127.0.0.1", "--days", days, "--out"])
-            .arg(out);
+        command.args(["cluster", "cert"]).args(arguments).arg("--out").arg(out);
         assert!(command.output().unwrap().status.success());
         Self(folder)
     }
@@ -161,4 +163,13 @@ fn the_key_of_the_authority_never_goes_into_an_enrolment_token() {
     let create = ["token", "create", "--enrol", "shop-1", "--may", "read", "--ca", &certificates.file("both.pem")];
     let refused = guarded.operator(&create).unwrap_err();
     assert!(refused.contains("without its private key"), "{refused}");
+}
+
+/// Apple counts from the first to the last second, both included.
+#[test]
+fn a_default_certificate_has_the_longest_lifetime_that_apple_accepts() {
+    let pem = std::fs::read(Certificates::made_with(&["1=127.0.0.1"]).file("node-1.pem")).unwrap();
+    let (_, pem) = x509_parser::pem::parse_x509_pem(&pem).unwrap();
+    let validity = pem.parse_x509().unwrap().validity().clone();
+    assert_eq!(validity.not_after.timestamp() - validity.not_before.timestamp() + 1, 825 * 86_400);
 }

@@ -11,6 +11,8 @@ mod clocks;
 #[cfg(test)]
 mod enrolment;
 #[cfg(test)]
+mod environment;
+#[cfg(test)]
 mod folders;
 #[cfg(test)]
 mod guarded;
@@ -18,6 +20,8 @@ mod guarded;
 mod links;
 #[cfg(test)]
 mod machines;
+#[cfg(test)]
+mod manifests;
 #[cfg(test)]
 mod monitoring;
 #[cfg(test)]
@@ -29,6 +33,8 @@ mod revocation;
 #[cfg(test)]
 mod rights;
 #[cfg(test)]
+mod s3;
+#[cfg(test)]
 mod service;
 #[cfg(test)]
 mod silent;
@@ -36,3 +42,5 @@ mod silent;
 #[cfg(test)]
 #[cfg(debug_assertions)]
 mod upgrade;
+#[cfg(test)]
+mod web_proxy;

@@ -7,6 +7,7 @@ mod access;
 mod bad_input;
 mod browser;
 mod documents;
+mod event_source;
 #[path = "../../plugins/runtime/tests/runtime/guest.rs"]
 #[allow(dead_code, reason = "components made by hand, shared with the runtime's own tests")]
 mod guest;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
         live::changes_move_nothing_and_cost_one_refresh_a_second,
         live::the_page_outlives_its_node,
         live::a_failed_undo_can_be_repeated,
+        event_source::a_page_follows_the_feed_across_a_lost_quorum,
         access::a_reader_sees_only_its_range_and_no_buttons,
         access::an_edge_that_only_reads_shows_no_buttons,
         access::an_edge_is_enrolled_and_blocked,

@@ -9,6 +9,8 @@ mod certificates;
 #[cfg(test)]
 mod clocks;
 #[cfg(test)]
+mod conditions;
+#[cfg(test)]
 mod enrolment;
 #[cfg(test)]
 mod folders;
@@ -32,6 +34,8 @@ mod rights;
 mod service;
 #[cfg(test)]
 mod silent;
+#[cfg(test)]
+mod streams;
 // Release builds cannot imitate the next release.
 #[cfg(test)]
 #[cfg(debug_assertions)]

@@ -7,7 +7,7 @@ use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
 use skerry_tls::Trust;
 
 use super::automerge_client::{Client, installed};
-use super::guarded::{BINARIES, Guarded, RawRequest};
+use super::guarded::{BINARIES, Guarded, GuardedEdge, RawRequest};
 
 /// An nginx that runs until it is dropped.
 struct Nginx {
@@ -34,6 +34,11 @@ impl Nginx {
         Self { address, _folder: folder, _process: process }
     }
 
+    /// Starts nginx with its default settings, besides `global`.
+    fn before(upstream: &str, global: &str) -> Self {
+        Self::start(global, &format!("location / {{ proxy_pass {upstream}; }}"))
+    }
+
     fn url(&self) -> String {
         format!("http://{}", self.address)
     }
@@ -55,7 +60,7 @@ fn an_open_node_refuses_a_proxy_with_nginx() {
     let cluster = Cluster::start(BINARIES, 1, 1);
     cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
     cluster.cli(&["put", "items", "lantern", "{\"n\":1}"]).unwrap();
-    let nginx = Nginx::start("", &format!("location / {{ proxy_pass {}; }}", cluster.url(0)));
+    let nginx = Nginx::before(&cluster.url(0), "");
     for (method, path) in [
         ("GET", "/v1/collections/items/documents/lantern"),
         ("DELETE", "/v1/collections/items/documents/lantern"),
@@ -89,6 +94,66 @@ fn the_documented_proxy_passes_edges_and_event_streams_with_nginx() {
     assert_eq!(http(&lantern, "PUT", Some(&json!({ "n": 1 }))).unwrap().0, 201);
     edge.synced();
     events.hear("lantern");
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn streams_pass_the_default_settings_with_nginx() {
+    const EVENTS: &str = "Accept: text/event-stream\r\n";
+    const LINES: &str = "Accept: application/x-ndjson\r\n";
+    let guarded = Guarded::start();
+    guarded.operator(&["put", "items", "lantern", "{}"]).unwrap();
+    let edge = GuardedEdge::start(&guarded, &["--http-plain"]);
+    let at_core = (Nginx::before(&guarded.cluster.url(0), ""), guarded.token("me", "read"));
+    let at_edge = (Nginx::before(&format!("http://{}", edge.address), ""), edge.token("me", "read"));
+    // A whole list ends with the empty chunk.
+    let list = "{\"key\":\"lantern\",\"value\":{}}\n\r\n0\r\n\r\n";
+    for ((nginx, token), line, accept, expected) in [
+        (&at_core, "GET /v1/changes?since=start", EVENTS, "lantern"),
+        (&at_core, "GET /v1/changes?since=start", LINES, "lantern"),
+        (&at_core, "GET /v1/sync/events", EVENTS, "event: news"),
+        (&at_core, "GET /console/events", EVENTS, "data: changed"),
+        (&at_core, "GET /v1/collections/items/documents", LINES, list),
+        (&at_core, "GET /v1/sync/automerge", "", "a proxy must use HTTP/1.1"),
+        (&at_edge, "GET /console/events", EVENTS, "data: changed"),
+        (&at_edge, "GET /v1/collections/items/documents", LINES, list),
+    ] {
+        RawRequest::begin(&nginx.url(), line, token, accept).hear(expected);
+    }
+}
+
+/// nginx asks with HTTP/1.0, in which a whole stream also ends with its connection.
+#[test]
+#[ignore = "needs nginx"]
+fn the_stream_of_a_killed_node_does_not_look_complete_with_nginx() {
+    let mut guarded = Guarded::start();
+    let nginx = Nginx::before(&guarded.cluster.url(0), "proxy_buffering off;");
+    let request = guarded.request("GET", &format!("{}/v1/changes", nginx.url()), Some(&guarded.token("me", "read")));
+    let answer = guarded.runtime.block_on(async { request.send().await }).unwrap();
+    guarded.cluster.kill(0);
+    guarded.runtime.block_on(answer.text()).unwrap_err();
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn conditions_work_on_compressed_documents_with_nginx() {
+    let guarded = Guarded::start();
+    let token = guarded.token("me", "write");
+    guarded.operator(&["put", "items", "lantern", "{}"]).unwrap();
+    let nginx = Nginx::before(&guarded.cluster.url(0), "gzip on; gzip_types application/json; gzip_min_length 1;");
+    let url = format!("{}/v1/collections/items/documents/lantern", nginx.url());
+    let read = guarded.request("GET", &url, Some(&token)).header("accept-encoding", "gzip");
+    let read = guarded.runtime.block_on(async { read.send().await }).unwrap();
+    let tag = |name: &str| read.headers()[name].to_str().unwrap();
+    let put =
+        |query: &str, n: u8| guarded.request("PUT", &format!("{url}{query}"), Some(&token)).json(&json!({ "n": n }));
+    let refused = guarded.send(put("", 1).header("if-match", tag("etag")));
+    assert!(refused["status"] == 412 && refused["detail"].to_string().contains("Skerry-ETag"), "{refused}");
+    let check = json!({ "write": [{ "check": "items/lantern", "if_match": tag("etag") }] });
+    let checked = guarded.send(guarded.request("POST", "/v1/transactions", Some(&token)).json(&check));
+    assert!(checked["scn"].is_string(), "{checked}");
+    assert_eq!(guarded.send(put("", 1).header("if-match", tag("skerry-etag")))["change"], "updated");
+    assert_eq!(guarded.send(put(&format!("?base={}", tag("etag")), 2))["change"], "updated");
 }
 
 /// The ticket comes from another node, as behind a load balancer.

@@ -162,6 +162,7 @@ fn a_new_document_of_a_client_needs_an_inbox() {
     until("the refusal to be counted", || {
         (metrics(&core, "skerry_sync_refused_total{kind=\"no-inbox\"}") > 0.0).then_some(())
     });
+    until("the refusal", || (client.ask(&json!(["refusals"]))[0]["reason"] == "no-inbox").then_some(()));
     create(&core, "drafts", &json!({ "policy": "json", "inbox": "in/" }));
     let (status, said) =
         http(&format!("{core}/v1/collections/more"), "PUT", Some(&json!({ "policy": "json", "inbox": "x" }))).unwrap();
@@ -229,9 +230,44 @@ fn a_web_page_needs_an_allowed_origin_and_a_ticket() {
     assert_eq!(knock("", json!({ "Host": "evil.example" })), 403);
     assert_eq!(knock("", json!({ "Origin": "https://evil.example" })), 403);
     assert_eq!(knock("", page()), 403);
-    assert_eq!(knock("?ticket=00", page()), 403);
-    let (status, given) = http(&format!("{core}/v1/sync/ticket"), "POST", None).unwrap();
+    let (status, given) = http(&format!("{core}/v1/sync/ticket?seconds=3600"), "POST", None).unwrap();
     assert_eq!(status, 201, "{given}");
     let with = format!("?ticket={}", given["ticket"].as_str().unwrap());
     assert_eq!(knock(&with, page()), 101);
+    create(&core, "notes", &json!({ "policy": "json" }));
+    let url = put(&core, "notes", "one", &json!({ "n": 0 }));
+    let [mut valid, mut invalid] =
+        [&*with, "?ticket=00"].map(|query| Client::start_with(packages.path(), &core, query, None));
+    assert_eq!(valid.ask(&json!(["find", url])), json!({ "n": 0 }));
+    invalid.hears_problem("the ticket is not valid");
+    assert!(invalid.try_ask(&json!(["find", url])).unwrap_err().contains("unavailable"));
+}
+
+#[test]
+#[ignore = "needs npm"]
+fn an_application_learns_of_a_refusal_and_continues_with_a_new_copy() {
+    let packages = installed();
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let core = cluster.url(0);
+    create(&core, "notes", &json!({ "policy": "json" }));
+    let url = put(&core, "notes", "one", &json!({ "n": 0 }));
+    let storage = tempfile::tempdir().unwrap();
+    let mut client = Client::start(packages.path(), &core, Some(storage.path()));
+    client.ask(&json!(["find", url]));
+    // The second change is small, but builds on the first.
+    for change in [json!(["fill", url, "photo", 1_100_000]), json!(["set", url, ["photo"], null])] {
+        let before = client.ask(&json!(["refusals"])).as_array().unwrap().len();
+        client.ask(&change);
+        let refusal = until("the refusal", || client.ask(&json!(["refusals"])).get(before).cloned());
+        assert_eq!((&refusal["url"], &refusal["reason"]), (&json!(url), &json!("too-large")));
+    }
+    // The handle reports it with any adapter.
+    until("the event", || (client.ask(&json!(["heard"]))[0]["type"] == "skerry:refused").then_some(()));
+    put(&core, "notes", "one", &json!({ "n": 1 }));
+    client.ask(&json!(["discard", url]));
+    assert_eq!(client.ask(&json!(["find", url])), json!({ "n": 1 }));
+    client.ask(&json!(["set", url, ["n"], 5]));
+    reads(&core, "notes", "one", &json!({ "n": 5 }));
+    client.ask(&json!(["fill", url, "film", 17 << 20]));
+    client.hears_problem("the limit is 16777216");
 }

@@ -11,7 +11,6 @@ use axum::body::{Body, HttpBody};
 use axum::extract::{Query, Request};
 use axum::http::header::{AUTHORIZATION, FORWARDED, VIA};
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
@@ -31,8 +30,14 @@ use crate::limits::TENURE_CHECKED_EVERY;
 use crate::problem::ProblemResponse;
 use crate::serve::set_anonymous;
 
-/// The route on which a ticket takes the place of a token.
+/// The WebSocket of Automerge clients.
 pub const AUTOMERGE: &str = "/v1/sync/automerge";
+/// The change feed.
+pub const CHANGES: &str = "/v1/changes";
+/// The events that announce changes.
+pub const SYNC_EVENTS: &str = "/v1/sync/events";
+/// The routes on which a ticket takes the place of a token.
+const TICKET_ROUTES: [&str; 3] = [AUTOMERGE, CHANGES, SYNC_EVENTS];
 
 /// Headers that a proxy adds.
 const PROXIED: [HeaderName; 6] = [
@@ -202,14 +207,19 @@ pub enum Access {
 pub type Rule = fn(&Method, &Uri) -> Result<Needed, Problem>;
 
 /// Lets a request pass if its sender may make it.
-pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, next: Next) -> Response {
+pub(crate) async fn admit<F: Future<Output = Response>>(
+    access: &Access,
+    rule: Rule,
+    mut request: Request,
+    route: impl FnOnce(Request) -> F,
+) -> Response {
     let principals = match access {
         Access::Open => {
             if let Err(problem) = refuse_proxied(&request) {
                 return ProblemResponse(problem).into_response();
             }
             request.extensions_mut().insert(Principal::local_operator());
-            return next.run(request).await;
+            return route(request).await;
         }
         Access::Guarded(principals) => principals,
     };
@@ -217,7 +227,7 @@ pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, nex
     if let Ok(Needed::Nothing) = needed {
         set_anonymous(&request, true);
         request.extensions_mut().insert(Principal::unknown());
-        return next.run(request).await;
+        return route(request).await;
     }
     // Watched from before the check, so that no change is missed.
     let changes = principals.changes();
@@ -235,7 +245,7 @@ pub(crate) async fn admit(access: &Access, rule: Rule, mut request: Request, nex
         request = request.map(|body| Body::new(UntilRevoked { body, tenure: tenure.clone(), began: Instant::now() }));
     }
     let is_read = request.method().is_safe();
-    let response = next.run(request).await;
+    let response = route(request).await;
     // An answer of known length is complete already.
     if !is_read || response.body().size_hint().exact().is_some() {
         return response;
@@ -318,6 +328,18 @@ fn unknown_token() -> Problem {
     Problem::new(ProblemKind::Unauthenticated, detail)
 }
 
+/// The problem for a ticket that is not accepted.
+#[must_use]
+pub fn invalid_ticket() -> Problem {
+    let detail =
+        "the ticket is not valid, has expired, or its token is revoked: get a new one with POST /v1/sync/ticket";
+    Problem::new(ProblemKind::Unauthenticated, detail)
+}
+
+pub(crate) fn ticket_in(uri: &Uri) -> Option<&str> {
+    uri.query()?.split('&').find_map(|parameter| parameter.strip_prefix("ticket="))
+}
+
 /// Returns the sender of a request, if they have the rights for it.
 ///
 /// # Errors
@@ -334,7 +356,7 @@ pub fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Prob
 }
 
 /// Finds the sender of a request: by the token in the `Authorization` header (RFC 6750), or by the ticket with which a web
-/// page opens a WebSocket.
+/// page opens a stream.
 async fn identify(
     principals: &dyn Principals,
     method: &Method,
@@ -344,11 +366,9 @@ async fn identify(
     let unauthenticated = |detail: &str| Problem::new(ProblemKind::Unauthenticated, detail);
     let mut headers = headers.get_all(AUTHORIZATION).iter();
     let Some(header) = headers.next() else {
-        let parameters = uri.query().unwrap_or_default().split('&');
-        let mut tickets = parameters.filter_map(|parameter| parameter.strip_prefix("ticket="));
         let detail = "this server needs a token: send it as `Authorization: Bearer …`, or set SKERRY_TOKEN";
-        let ticket = tickets.next().filter(|_| uri.path() == AUTOMERGE && method == Method::GET);
-        return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(unknown_token);
+        let ticket = ticket_in(uri).filter(|_| TICKET_ROUTES.contains(&uri.path()) && method == Method::GET);
+        return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(invalid_ticket);
     };
     let (scheme, token) = header.to_str().ok().and_then(|header| header.split_once(' ')).unwrap_or_default();
     if headers.next().is_some() || !scheme.eq_ignore_ascii_case("bearer") {

@@ -1,5 +1,6 @@
 //! Parses and prints the headers `If-Match` and `If-None-Match` (RFC 9110, sections 8.8.3, 13.1.1 and 13.1.2).
 
+use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -16,11 +17,28 @@ enum Comparison {
     Weak,
 }
 
-pub(crate) fn parse(headers: &HeaderMap) -> Result<Conditions, Problem> {
+/// Reads the conditions of a request.
+///
+/// # Errors
+/// A problem if a header is malformed, or if `If-Match` has only weak tags.
+pub fn parse(headers: &HeaderMap) -> Result<Conditions, Problem> {
     Ok(Conditions {
         if_match: parse_header(headers, &IF_MATCH, Comparison::Strong)?,
         if_none_match: parse_header(headers, &IF_NONE_MATCH, Comparison::Weak)?,
     })
+}
+
+/// Refuses a change with a condition that its route would not check.
+pub(crate) fn check_supported(request: &Request) -> Result<(), Problem> {
+    let (method, path) = (request.method(), request.uri().path());
+    let is_sent = |name: &HeaderName| !method.is_safe() && request.headers().contains_key(name);
+    let Some(name) = [IF_MATCH, IF_NONE_MATCH].into_iter().find(is_sent) else { return Ok(()) };
+    let advice = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+        ["v1", "collections", _] | ["v1", "collections", _, "documents", _, ..] => return Ok(()),
+        ["v1", "transactions", ..] => "give if_match or if_none_match to the writes of the transaction",
+        _ => "only documents and collections have versions",
+    };
+    Err(Problem::new(ProblemKind::Malformed, format!("{method} {path} cannot check the header {name}: {advice}")))
 }
 
 /// The value of a header that names these versions.
@@ -41,7 +59,7 @@ fn parse_header(headers: &HeaderMap, name: &HeaderName, by: Comparison) -> Resul
         let form = "must be * or a list of quoted entity tags such as \"abc\"";
         Problem::new(ProblemKind::Malformed, format!("the header {name} {form}"))
     };
-    let (mut tags, mut lines) = (Vec::new(), 0);
+    let (mut tags, mut lines, mut ignored) = (Vec::new(), 0, None);
     for value in headers.get_all(name) {
         lines += 1;
         let mut rest = value.to_str().map_err(|_| malformed())?.trim();
@@ -55,9 +73,18 @@ fn parse_header(headers: &HeaderMap, name: &HeaderName, by: Comparison) -> Resul
             }
             if !weak || by == Comparison::Weak {
                 tags.push(ETag(tag.to_owned()));
+            } else {
+                ignored = Some(tag);
             }
             rest = after;
         }
+    }
+    if let Some(tag) = ignored.filter(|_| tags.is_empty()) {
+        let detail = format!(
+            "W/\"{tag}\" is a weak entity tag, which never meets If-Match. A proxy that compresses responses makes the \
+             ETag weak: send the version from the header Skerry-ETag instead"
+        );
+        return Err(Problem::new(ProblemKind::PreconditionFailed, detail));
     }
     Ok((lines > 0).then_some(Match::Tags(tags)))
 }
@@ -102,7 +129,10 @@ mod tests {
     #[test]
     fn weak_tags_match_only_in_if_none_match() {
         let now = ETag("a".to_owned());
-        assert!(!parsed(IF_MATCH, &[r#"W/"a""#]).unwrap().hold(Some(&now)));
+        let problem = parsed(IF_MATCH, &[r#"W/"a""#]).unwrap_err();
+        assert_eq!(problem.kind, ProblemKind::PreconditionFailed);
+        assert!(problem.detail.starts_with(r#"W/"a" is a weak entity tag"#), "{problem}");
+        assert!(!parsed(IF_MATCH, &[r#"W/"a", "b""#]).unwrap().hold(Some(&now)));
         assert!(!parsed(IF_NONE_MATCH, &[r#"W/"a""#]).unwrap().hold(Some(&now)));
         assert!(parsed(IF_NONE_MATCH, &[r#"W/"b""#]).unwrap().hold(Some(&now)));
     }

@@ -11,7 +11,8 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, HOST, ORIGIN, VARY,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, HOST, ORIGIN,
+    VARY,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::{self, Next};
@@ -22,9 +23,11 @@ use tower::Layer;
 use tower_http::set_header::SetResponseHeaderLayer;
 
 use crate::access::{Access, Rule, admit};
+use crate::limits::PREFLIGHT_SECONDS;
 use crate::problem::ProblemResponse;
-use crate::refusals;
+use crate::reconnect::Reconnecting;
 use crate::serve::{Client, set_anonymous};
+use crate::{conditions, refusals};
 
 /// Tells whether a page of another site caused the request (Fetch Metadata, W3C).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -97,8 +100,7 @@ pub fn guard(router: Router, guard: Guard) -> Router {
 }
 
 async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
-    let Guard { allowed, access, rule } = &*guard;
-    let answer = |request, next| admit(access, *rule, request, next);
+    let Guard { allowed, access, .. } = &*guard;
     let client = request.extensions().get::<Client>().cloned();
     let preflight =
         request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
@@ -107,10 +109,10 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
         set_anonymous(&request, true);
     }
     let response = match judged {
-        Ok(None) => answer(request, next).await,
+        Ok(None) => answer(&guard, request, next).await,
         Ok(Some(origin)) => {
             let mut response =
-                if preflight { StatusCode::NO_CONTENT.into_response() } else { answer(request, next).await };
+                if preflight { StatusCode::NO_CONTENT.into_response() } else { answer(&guard, request, next).await };
             let headers = response.headers_mut();
             let mut set = |name, value| headers.append(name, HeaderValue::from_static(value));
             set(VARY, "origin");
@@ -118,6 +120,7 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
             if preflight {
                 set(ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE");
                 set(ACCESS_CONTROL_ALLOW_HEADERS, "*, authorization");
+                headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECONDS.into());
             }
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
             response
@@ -128,6 +131,23 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
         refusals::note(problem, client.as_ref().map(|client| &*client.address));
     }
     response
+}
+
+/// Responds to a request whose host and origin are allowed.
+async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
+    let reconnecting = Reconnecting::of(&request);
+    let route = |request: Request| async move {
+        let supported = conditions::check_supported(&request);
+        match supported {
+            Ok(()) => next.run(request).await,
+            Err(problem) => ProblemResponse(problem).into_response(),
+        }
+    };
+    let response = admit(&guard.access, guard.rule, request, route).await;
+    match reconnecting {
+        Some(client) => client.adapt(response),
+        None => response,
+    }
 }
 
 /// The origin that the response must allow, when it is a configured one (Fetch standard, CORS protocol). `None` when

@@ -13,7 +13,7 @@ pub mod cli;
 #[cfg(feature = "http")]
 pub mod client;
 #[cfg(feature = "http")]
-mod conditions;
+pub mod conditions;
 pub mod documents;
 #[cfg(feature = "http")]
 pub mod extract;
@@ -35,6 +35,8 @@ pub mod payload;
 #[cfg(feature = "http")]
 pub mod problem;
 #[cfg(feature = "http")]
+pub mod reconnect;
+#[cfg(feature = "http")]
 mod refusals;
 #[cfg(feature = "http")]
 pub mod respond;
@@ -43,8 +45,12 @@ pub mod routes;
 #[cfg(feature = "http")]
 pub mod serve;
 #[cfg(feature = "http")]
+mod tcp;
+#[cfg(feature = "http")]
 pub mod transactions;
 #[cfg(feature = "http")]
 pub mod wait;
+#[cfg(feature = "http")]
+pub mod websocket;
 #[cfg(feature = "http")]
 pub mod wire;

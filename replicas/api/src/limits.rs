@@ -20,6 +20,18 @@ pub const CBOR_VALUES_MAX: usize = DOCUMENT_BYTES_MAX;
 pub const FALLBACK_BYTES_MAX: usize = 1 << 10;
 /// The `Retry-After` header of a 429 or 503, in seconds.
 pub const RETRY_AFTER_SECONDS: u32 = 1;
+/// How long an `EventSource` waits before it reconnects to a server that could not serve it.
+pub const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
+/// How long a browser may keep the response to a CORS preflight, in seconds. The request itself is checked each time.
+pub const PREFLIGHT_SECONDS: u32 = 2 * 60 * 60;
+/// Bytes of a WebSocket or an endless response that wait in the kernel to be sent.
+pub const STREAM_UNSENT_BYTES_MAX: u32 = 64 << 10;
+/// Bytes of one fragment of a WebSocket message, and between two pings.
+pub const WEBSOCKET_FRAGMENT_BYTES: usize = 16 << 10;
+/// How long the server waits until a client has taken the last message of a WebSocket.
+pub const WEBSOCKET_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Refused WebSockets that stay open for their last message. Further ones are closed without it.
+pub const REFUSED_WEBSOCKETS_MAX: usize = 32;
 
 /// The most HTTP connections of one server. There are fewer when the process may open fewer files.
 pub const CONNECTIONS_MAX: usize = 4_096;

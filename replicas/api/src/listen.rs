@@ -10,12 +10,13 @@ use std::sync::Arc;
 use skerry_channel::token::TokenHash;
 use skerry_tls::{CertificateFiles, Expiries, PemFile, Reloaded};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+use tokio::net::{TcpListener, UnixListener, UnixSocket, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::access::{Access, Principals, WithAdmin};
 use crate::limits::{HANDSHAKE_TIMEOUT, SOCKET_BACKLOG};
+use crate::tcp::SharedTcp;
 
 /// The longest path of a Unix socket on Linux, in bytes.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -239,7 +240,7 @@ impl Listener {
                 let (stream, _) = listener.accept().await?;
                 // Answers are written in one piece, so Nagle's algorithm would only delay them.
                 let _ = stream.set_nodelay(true);
-                Stream::Tcp(stream)
+                Stream::Tcp(SharedTcp::new(stream))
             }
             Socket::Unix(listener) => Stream::Unix(listener.accept().await?.0),
         };
@@ -254,7 +255,7 @@ pub(crate) struct Accepted {
 }
 
 enum Stream {
-    Tcp(TcpStream),
+    Tcp(SharedTcp),
     Unix(UnixStream),
 }
 
@@ -270,6 +271,14 @@ impl Accepted {
             Stream::Unix(_) => "the admin socket".to_owned(),
         }
     }
+
+    pub(crate) fn tcp(&self) -> Option<SharedTcp> {
+        match &self.stream {
+            Stream::Tcp(stream) => Some(stream.clone()),
+            Stream::Unix(_) => None,
+        }
+    }
+
     /// Finishes the TLS handshake, if there is one.
     pub(crate) async fn open(self) -> io::Result<std::pin::Pin<Box<dyn Connected>>> {
         match (self.stream, self.tls) {

@@ -97,7 +97,7 @@ pub const fn title(kind: ProblemKind) -> &'static str {
         ProblemKind::KeyReused => "The key was used for another request",
         ProblemKind::CursorGone => "The cursor is no longer valid",
         ProblemKind::PastHorizon => "That moment can no longer be read",
-        ProblemKind::PreconditionFailed => "The document is at another version",
+        ProblemKind::PreconditionFailed => "A condition is not met",
         ProblemKind::UnknownBase => "This replica does not know that version",
         ProblemKind::TooLarge => "Too large",
         ProblemKind::HistoryFull => "The document's history has reached its limit",

@@ -66,7 +66,7 @@ pub(crate) fn written(written: &Written, format: Format) -> Result<Response, Pro
 }
 
 pub(crate) fn conflicts(conflicts: &Conflicts, format: Format) -> Result<Response, ProblemResponse> {
-    Ok(([(ETAG, etag_value(&conflicts.etag)?)], plain(conflicts, format)).into_response())
+    Ok((etag_headers(&conflicts.etag)?, plain(conflicts, format)).into_response())
 }
 
 /// The body of a page of documents. In JSON the stored bytes of each document are copied without parsing them.
@@ -144,7 +144,7 @@ fn view_body(view: &View, format: Format) -> Result<Body, Problem> {
 
 fn version_headers(stamp: &Stamp) -> Result<HeaderMap, Problem> {
     let mut headers = HeaderMap::with_capacity(8);
-    headers.insert(ETAG, etag_value(&stamp.etag)?);
+    headers.extend(etag_headers(&stamp.etag)?);
     if let Some(scn) = &stamp.scn {
         headers.insert(headers::SCN, header_value(&headers::SCN, scn)?);
     }
@@ -162,8 +162,13 @@ fn version_headers(stamp: &Stamp) -> Result<HeaderMap, Problem> {
     Ok(headers)
 }
 
-fn etag_value(etag: &ETag) -> Result<HeaderValue, Problem> {
-    header_value(&ETAG, &quoted(etag))
+/// The headers `ETag` and `Skerry-ETag`.
+///
+/// # Errors
+/// A problem if a header cannot carry the tag.
+pub fn etag_headers(etag: &ETag) -> Result<[(HeaderName, HeaderValue); 2], Problem> {
+    let value = header_value(&ETAG, &quoted(etag))?;
+    Ok([(ETAG, value.clone()), (headers::ETAG, value)])
 }
 
 pub(crate) fn header_value(name: &HeaderName, text: &str) -> Result<HeaderValue, Problem> {

@@ -125,11 +125,16 @@ pub fn describe_routes(api: &mut OpenApi) {
 }
 
 /// The value of a condition: `*`, or entity tags.
-const CONDITION: &str = r#"^(\*|[ ,]*((W/)?"[!#-~]*"( *,[ ,]*(W/)?"[!#-~]*")*[ ,]*)?)$"#;
+pub const CONDITION: &str = r#"^(\*|[ ,]*((W/)?"[!#-~]*"( *,[ ,]*(W/)?"[!#-~]*")*[ ,]*)?)$"#;
+
+/// The headers of an answer that have its entity tag.
+pub const ETAGS: [(&str, &str); 2] =
+    [("ETag", "The entity tag of the version"), ("Skerry-ETag", "The same tag, which no proxy makes weak")];
 
 /// What the headers of an answer say about the version of the document.
-const VERSION: [(&str, &str); 5] = [
-    ("ETag", "The entity tag of the version"),
+const VERSION: [(&str, &str); 6] = [
+    ETAGS[0],
+    ETAGS[1],
     ("Skerry-Scn", "The version as TIMELINE.SCN"),
     ("Skerry-Policy", "The policy, with the digest of its plugin"),
     ("Skerry-State", "committed, or provisional at an edge or in a transaction"),

@@ -14,6 +14,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::EXPECT;
+use axum::http::{HeaderValue, StatusCode, Version};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -36,6 +37,7 @@ use crate::limits::{
 };
 use crate::listen::{Accepted, Listener};
 use crate::open_files;
+use crate::tcp::SharedTcp;
 
 /// Serves until `stop` is done, then finishes the requests in progress.
 pub async fn serve(listener: impl Into<Listener>, router: Router, stop: impl Future<Output = ()>) {
@@ -93,7 +95,8 @@ impl Server {
 
     /// Serves a new connection until it ends.
     fn open(&self, accepted: Accepted) -> impl Future<Output = ()> + use<> {
-        let (router, opened) = (self.router.clone(), self.connections.open());
+        let (router, mut opened) = (self.router.clone(), self.connections.open());
+        opened.connection.tcp = accepted.tcp();
         async move {
             let close = opened.connection.close.clone();
             let client = accepted.client().into();
@@ -141,6 +144,8 @@ struct Connection {
     is_anonymous: Arc<AtomicBool>,
     /// Closes the connection as soon as it is idle.
     close: CancellationToken,
+    /// `None` on the admin socket and the node port.
+    tcp: Option<SharedTcp>,
 }
 
 impl Connection {
@@ -324,8 +329,8 @@ pub(crate) fn set_anonymous(request: &Request, is_anonymous: bool) {
     }
 }
 
-/// Marks an answer that only ends with the connection. A server that stops does not wait for it. Handlers put this into the
-/// extensions of the response.
+/// Marks an answer that only ends with the connection. A server that stops does not wait for it, and proxies are asked
+/// not to buffer it. Handlers put this into the extensions of the response.
 #[derive(Debug, Clone, Copy)]
 pub struct Endless;
 
@@ -364,8 +369,9 @@ async fn answer(
     let close = connection.close.clone();
     let busy = Busy(connection);
     let is_held_back = request.headers().contains_key(EXPECT);
+    let version = request.version();
     let (parts, incoming) = request.into_parts();
-    let response = match incoming.is_end_stream() {
+    let mut response = match incoming.is_end_stream() {
         true => router.oneshot(Request::from_parts(parts, Body::new(incoming))).await?,
         false => {
             let shared = RequestBody(Arc::new(Mutex::new(SharedBody { incoming, is_held_back })));
@@ -378,6 +384,19 @@ async fn answer(
         }
     };
     let is_endless = response.extensions().get::<Endless>().is_some();
+    if is_endless {
+        // Without this header, nginx collects events until its buffer is full.
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    }
+    if let Some(tcp) = &busy.0.tcp {
+        if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            tcp.limit_unsent_bytes();
+        }
+        // HTTP/1.0, the default of nginx, ends a stream by closing the connection. Only a reset shows that a part is missing.
+        if version == Version::HTTP_10 && response.body().size_hint().exact().is_none() {
+            tcp.reset_unless_shut_down();
+        }
+    }
     Ok(response.map(|body| {
         let body = match is_endless {
             true => Body::new(UntilClosed { body, closed: Box::pin(close.cancelled_owned()) }),
@@ -422,6 +441,10 @@ mod tests {
         let endless = async move || (axum::Extension(Endless), pending());
         let router = Router::new().route("/", get(async || "hello").post(take)).route("/slow", get(slow));
         let router = router.route("/endless", get(endless));
+        let ending = |last: Result<&'static str, &'static str>| {
+            get(move || async move { Body::from_stream(futures::stream::iter([Ok("first "), last])) })
+        };
+        let router = router.route("/whole", ending(Ok("last"))).route("/broken", ending(Err("a page is missing")));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         (address, tokio::spawn(async move { serve(listener, router, stop.cancelled_owned()).await }))
@@ -439,6 +462,17 @@ mod tests {
         };
         tokio::join!(room, closed);
         assert!(!busy.connection.close.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn a_client_of_http_1_0_can_tell_a_broken_stream_from_a_whole_one() {
+        let (address, _) = server(CancellationToken::new()).await;
+        let mut client = TcpStream::connect(address).await.unwrap();
+        assert!(heard(&mut client, "GET /whole HTTP/1.0\r\n\r\n").await.ends_with("first last"));
+        let mut client = TcpStream::connect(address).await.unwrap();
+        client.write_all(b"GET /broken HTTP/1.0\r\n\r\n").await.unwrap();
+        let error = client.read_to_end(&mut Vec::new()).await.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     }
 
     #[tokio::test]

@@ -18,6 +18,8 @@ pub mod headers {
     pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
     /// The version as `TIMELINE.SCN`. In a request: the oldest state that the answer may show.
     pub const SCN: HeaderName = HeaderName::from_static("skerry-scn");
+    /// A copy of `ETag`, which a compressing proxy makes weak.
+    pub(crate) const ETAG: HeaderName = HeaderName::from_static("skerry-etag");
     /// The policy, with the digest of its plugin.
     pub(crate) const POLICY: HeaderName = HeaderName::from_static("skerry-policy");
     /// `committed` or `provisional`.

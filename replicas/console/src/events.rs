@@ -43,6 +43,5 @@ pub(crate) async fn stream(
         let event = Event::default().data(if has_changed { "changed" } else { "idle" });
         Some((Ok::<_, Infallible>(event), (console, permit, change, earliest)))
     });
-    // Without this header, nginx collects events until its buffer is full.
-    Ok((Extension(Endless), [("x-accel-buffering", "no")], Sse::new(events)))
+    Ok((Extension(Endless), Sse::new(events)))
 }

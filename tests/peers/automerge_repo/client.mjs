@@ -1,25 +1,27 @@
 // A client of automerge-repo. It reads commands from standard input, one JSON array per line: [command, ...arguments].
 // It answers each command with one line.
+import { randomBytes } from "node:crypto"
 import { createInterface } from "node:readline"
 import { next as Automerge } from "@automerge/automerge"
 import { Repo } from "@automerge/automerge-repo"
-import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket"
 import { NodeFSStorageAdapter } from "@automerge/automerge-repo-storage-nodefs"
 import WebSocket from "ws"
+import { SkerryAdapter, discardCopy } from "./skerry.mjs"
 
 const [url, folder] = process.argv.slice(2)
 const RETRY_MS = 200
 const FIND_MS = 20_000
-const network = [new WebSocketClientAdapter(url, RETRY_MS)]
+const adapter = new SkerryAdapter(url, RETRY_MS)
 const storage = folder ? new NodeFSStorageAdapter(folder) : undefined
-const repo = new Repo({ network, storage, enableRemoteHeadsGossiping: false })
+const repo = new Repo({ network: [adapter], storage, enableRemoteHeadsGossiping: false })
 const handles = new Map()
 const heard = []
-
-// The adapter throws ECONNRESET when the node is killed.
-process.on("uncaughtException", error => {
-  if (!["ECONNRESET", "ECONNREFUSED"].includes(error.code)) throw error
-})
+/** @type {string[]} */
+const problems = []
+/** @type {import("./skerry.mjs").Refusal[]} */
+const refusals = []
+adapter.on("problem", detail => problems.push(detail))
+adapter.on("refused", refusal => refusals.push(refusal))
 
 /** Returns the object that contains the value at a path, and the value's key in it. */
 function place(document, path) {
@@ -84,6 +86,18 @@ const commands = {
     return null
   },
   heard: () => heard,
+  problems: () => problems,
+  refusals: () => refusals,
+  /** @param {string} url */
+  discard: url => discardCopy(repo, handles.get(url)),
+  /** @param {string} query The query of later connections. */
+  use_query(query) {
+    adapter.url = url.split("?")[0] + query
+  },
+  /** @param {string} url @param {string} field @param {number} length Sets a field to that many random bytes. */
+  fill(url, field, length) {
+    return commands.set(url, [field], new Uint8Array(randomBytes(length)))
+  },
   /** Tries to connect with these parameters and headers. Returns the HTTP status; 101 means success. */
   knock(parameters, headers) {
     return new Promise(resolve => {

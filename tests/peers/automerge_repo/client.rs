@@ -7,13 +7,16 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 use skerry_tests::processes::until;
 
-/// Installs the packages that the clients need, in a temporary folder.
+/// Installs the packages that the clients need, and the module of the manual, in a temporary folder.
 pub(crate) fn installed() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     for file in ["package.json", "package-lock.json", "client.mjs"] {
         let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/automerge_repo").join(file);
         std::fs::copy(from, folder.path().join(file)).unwrap();
     }
+    let page = include_str!("../../../docs/develop/automerge.md");
+    let documented = page.split("```js skerry.mjs\n").nth(1).unwrap().split("```").next().unwrap();
+    std::fs::write(folder.path().join("skerry.mjs"), documented).unwrap();
     // `npm ci` would need the packages of all platforms in the lock file.
     let command = ["install", "--no-audit", "--no-fund", "--ignore-scripts", "--omit=optional"];
     let installed = Command::new("npm").args(command).current_dir(folder.path()).output().unwrap();
@@ -69,6 +72,11 @@ impl Client {
 
     pub(crate) fn ask(&mut self, command: &Value) -> Value {
         self.try_ask(command).unwrap()
+    }
+
+    /// Waits until the adapter has reported a problem with this text.
+    pub(crate) fn hears_problem(&mut self, text: &str) {
+        until(text, || self.ask(&json!(["problems"])).to_string().contains(text).then_some(()));
     }
 
     /// Waits until the client's copy of a document equals `expected`.

@@ -1,6 +1,7 @@
 //! A core node: its shards, and how each request reaches the leader that can answer it.
 
 mod clock;
+pub mod conditions;
 pub mod fitness;
 pub mod grants;
 pub mod group;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::Conditions;
 use skerry_model::{CatalogVersion, CollectionName};
 use skerry_store::{Direction, Limit};
 use tokio::time::timeout;
 
 use super::Node;
+use super::conditions::check_conditions;
 use super::propose::Proposed;
 use super::refused::Refused;
 use super::shard::Shard;
@@ -36,12 +38,27 @@ impl Node {
     /// # Errors
     /// A problem that says why the step was refused, or that its outcome is unknown.
     pub async fn change_catalog(&self, step: CatalogStep) -> Result<(), Problem> {
+        self.change_catalog_if(step, &Conditions::default()).await
+    }
+
+    /// Like [`Self::change_catalog`], if the collection of the step meets the conditions.
+    ///
+    /// # Errors
+    /// Also a problem of the kind `precondition-failed`.
+    pub async fn change_catalog_if(&self, step: CatalogStep, conditions: &Conditions) -> Result<(), Problem> {
+        let is_conditional = *conditions != Conditions::default();
+        if is_conditional {
+            self.await_format(Format::RESOLVERS, "conditions on collections").await?;
+        }
         if step.needs_links_format() {
             self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
         }
         let shard = self.catalog_shard();
-        let here = || self.step_here(shard, step.clone());
-        let request = || Request::Catalog(step.clone());
+        let here = || self.step_here_if(shard, step.clone(), conditions);
+        let request = || match is_conditional {
+            true => Request::CatalogIf(step.clone(), Box::new(conditions.clone())),
+            false => Request::Catalog(step.clone()),
+        };
         let answer = |response| match response {
             Response::Catalog(version) => Some(*version),
             _ => None,
@@ -76,6 +93,16 @@ impl Node {
 
     /// Logs a step as the leader of shard 0, one step at a time.
     pub async fn step_here(&self, shard: &Shard, step: CatalogStep) -> Result<CatalogVersion, Refused> {
+        self.step_here_if(shard, step, &Conditions::default()).await
+    }
+
+    /// Like [`Self::step_here`], if the collection of the step meets the conditions.
+    pub async fn step_here_if(
+        &self,
+        shard: &Shard,
+        step: CatalogStep,
+        conditions: &Conditions,
+    ) -> Result<CatalogVersion, Refused> {
         // Some changes are allowed even if the disk is full, because they can end that: this node may have to be replaced, or
         // its log may wait for an archive.
         let helps =
@@ -87,6 +114,13 @@ impl Node {
         for _ in 0..EVALUATIONS_MAX {
             self.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
+            if let Some(name) = step.collection()
+                && let Err(problem) = check_conditions(self.timeline(), &catalog, name, conditions)
+            {
+                // The refusal is a read, so this node must still be the leader.
+                self.local_read_index(shard).await?;
+                return Err(problem.into());
+            }
             check_template(&step)?;
             check_component(shard, &step)?;
             if !catalog.check(&step).map_err(Problem::from)? {

@@ -8,16 +8,18 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use skerry_api::access::CHANGES;
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::reconnect::{EVENTS, last_event_id, wants_events};
 use skerry_api::serve::Endless;
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -27,16 +29,15 @@ use crate::api::limits::{EVENT_STREAMS_MAX, RESOLVED_SECONDS_MAX};
 use crate::documents::DocumentService;
 use crate::documents::changes::{Batch, Changes, Filter, Line};
 
-const EVENTS: &str = "text/event-stream";
 const LINES: &str = "application/x-ndjson";
 
 pub(super) fn routes(documents: DocumentService) -> Router {
     let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
-    Router::new().route("/v1/changes", get(changes)).with_state((documents, streams))
+    Router::new().route(CHANGES, get(changes)).with_state((documents, streams))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    let mut changes = api.get("/v1/changes", "Streams all changes of documents, then new ones as they happen");
+    let mut changes = api.get(CHANGES, "Streams all changes of documents, then new ones as they happen");
     changes.query::<ChangeParameters>().answers_as(200, LINES).answers_as(200, EVENTS);
     changes.problems(&[ProblemKind::CollectionNotFound, ProblemKind::CursorGone]);
 }
@@ -50,11 +51,14 @@ struct ChangeParameters {
     prefix: String,
     #[schemars(range(min = 1, max = RESOLVED_SECONDS_MAX))]
     resolved: Option<u64>,
+    /// Takes the place of a token.
+    #[serde(rename = "ticket")]
+    _checked_by_the_guard: Option<String>,
 }
 
 async fn changes(
     State((documents, streams)): State<(DocumentService, Arc<Semaphore>)>,
-    Parameters(ChangeParameters { since, collection, prefix, resolved }): Parameters<ChangeParameters>,
+    Parameters(ChangeParameters { since, collection, prefix, resolved, .. }): Parameters<ChangeParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let permit = streams.try_acquire_owned().map_err(|_| {
@@ -65,12 +69,10 @@ async fn changes(
         let detail = format!("resolved is {seconds}, it must be 1 to {RESOLVED_SECONDS_MAX} seconds");
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    // A browser that reconnects names the last event that it got.
-    let since = text("last-event-id").or(since.as_deref());
+    let since = last_event_id(&headers).or(since.as_deref());
     let feed = documents.changes(Filter { collection, prefix }, since, resolved.map(Duration::from_secs)).await?;
     let batches = stream::try_unfold((feed, permit), next_lines);
-    if text(ACCEPT.as_str()).is_some_and(|accepted| accepted.contains(EVENTS)) {
+    if wants_events(&headers) {
         let events = |Batch { lines, reserved }| {
             stream::iter(lines).map(move |line| {
                 let _held_until_all_are_sent = &reserved;

@@ -2,26 +2,30 @@
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Extension, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::bodies::{Collection, CollectionSpec, Collections, NewHome};
+use skerry_api::conditions;
 use skerry_api::extract::{Named, Parameters};
-use skerry_api::openapi::OpenApi;
+use skerry_api::openapi::{OpenApi, Operation};
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
-use skerry_api::respond::Json;
+use skerry_api::respond::{Json, etag_headers};
+use skerry_api::routes::{CONDITION, ETAGS};
 use skerry_model::document::{self, View};
 use skerry_model::limits::{TEMPLATE_BYTES_MAX, TEXT_FIELDS_MAX};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Moment;
+use skerry_model::request::{Conditions, Moment};
 use skerry_model::{CollectionName, document::pointer};
 
 use crate::documents::DocumentService;
 use crate::documents::requests::NOW;
 use crate::links::LinkService;
 use crate::node::Node;
+use crate::node::conditions::{check_conditions, collection_etag};
 use crate::shard::catalog::shared::Sharing;
 use crate::shard::catalog::{self, Catalog, CatalogStep};
 
@@ -43,14 +47,21 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::CollectionNotFound];
     const NOT_HOME: &[ProblemKind] = &[ProblemKind::NotWritableHere];
     const ONE: &str = "/v1/collections/{collection}";
+    let conditional = |operation: &mut Operation<'_>| {
+        operation.header("If-Match", CONDITION).header("If-None-Match", CONDITION);
+        operation.problems(&[ProblemKind::PreconditionFailed]);
+    };
     api.get("/v1/collections", "Lists all collections").answers::<Collections>(200);
     let mut show = api.get(ONE, "Describes a collection");
     show.query::<ShowParameters>().answers::<Collection>(200).problems(NOT_FOUND).problems(&[ProblemKind::PastHorizon]);
+    conditional(show.answers_headers(200, &ETAGS).answers_empty(304));
     let mut put = api.put(ONE, "Creates a collection, or changes its policy");
     put.takes::<CollectionSpec>().answers::<Collection>(200).answers::<Collection>(201);
     put.problems(&[ProblemKind::CollectionExists, ProblemKind::PluginNotFound]).problems(NOT_HOME);
+    // 404 if another request deletes the collection meanwhile.
+    conditional(put.answers_headers(200, &ETAGS).answers_headers(201, &ETAGS).problems(NOT_FOUND));
     let mut delete = api.delete(ONE, "Deletes a collection with all its documents");
-    delete.answers_empty(204).problems(NOT_FOUND).problems(NOT_HOME);
+    conditional(delete.answers_empty(204).problems(NOT_FOUND).problems(NOT_HOME));
     let mut home = api.put("/v1/collections/{collection}/home", "Hands a collection over to a linked cluster");
     home.takes::<NewHome>().answers::<Collection>(200).problems(NOT_FOUND).problems(NOT_HOME);
 }
@@ -72,27 +83,38 @@ async fn show(
     Extension(documents): Extension<DocumentService>,
     Named(name): Named<CollectionName>,
     Parameters(ShowParameters { as_of }): Parameters<ShowParameters>,
-) -> Result<Json<Collection>, ProblemResponse> {
+    headers: HeaderMap,
+) -> Result<Response, ProblemResponse> {
+    let conditions = conditions::parse(&headers)?;
     let catalog = node.newest_catalog().await?;
     if let Some(moment) = as_of.filter(|moment| moment != NOW) {
         let past = documents.collection_as_of(&name, &Moment(moment)).await?;
-        return Ok(Json(describe(&catalog, &name, &past)));
+        return Ok(Json(describe(&catalog, &name, &past)).into_response());
     }
     let known = crate::node::steps::known(&catalog, &name)?;
-    Ok(Json(describe(&catalog, &name, known)))
+    check_conditions(node.timeline(), &catalog, &name, &Conditions { if_none_match: None, ..conditions.clone() })?;
+    let etag = collection_etag(node.timeline(), &catalog, known);
+    if !conditions.hold(Some(&etag)) {
+        return Ok((StatusCode::NOT_MODIFIED, etag_headers(&etag)?).into_response());
+    }
+    Ok((etag_headers(&etag)?, Json(describe(&catalog, &name, known))).into_response())
 }
 
 async fn put(
     State(node): State<Node>,
     Named(name): Named<CollectionName>,
+    headers: HeaderMap,
     JsonBody(spec): JsonBody<CollectionSpec>,
-) -> Result<(StatusCode, Json<Collection>), ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
+    let conditions = conditions::parse(&headers)?;
     let template = template(&spec)?;
     if spec.text.len() > TEXT_FIELDS_MAX {
         let detail = format!("text names {} fields, the limit is {TEXT_FIELDS_MAX}", spec.text.len());
         return Err(Problem::new(ProblemKind::TooLarge, detail).into());
     }
     let catalog = node.newest_catalog().await?;
+    // The step follows from this catalog, so the conditions must hold here as well as at the leader.
+    check_conditions(node.timeline(), &catalog, &name, &conditions)?;
     let known = catalog.collection(&name);
     let has_form = |known: &catalog::Collection| {
         (&known.template, &known.text, &known.inbox, known.sharing == Sharing::Local)
@@ -109,10 +131,11 @@ async fn put(
     };
     let status = if known.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     // Afterwards every shard of this node has the change.
-    node.change_catalog(step).await?;
+    node.change_catalog_if(step, &conditions).await?;
     let catalog = node.catalog_shard().state.catalog();
     let known = crate::node::steps::known(&catalog, &name)?;
-    Ok((status, Json(describe(&catalog, &name, known))))
+    let etag = etag_headers(&collection_etag(node.timeline(), &catalog, known))?;
+    Ok((status, etag, Json(describe(&catalog, &name, known))).into_response())
 }
 
 async fn set_home(
@@ -126,8 +149,12 @@ async fn set_home(
     Ok(Json(describe(&catalog, &name, crate::node::steps::known(&catalog, &name)?)))
 }
 
-async fn delete(State(node): State<Node>, Named(name): Named<CollectionName>) -> Result<StatusCode, ProblemResponse> {
-    node.change_catalog(CatalogStep::DeleteCollection { name }).await?;
+async fn delete(
+    State(node): State<Node>,
+    Named(name): Named<CollectionName>,
+    headers: HeaderMap,
+) -> Result<StatusCode, ProblemResponse> {
+    node.change_catalog_if(CatalogStep::DeleteCollection { name }, &conditions::parse(&headers)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -12,14 +12,17 @@ use axum::routing::get;
 use futures::FutureExt;
 use futures::stream::{self, Stream};
 use serde::Serialize;
+use skerry_api::access::SYNC_EVENTS;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::reconnect::EVENTS;
 use skerry_api::serve::Endless;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CatalogVersion, ShardId, Timeline};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::tickets::TicketParameter;
 use crate::api::limits::{EVENT_INTERVAL, EVENT_SILENCE_MAX, EVENT_STREAMS_MAX};
 use crate::consensus::state_machine::Progress;
 use crate::node::Node;
@@ -42,11 +45,13 @@ struct ShardPosition {
 
 pub(super) fn routes(node: Node) -> Router {
     let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
-    Router::new().route("/v1/sync/events", get(events)).with_state((node, streams))
+    Router::new().route(SYNC_EVENTS, get(events)).with_state((node, streams))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    api.get("/v1/sync/events", "Streams the newest position of each shard").answers_as(200, "text/event-stream");
+    api.get(SYNC_EVENTS, "Streams the newest position of each shard")
+        .query::<TicketParameter>()
+        .answers_as(200, EVENTS);
 }
 
 async fn events(
@@ -79,6 +84,8 @@ impl Listener {
     /// the client then asks another node.
     async fn next(mut self) -> Option<(Event, Self)> {
         sleep_until(self.next).await;
+        // Records that bring no news must not delay the comment, or a proxy would close the stream.
+        let latest = Instant::now() + EVENT_SILENCE_MAX;
         loop {
             let news = self.news();
             if self.said.as_ref() != Some(&news) {
@@ -88,7 +95,7 @@ impl Listener {
                 return Some((event, self));
             }
             let changed = self.progress.iter_mut().map(|progress| progress.changed().boxed());
-            if timeout(EVENT_SILENCE_MAX, futures::future::select_all(changed)).await.is_err() {
+            if timeout_at(latest, futures::future::select_all(changed)).await.is_err() {
                 self.node.be_in_touch().await.ok()?;
                 return Some((Event::default().comment("nothing new"), self));
             }

@@ -37,12 +37,12 @@ pub const CLIENT_DOCUMENTS_MAX: usize = 4_096;
 pub const CLIENT_AWAITED_MAX: usize = 64;
 /// How long an Automerge client may take to send its first message.
 pub const CLIENT_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long sending a message to an Automerge client may take before its connection ends.
-pub const CLIENT_SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an Automerge client may take no byte of a message before its connection ends.
+pub const CLIENT_SEND_TIMEOUT: Duration = skerry_api::limits::SILENCE_MAX;
 /// How often a node checks that an Automerge client still answers, and that the node itself still hears from the
 /// cluster.
 pub const CLIENT_PING_EVERY: Duration = Duration::from_secs(15);
-/// How long an Automerge client may send nothing before its connection ends.
+/// How long an Automerge client may send no byte before its connection ends.
 pub const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(45);
 /// The shortest time between two checks for changes to the documents that an Automerge client has open.
 pub const CLIENT_NEWS_INTERVAL: Duration = Duration::from_millis(5);

@@ -19,17 +19,22 @@ mod plugins;
 mod replicas;
 mod rights;
 mod sync;
+mod tickets;
 mod tokens;
 
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Request;
+use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL};
 use axum::middleware;
+use axum::response::IntoResponse;
 use axum::routing::get;
 use skerry_api::access::Access;
 use skerry_api::guard::{Allowed, Guard, guard};
 use skerry_api::memory::Memory;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::reconnect::Reconnecting;
 use skerry_api::routes;
 use skerry_console::CoreOptions;
 use skerry_model::env::Random;
@@ -91,11 +96,14 @@ impl Services {
 /// The routes of a node that is starting or has no cluster yet: `/healthz` works, all others answer that the node is
 /// not ready.
 pub fn waiting_router() -> Router {
-    let not_yet = || async {
+    let not_yet = |request: Request| async move {
         let detail = "this node is still starting or waits to join a cluster: ask another node, or see this node's log";
-        ProblemResponse(Problem::unavailable(Outcome::NotProposed, detail))
+        let response = ProblemResponse(Problem::unavailable(Outcome::NotProposed, detail)).into_response();
+        let Some(client) = Reconnecting::of(&request) else { return response };
+        // An `EventSource` ends at a response that its page may not read. This one is the same for everybody.
+        ([(ACCESS_CONTROL_ALLOW_ORIGIN, "*"), (CACHE_CONTROL, "no-cache")], client.adapt(response)).into_response()
     };
-    Router::new().route("/healthz", get(healthy)).merge(automerge::waiting()).fallback(not_yet)
+    Router::new().route("/healthz", get(healthy)).fallback(not_yet)
 }
 
 /// A time in milliseconds since 1970, as JSON bodies have it.
@@ -138,6 +146,7 @@ pub fn router(
         .merge(administration)
         .merge(sync::routes(node.clone(), sync.clone(), metrics.clone()))
         .merge(events::routes(node.clone()))
+        .merge(tickets::routes(tokens.clone()))
         .merge(automerge::routes(node, sync, metrics.clone(), tokens))
         .route("/healthz", get(healthy));
     let router = metrics::observed(router, metrics.clone()).merge(metrics::routes(services.clone(), metrics.clone()));

@@ -8,7 +8,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, links, metrics,
-    plugins, replicas, rights, sync, tokens,
+    plugins, replicas, rights, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -32,6 +32,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     links::describe_routes(&mut api);
     events::describe_routes(&mut api);
     automerge::describe_routes(&mut api);
+    tickets::describe_routes(&mut api);
     metrics::describe_routes(&mut api);
     api.get("/healthz", "Succeeds while the process runs").answers_as(200, "text/plain");
     api.serve("Skerry core node", router)

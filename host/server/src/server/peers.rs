@@ -294,6 +294,10 @@ impl PeerServer {
             Request::Catalog(step) => {
                 answer(self.node().step_here(shard, step).await, |done| Response::Catalog(Box::new(done)))
             }
+            Request::CatalogIf(step, conditions) => {
+                let logged = self.node().step_here_if(shard, step, &conditions).await;
+                answer(logged, |done| Response::Catalog(Box::new(done)))
+            }
             Request::Token(id, token) => {
                 let changed = access.change_here(shard, id, token.map(|token| *token)).await;
                 answer(changed, |done| Response::Token(Box::new(done)))

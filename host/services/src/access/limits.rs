@@ -10,8 +10,10 @@ pub const AUDIT_ENTRIES_MAX: usize = 10_000;
 pub const AUDIT_FORGET_STEP: usize = 100;
 /// Tokens of a cluster.
 pub const TOKENS_MAX: usize = 10_000;
-/// How long a ticket is valid.
+/// How long a ticket is valid, unless the client asks for another time.
 pub const TICKET_LIFETIME: Duration = Duration::from_secs(30);
+/// The longest time that a client can ask for.
+pub const TICKET_SECONDS_MAX: u64 = 365 * 24 * 60 * 60;
 /// How long the link that `skerry console` prints can be used.
 pub const SIGN_IN_LIFETIME: Duration = Duration::from_secs(2 * 60);
 /// How long a browser stays signed in to the console.

@@ -26,7 +26,7 @@ use skerry_store::{Direction, KeyRange, Limit};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::access::limits::{RECENT_TOKENS_MAX, TOKENS_MAX};
+use crate::access::limits::{RECENT_TOKENS_MAX, TICKET_LIFETIME, TICKET_SECONDS_MAX, TOKENS_MAX};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::node::Node;
@@ -208,6 +208,39 @@ impl AccessService {
 
     /// A ticket with which a web page acts in the sender's name. A session gets none, because it could prolong itself.
     pub fn ticket(&self, purpose: Purpose, sender: &Principal) -> Result<String, Problem> {
+        self.sign_ticket(purpose, sender, purpose.lifetime_ms())
+    }
+
+    /// A ticket for streams, and its lifetime in milliseconds: `seconds`, or less if the sender's token expires earlier.
+    pub fn stream_ticket(&self, sender: &Principal, seconds: u64) -> Result<(String, u64), Problem> {
+        if !(1..=TICKET_SECONDS_MAX).contains(&seconds) {
+            let detail = format!("seconds is {seconds}, it must be 1 to {TICKET_SECONDS_MAX}");
+            return Err(Problem::new(ProblemKind::Malformed, detail));
+        }
+        let (purpose, token_expires_ms) = match &sender.proof {
+            Proof::Token(id) => (Purpose::WebSocket, self.find_here(*id)?.and_then(|stored| stored.expires_ms)),
+            _ if seconds <= TICKET_LIFETIME.as_secs() => (Purpose::WebSocket, None),
+            // Nobody could revoke this ticket, so a node that asks for tokens must not accept it.
+            _ if *sender == Principal::local_operator() => (Purpose::OpenNode, None),
+            _ => {
+                let detail = format!(
+                    "a ticket for more than {} seconds needs a token that can be revoked: run `skerry token create`",
+                    TICKET_LIFETIME.as_secs()
+                );
+                return Err(Problem::new(ProblemKind::Refused, detail));
+            }
+        };
+        let left_ms = token_expires_ms.map_or(u64::MAX, |end| end.saturating_sub(self.0.node.clock().now_ms()));
+        let lifetime_ms = left_ms.min(seconds * 1_000);
+        Ok((self.sign_ticket(purpose, sender, lifetime_ms)?, lifetime_ms))
+    }
+
+    /// Whether a ticket from [`Self::stream_ticket`] is valid now. This says nothing about rights.
+    pub fn is_stream_ticket(&self, ticket: &str) -> Result<bool, Problem> {
+        Ok(self.owner(Purpose::WebSocket, ticket)?.is_some() || self.owner(Purpose::OpenNode, ticket)?.is_some())
+    }
+
+    fn sign_ticket(&self, purpose: Purpose, sender: &Principal, lifetime_ms: u64) -> Result<String, Problem> {
         let refused = |detail| Problem::new(ProblemKind::Refused, detail);
         let token = match &sender.proof {
             Proof::Token(id) => Some(*id),
@@ -222,7 +255,7 @@ impl AccessService {
                 return Err(refused("edges and sessions of the console get no tickets: use a token"));
             }
         };
-        let expires_ms = self.0.node.clock().now_ms().saturating_add(purpose.lifetime_ms());
+        let expires_ms = self.0.node.clock().now_ms().saturating_add(lifetime_ms);
         let secret = self.0.node.peers().founding().secret;
         let secret = secret.ok_or_else(|| refused("this cluster is too old to make tickets: create a new one"))?;
         Ok(Ticket { purpose, token, expires_ms }.sign(&secret))

@@ -1,4 +1,4 @@
-//! Tickets: signed texts with which a web page acts for a token for a short time. Every node accepts a ticket, because all
+//! Tickets: signed texts with which a web page acts for a token for a limited time. Every node accepts a ticket, because all
 //! know the secret that signs it. Nothing is stored, so the console also works while the cluster has no quorum.
 
 use skerry_channel::token::TokenId;
@@ -12,12 +12,14 @@ const EXPIRY_BYTES: usize = 8;
 /// What a ticket is for. It is refused everywhere else.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Opens a WebSocket, with which a web page cannot send a token.
+    /// Opens a WebSocket or an event stream, with which a web page cannot send a token.
     WebSocket,
     /// Stands in a link to the console, and is exchanged for a session.
     SignIn,
     /// Takes the place of a token in the console.
     Session,
+    /// Opens a WebSocket at a node that asks for no tokens, and gives no rights.
+    OpenNode,
 }
 
 impl Purpose {
@@ -27,12 +29,13 @@ impl Purpose {
             Self::WebSocket => "skerry sync, ticket for a web page",
             Self::SignIn => "skerry console, ticket in a link",
             Self::Session => "skerry console, session",
+            Self::OpenNode => "skerry sync, ticket for a node without tokens",
         }
     }
 
     pub fn lifetime_ms(self) -> u64 {
         let lifetime = match self {
-            Self::WebSocket => TICKET_LIFETIME,
+            Self::WebSocket | Self::OpenNode => TICKET_LIFETIME,
             Self::SignIn => SIGN_IN_LIFETIME,
             Self::Session => SESSION_LIFETIME,
         };

@@ -116,12 +116,17 @@ impl WriteBody {
 }
 
 fn versions(text: String) -> Match {
-    if text == "*" { Match::Any } else { Match::Tags(vec![ETag(text.trim_matches('"').to_owned())]) }
+    if text == "*" { Match::Any } else { Match::Tags(vec![ETag(strong(&text).trim_matches('"').to_owned())]) }
+}
+
+/// A tag that a compressing proxy has made weak still names its version. Only the header `If-Match` may not accept it.
+fn strong(tag: &str) -> &str {
+    tag.strip_prefix("W/").unwrap_or(tag)
 }
 
 /// Parses the ETag that a write names as its base, with or without quotes.
 pub(crate) fn base_version(base: &str) -> Result<ETag, Problem> {
-    let tag = base.strip_prefix('"').and_then(|base| base.strip_suffix('"')).unwrap_or(base);
+    let tag = strong(base).strip_prefix('"').and_then(|base| base.strip_suffix('"')).unwrap_or(base);
     if tag.is_empty() || tag.len() > BASE_BYTES_MAX {
         let detail = format!("base is {} bytes long, but an ETag has 1 to {BASE_BYTES_MAX} bytes", tag.len());
         return Err(Problem::new(ProblemKind::Malformed, detail));

@@ -1,7 +1,7 @@
 //! `/v1/transactions`.
 
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::{CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, post};
@@ -77,10 +77,6 @@ async fn run(
 ) -> Result<Response, ProblemResponse> {
     let transactions = transactions.at_core()?;
     let key = idempotency_key(request.headers())?;
-    if [IF_MATCH, IF_NONE_MATCH].iter().any(|name| request.headers().contains_key(name)) {
-        let detail = "a transaction takes no If-Match or If-None-Match: give if_match or if_none_match to its writes";
-        return Err(Problem::new(ProblemKind::Malformed, detail).into());
-    }
     let body = Body::read(request, TRANSACTION_BYTES_MAX, "a transaction").await?;
     let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
     let malformed = |error| {

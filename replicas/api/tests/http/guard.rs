@@ -72,6 +72,7 @@ async fn configured_origins_may_read_the_answers() {
     assert_eq!(preflight.status.as_u16(), 204);
     assert_eq!(preflight.header("access-control-allow-origin"), Some("https://console.example"));
     assert!(preflight.header("access-control-allow-methods").unwrap().contains("PUT"));
+    assert_eq!(preflight.header("access-control-max-age"), Some("7200"));
     let put = send(Method::PUT, DOCUMENT, &from("https://console.example")).await;
     assert_eq!(put.status.as_u16(), 201);
     assert_eq!(put.header("access-control-allow-origin"), Some("https://console.example"));

@@ -75,6 +75,7 @@ async fn a_document_is_answered_as_its_canonical_bytes() {
     assert_eq!(answer.body, br#"{"name":"Lantern","stock":3}"#);
     assert_eq!(answer.header("content-type"), Some("application/json"));
     assert_eq!(answer.header("etag"), Some("\"t1.1.0-ab\""));
+    assert_eq!(answer.header("skerry-etag"), answer.header("etag"));
     assert_eq!(answer.header("skerry-scn"), Some("t1.1"));
     assert_eq!(answer.header("skerry-policy"), Some("plugin:stock"));
     assert_eq!(answer.header("skerry-state"), Some("committed"));

@@ -14,7 +14,7 @@ use skerry_channel::rights::Rights;
 use skerry_channel::token::TokenId;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, WriteRequest, Written};
+use skerry_model::request::{Address, Conditions, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
 use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId};
 
@@ -83,6 +83,8 @@ pub enum Request {
     Link(LinkRequest),
     /// A step of the catalog, for the leader of shard 0.
     Catalog(CatalogStep),
+    /// The same, but only if its collection meets the conditions. Since format 12.
+    CatalogIf(CatalogStep, Box<Conditions>),
     /// A token to create, or to revoke if it is `None`, for the leader of shard 0.
     Token(TokenId, Option<Box<StoredToken>>),
     /// An entry of the audit log, for the leader of shard 0.

@@ -2,12 +2,14 @@
 //! are committed. The client also gets new changes of its open documents.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::Arc;
 
-use axum::extract::ws::{Message, WebSocket};
 use futures::FutureExt as _;
+use futures::future::OptionFuture;
+use serde_json::json;
 use skerry_api::access::{Principal, Tenure};
+use skerry_api::cbor;
+use skerry_api::websocket::{Ended, WebSocket};
 use skerry_channel::automerge::{DocumentMessage, Ephemeral, FromClient, FromCore, Metadata, PROTOCOL};
 use skerry_channel::rights::Right;
 use skerry_model::VersionId;
@@ -22,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::Hub;
 use crate::api::limits::{
     CLIENT_AWAITED_MAX, CLIENT_DOCUMENTS_MAX, CLIENT_JOIN_TIMEOUT, CLIENT_NEWS_INTERVAL, CLIENT_PING_EVERY,
-    CLIENT_SEND_TIMEOUT, CLIENT_SILENCE_MAX, EPHEMERAL_BYTES_MAX,
+    EPHEMERAL_BYTES_MAX,
 };
 use crate::consensus::state_machine::Progress;
 use crate::env::executor::compute;
@@ -33,31 +35,26 @@ use crate::sync::automerge::{AutomergeDocument, may_pass};
 /// The kind of a refusal in the metrics: the client's copy belongs to an ended epoch.
 const ENDED_EPOCH: &str = "ended-epoch";
 
-/// Why a connection ends.
-#[derive(Debug)]
-enum Ended {
-    /// The client has disconnected or does not answer.
-    Gone,
-    /// The client sent an invalid message, or this node cannot serve it. The client is sent the problem.
-    Told(Problem),
-}
-
-impl From<Problem> for Ended {
-    fn from(problem: Problem) -> Self {
-        Self::Told(problem)
-    }
-}
+/// The `type` of the ephemeral message that tells an application of a refusal.
+const REFUSED: &str = "skerry:refused";
 
 /// A document that the client has open.
 struct OpenDocument {
     shared: AutomergeDocument,
-    /// What this node knows about the client's copy. `None` after a change was refused: all later changes of the
-    /// document are then ignored.
+    /// What this node knows about the client's copy. `None` after a refusal, and after the end of the epoch.
     peer: Option<Peer>,
+    /// Why a change was refused. All later changes of this copy build on it, so they are refused too.
+    refusal: Option<Problem>,
     /// The last version that was sent to the client.
     told: Option<VersionId>,
     /// Whether the client was told where the document continues.
     is_pointed: bool,
+}
+
+impl OpenDocument {
+    fn new(shared: AutomergeDocument) -> Self {
+        Self { shared, peer: Some(Peer::default()), refusal: None, told: None, is_pointed: false }
+    }
 }
 
 pub(super) struct Connection {
@@ -73,21 +70,18 @@ pub(super) struct Connection {
     awaited: BTreeSet<AutomergeId>,
     progress: Vec<watch::Receiver<Progress>>,
     ephemeral: broadcast::Receiver<(u64, Arc<Ephemeral>)>,
-    /// When the last message of the client arrived.
-    heard: Instant,
+    /// Counts the ephemeral messages of this node. The client drops one whose number it has seen.
+    notices: u64,
     /// Who the client is, and what it may do.
     sender: Principal,
-    /// `None` at a node that asks for no tokens.
-    tenure: Option<Tenure>,
 }
 
 impl Connection {
-    pub(super) fn new(hub: Hub, socket: WebSocket, nonce: &str, (sender, tenure): (Principal, Option<Tenure>)) -> Self {
+    pub(super) fn new(hub: Hub, socket: WebSocket, nonce: &str, sender: Principal) -> Self {
         let progress = hub.node.shards().iter().map(|shard| shard.state.watch()).collect();
         let ephemeral = hub.ephemeral.subscribe();
         let number = hub.next_connection();
         let name = format!("skerry-{}-{nonce}", hub.node.id());
-        let heard = Instant::now();
         Self {
             hub,
             socket,
@@ -98,31 +92,36 @@ impl Connection {
             awaited: BTreeSet::new(),
             progress,
             ephemeral,
-            heard,
+            notices: 0,
             sender,
-            tenure,
         }
     }
 
-    /// Serves the client until the connection ends. `place` is an error if the node has too many clients.
-    pub(super) async fn run(mut self, place: Result<(), Problem>) {
-        let served = match place {
-            Ok(()) => self.serve().await,
-            Err(problem) => Err(problem.into()),
+    /// Serves the client until the connection ends. `tenure` is `None` at a node that asks for no tokens.
+    pub(super) async fn run(mut self, tenure: Option<Tenure>) {
+        let revoked = OptionFuture::from(tenure.map(Tenure::revoked));
+        let served = tokio::select! {
+            biased;
+            Some(problem) = revoked => Err(problem.into()),
+            served = self.serve() => served,
         };
-        if let Err(Ended::Told(problem)) = served {
-            tracing::info!(client = %self.client, detail = %problem.detail, "closing the connection of a client");
-            self.hub.metrics.refused(problem.kind.name());
-            // Fails if the client has already disconnected.
-            let _ = self.say_error(&problem.detail).await;
+        match served {
+            Ok(()) | Err(Ended::Gone) => {}
+            Err(Ended::Silent) => tracing::info!(client = %self.client, "closing the connection of a silent client"),
+            Err(Ended::Refused(problem)) => {
+                tracing::info!(client = %self.client, detail = %problem.detail, "closing the connection of a client");
+                self.hub.metrics.refused(problem.kind.name());
+                let error = self.error(&problem.detail);
+                self.socket.close_with(error).await;
+            }
         }
     }
 
     async fn serve(&mut self) -> Result<(), Ended> {
         self.hub.node.be_in_touch().await?;
-        let first = timeout(CLIENT_JOIN_TIMEOUT, self.hear()).await;
+        let first = timeout(CLIENT_JOIN_TIMEOUT, self.socket.receive()).await;
         let late = |_| Problem::new(ProblemKind::Malformed, "the client did not send join in time");
-        match first.map_err(late)?? {
+        match decode(&first.map_err(late)??)? {
             FromClient::Join { sender, versions } if versions.iter().any(|version| version == PROTOCOL) => {
                 self.client = sender;
             }
@@ -140,35 +139,17 @@ impl Connection {
             peer_metadata: Metadata { storage_id: &line, is_ephemeral: false },
         };
         let joined = joined.encode();
-        self.send(joined).await?;
+        self.socket.send(joined).await?;
         self.converse().await
     }
 
     async fn converse(&mut self) -> Result<(), Ended> {
-        let revoked = self.tenure.take().map(Tenure::revoked);
-        let mut revoked = pin!(async {
-            match revoked {
-                Some(revoked) => revoked.await,
-                None => std::future::pending().await,
-            }
-        });
         let mut next_news = Instant::now();
         let mut next_ping = Instant::now() + CLIENT_PING_EVERY;
         loop {
             let news = news(&mut self.progress, next_news);
             tokio::select! {
-                heard = receive(&mut self.socket) => {
-                    self.heard = Instant::now();
-                    if let Some(problem) = revoked.as_mut().now_or_never() {
-                        return Err(problem.into());
-                    }
-                    if let Some(bytes) = heard? {
-                        self.take(decode(&bytes)?).await?;
-                        // The time spent on the message does not count as silence of the client.
-                        self.heard = Instant::now();
-                    }
-                }
-                problem = &mut revoked => return Err(problem.into()),
+                heard = self.socket.receive() => self.take(decode(&heard?)?).await?,
                 shards = news => {
                     next_news = Instant::now() + CLIENT_NEWS_INTERVAL;
                     self.tell_news(&shards).await?;
@@ -180,13 +161,10 @@ impl Connection {
                     Err(RecvError::Closed) => return Err(Ended::Gone),
                 },
                 () = sleep_until(next_ping) => {
-                    if self.heard.elapsed() > CLIENT_SILENCE_MAX {
-                        return Err(Ended::Gone);
-                    }
                     // Fails if this node has lost contact with the cluster: the client then connects to another node.
                     self.hub.node.be_in_touch().await?;
                     next_ping = Instant::now() + CLIENT_PING_EVERY;
-                    self.put(Message::Ping(bytes::Bytes::new())).await?;
+                    self.socket.ping().await?;
                 }
             }
         }
@@ -210,12 +188,19 @@ impl Connection {
         let malformed =
             |error: skerry_model::automerge_id::BadId| Problem::new(ProblemKind::Malformed, error.to_string());
         let id: AutomergeId = said.document.parse().map_err(malformed)?;
+        if !has && self.open.get(&id).is_some_and(|open| open.refusal.is_some()) {
+            // The client has dropped its copy with the refused changes.
+            self.open.remove(&id);
+        }
         if !self.open.contains_key(&id) && !self.begin(id, has).await? {
             return Ok(());
         }
         let open = self.open.get_mut(&id).expect("the document is open");
         if let Some(next) = self.hub.sync.next_id(&open.shared)? {
             return self.point_to(&id, &next).await;
+        }
+        if let Some(problem) = open.refusal.clone() {
+            return self.notify(&id, problem.kind.name(), &problem.detail).await;
         }
         let Some(peer) = open.peer.take() else { return Ok(()) };
         let shared = open.shared.clone();
@@ -249,21 +234,24 @@ impl Connection {
         let is_full = self.open.len() >= CLIENT_DOCUMENTS_MAX;
         match shared.filter(|_| !is_full) {
             Some(shared) => {
-                self.open
-                    .insert(id, OpenDocument { shared, peer: Some(Peer::default()), told: None, is_pointed: false });
+                self.open.insert(id, OpenDocument::new(shared));
                 Ok(true)
             }
             None => {
                 if has || is_full {
-                    let why = if is_full { "too-many-documents" } else { "no-inbox" };
+                    let (why, detail) = match is_full {
+                        true => ("too-many-documents", format!("{CLIENT_DOCUMENTS_MAX} documents are open, the limit")),
+                        false => ("no-inbox", "this client can read neither such a document nor an inbox".to_owned()),
+                    };
                     tracing::info!(client = %self.client, %id, why, "refusing a document of an Automerge client");
                     self.hub.metrics.refused(why);
+                    self.notify(&id, why, &detail).await?;
                 } else if self.awaited.len() < CLIENT_AWAITED_MAX {
                     self.awaited.insert(id);
                 }
                 let (sender_id, target_id) = (&*self.name, &*self.client);
                 let answer = FromCore::DocUnavailable { sender_id, target_id, document_id: &id.to_string() }.encode();
-                self.send(answer).await?;
+                self.socket.send(answer).await?;
                 Ok(false)
             }
         }
@@ -273,19 +261,34 @@ impl Connection {
         self.sender.rights.include(&Right::to_read(shared.at.collection.clone(), &shared.at.key))
     }
 
-    /// Logs that changes to a document are refused, and tells the client. On this connection all later changes of the
-    /// document are ignored, because they build on the refused ones.
+    /// Logs that changes to a document are refused, and tells the client.
     async fn refuse(&mut self, id: &AutomergeId, problem: &Problem) -> Result<(), Ended> {
         let next = self.open.get(id).map(|open| self.hub.sync.next_id(&open.shared)).transpose()?.flatten();
         if let Some(next) = next {
             return self.point_to(id, &next).await;
         }
         self.hub.metrics.refused(problem.kind.name());
-        let Some(open) = self.open.get(id) else { return Ok(()) };
+        let Some(open) = self.open.get_mut(id) else { return Ok(()) };
+        open.refusal = Some(problem.clone());
         let at = format!("{}/{}", open.shared.at.collection, open.shared.at.key);
         tracing::warn!(client = %self.client, %id, %at, detail = %problem.detail, "refusing changes of a client");
         let message = format!("changes to {} ({at}) are refused: {}", id.url(), problem.detail);
-        self.say_error(&message).await
+        self.say_error(&message).await?;
+        self.notify(id, problem.kind.name(), &problem.detail).await
+    }
+
+    /// Tells the application of a refusal. automerge-repo passes on an ephemeral message, but only logs an `error`.
+    async fn notify(&mut self, id: &AutomergeId, reason: &str, detail: &str) -> Result<(), Ended> {
+        self.notices += 1;
+        let notice = Ephemeral {
+            sender_id: self.name.clone(),
+            target_id: self.client.clone(),
+            count: self.notices,
+            session_id: self.name.clone(),
+            document_id: id.to_string(),
+            data: cbor::encode(&json!({ "type": REFUSED, "reason": reason, "detail": detail })).into(),
+        };
+        self.socket.send(FromCore::Ephemeral(notice).encode()).await
     }
 
     /// Tells the client that a document has begun a new epoch, and where it continues. Changes to the old copy are not
@@ -307,8 +310,7 @@ impl Connection {
                 && self.may_read(&shared)
             {
                 self.awaited.remove(&id);
-                self.open
-                    .insert(id, OpenDocument { shared, peer: Some(Peer::default()), told: None, is_pointed: false });
+                self.open.insert(id, OpenDocument::new(shared));
             }
         }
         let mut changed = Vec::new();
@@ -377,41 +379,27 @@ impl Connection {
 
     /// Sends another client's ephemeral message to this client if it has the document open.
     async fn pass_on(&mut self, said: &Ephemeral) -> Result<(), Ended> {
-        if !self.has_open(said) {
+        // No other client may speak in the name of this node.
+        if !self.has_open(said) || said.sender_id == self.name {
             return Ok(());
         }
         let said = Ephemeral { target_id: self.client.clone(), ..said.clone() };
-        self.send(FromCore::Ephemeral(said).encode()).await
+        self.socket.send(FromCore::Ephemeral(said).encode()).await
     }
 
     async fn say(&mut self, id: AutomergeId, data: &[u8]) -> Result<(), Ended> {
         let (sender_id, target_id) = (&*self.name, &*self.client);
         let message = FromCore::Sync { sender_id, target_id, document_id: &id.to_string(), data }.encode();
-        self.send(message).await
+        self.socket.send(message).await
     }
 
     async fn say_error(&mut self, message: &str) -> Result<(), Ended> {
-        let error = FromCore::Error { sender_id: &self.name, target_id: &self.client, message }.encode();
-        self.send(error).await
+        let error = self.error(message);
+        self.socket.send(error).await
     }
 
-    async fn send(&mut self, message: Vec<u8>) -> Result<(), Ended> {
-        self.put(Message::Binary(message.into())).await
-    }
-
-    async fn put(&mut self, message: Message) -> Result<(), Ended> {
-        match timeout(CLIENT_SEND_TIMEOUT, self.socket.send(message)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Ended::Gone),
-        }
-    }
-
-    async fn hear(&mut self) -> Result<FromClient, Ended> {
-        loop {
-            if let Some(bytes) = receive(&mut self.socket).await? {
-                return Ok(decode(&bytes)?);
-            }
-        }
+    fn error(&self, message: &str) -> Vec<u8> {
+        FromCore::Error { sender_id: &self.name, target_id: &self.client, message }.encode()
     }
 }
 
@@ -445,16 +433,6 @@ async fn exchange(
     });
     let (version, (peer, answer)) = answered.await?;
     Ok((version, peer, answer?))
-}
-
-/// Receives the next message; `None` for a ping or pong.
-async fn receive(socket: &mut WebSocket) -> Result<Option<bytes::Bytes>, Ended> {
-    match socket.recv().await {
-        Some(Ok(Message::Binary(bytes))) => Ok(Some(bytes)),
-        Some(Ok(Message::Ping(_) | Message::Pong(_))) => Ok(None),
-        Some(Ok(Message::Text(_))) => Err(Problem::new(ProblemKind::Malformed, "messages must be binary").into()),
-        Some(Ok(Message::Close(_)) | Err(_)) | None => Err(Ended::Gone),
-    }
 }
 
 fn decode(bytes: &[u8]) -> Result<FromClient, Problem> {

@@ -9,6 +9,8 @@ mod certificates;
 #[cfg(test)]
 mod clocks;
 #[cfg(test)]
+mod conditions;
+#[cfg(test)]
 mod enrolment;
 #[cfg(test)]
 mod environment;
@@ -38,6 +40,8 @@ mod s3;
 mod service;
 #[cfg(test)]
 mod silent;
+#[cfg(test)]
+mod streams;
 // Release builds cannot imitate the next release.
 #[cfg(test)]
 #[cfg(debug_assertions)]

@@ -1,15 +1,16 @@
 //! The keys of edges. Each request of an enrolled edge carries a JWT (RFC 7519) that its own key has signed (EdDSA, RFC
 //! 8037). The core only knows the public key, and a JWT that somebody copies is worthless after some minutes.
+//!
+//! ring signs and verifies, and jsonwebtoken only parses. Its cryptography is chosen once for the whole process, and that
+//! choice belongs to the application that embeds an edge.
 
 use std::time::Duration;
 
-use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
-use jsonwebtoken::errors::{Error as JwtError, ErrorKind};
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, dangerous};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use jsonwebtoken::{Algorithm, Header, TokenData, dangerous};
 use ring::rand::SystemRandom;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
-use signature::{Signer, Verifier};
 use skerry_model::{ClusterId, Origin, PublicKey};
 
 use crate::limits::{JWT_CHARS_MAX, JWT_EARLY_MAX, JWT_LIFETIME_MAX};
@@ -25,10 +26,12 @@ struct Claims {
     exp: u64,
 }
 
-/// The claims as other libraries may write them: times can have fractions. jsonwebtoken checks `aud`, which can be a list.
+/// The claims as other libraries may write them: times can have fractions, and `aud` can be a list.
 #[derive(Debug, Clone, Deserialize)]
 struct Received {
     sub: Origin,
+    #[serde(default)]
+    aud: serde_json::Value,
     exp: f64,
     nbf: Option<f64>,
 }
@@ -86,11 +89,11 @@ impl EdgeKey {
     /// Never: the key was checked, and the claims are plain text and numbers.
     #[must_use]
     pub fn sign(&self, name: &Origin, cluster: ClusterId, now_ms: u64) -> String {
-        use_ring();
         let exp = now_ms / 1_000 + JWT_LIFETIME_MAX.as_secs();
         let claims = Claims { sub: name.clone(), aud: cluster, exp };
-        let key = EncodingKey::from_ed_der(&self.pkcs8);
-        jsonwebtoken::encode(&Header::new(Algorithm::EdDSA), &claims, &key).expect("the key is valid")
+        let message = format!("{}.{}", encode_part(&Header::new(Algorithm::EdDSA)), encode_part(&claims));
+        let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&self.pkcs8).expect("the key was checked");
+        format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(pair.sign(message.as_bytes())))
     }
 }
 
@@ -124,14 +127,11 @@ pub fn claimed_name(jwt: &str) -> Option<Origin> {
 /// # Errors
 /// [`BadJwt`].
 pub fn verify(jwt: &str, key: &PublicKey, cluster: ClusterId, now_ms: u64) -> Result<u64, BadJwt> {
-    use_ring();
-    let mut rules = Validation::new(Algorithm::EdDSA);
-    rules.set_audience(&[cluster]);
-    rules.set_required_spec_claims(&["aud", "exp", "sub"]);
-    // The core's clock decides, not the one of this process.
-    rules.validate_exp = false;
-    let decoded = jsonwebtoken::decode::<Received>(jwt, &DecodingKey::from_ed_der(key.as_bytes()), &rules);
-    let Received { exp, nbf, .. } = decoded.map_err(|_| BadJwt::Invalid)?.claims;
+    let Received { aud, exp, nbf, .. } = signed_claims(jwt, key).ok_or(BadJwt::Invalid)?;
+    let audience = aud.as_array().map_or(std::slice::from_ref(&aud), Vec::as_slice);
+    if !audience.contains(&cluster.to_string().into()) {
+        return Err(BadJwt::Invalid);
+    }
     let seconds = |time| Duration::try_from_secs_f64(time).map_or(u64::MAX, |time| time.as_secs());
     let (exp, begins) = (seconds(exp), nbf.map_or(0, seconds).saturating_sub(JWT_EARLY_MAX.as_secs()));
     let now = now_ms / 1_000;
@@ -140,60 +140,24 @@ pub fn verify(jwt: &str, key: &PublicKey, cluster: ClusterId, now_ms: u64) -> Re
     if is_timely { Ok(exp.saturating_mul(1_000)) } else { Err(BadJwt::Untimely) }
 }
 
-/// Makes jsonwebtoken use ring, like all connections.
-fn use_ring() {
-    static RING: CryptoProvider =
-        CryptoProvider { signer_factory: signer, verifier_factory: verifier, key_utils: KeyUtils::new_unimplemented() };
-    // An application around an edge may have chosen another provider. All of them know Ed25519.
-    let _already_chosen = RING.install_default();
+/// The claims of a JWT, if `key` has signed it.
+fn signed_claims(jwt: &str, key: &PublicKey) -> Option<Received> {
+    let (message, signature) = jwt.rsplit_once('.')?;
+    let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?;
+    UnparsedPublicKey::new(&ED25519, key.as_bytes()).verify(message.as_bytes(), &signature).ok()?;
+    let TokenData { header, claims } = dangerous::insecure_decode(jwt).ok()?;
+    // RFC 7515, 4.1.11: critical extensions must be understood, and none is.
+    (header.alg == Algorithm::EdDSA && header.crit.is_none()).then_some(claims)
 }
 
-struct RingSigner(Ed25519KeyPair);
-
-impl Signer<Vec<u8>> for RingSigner {
-    fn try_sign(&self, message: &[u8]) -> Result<Vec<u8>, signature::Error> {
-        Ok(self.0.sign(message).as_ref().to_vec())
-    }
-}
-
-impl JwtSigner for RingSigner {
-    fn algorithm(&self) -> Algorithm {
-        Algorithm::EdDSA
-    }
-}
-
-struct RingVerifier(UnparsedPublicKey<Vec<u8>>);
-
-impl Verifier<Vec<u8>> for RingVerifier {
-    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
-        self.0.verify(message, signature).map_err(|_| signature::Error::new())
-    }
-}
-
-impl JwtVerifier for RingVerifier {
-    fn algorithm(&self) -> Algorithm {
-        Algorithm::EdDSA
-    }
-}
-
-fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>, JwtError> {
-    check(*algorithm)?;
-    let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.as_bytes()).map_err(|_| ErrorKind::InvalidEddsaKey)?;
-    Ok(Box::new(RingSigner(pair)))
-}
-
-fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>, JwtError> {
-    check(*algorithm)?;
-    Ok(Box::new(RingVerifier(UnparsedPublicKey::new(&ED25519, key.try_get_as_bytes()?.to_vec()))))
-}
-
-fn check(algorithm: Algorithm) -> Result<(), JwtError> {
-    if algorithm == Algorithm::EdDSA { Ok(()) } else { Err(ErrorKind::InvalidAlgorithm.into()) }
+fn encode_part(part: &impl Serialize) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(part).expect("its fields are texts and numbers"))
 }
 
 #[cfg(test)]
 mod tests {
-    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+    use jsonwebtoken::crypto::{CryptoProvider, KeyUtils};
+    use jsonwebtoken::errors::ErrorKind;
 
     use super::*;
 
@@ -236,6 +200,18 @@ mod tests {
         assert!(!format!("{:?}", key()).contains("9d61"));
     }
 
+    #[test]
+    fn the_application_chooses_the_cryptography_of_its_own_jwts() {
+        static WITHOUT_EDDSA: CryptoProvider = CryptoProvider {
+            signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
+            verifier_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
+            key_utils: KeyUtils::new_unimplemented(),
+        };
+        verify(&jwt(), &key().public(), CLUSTER, NOW_MS).unwrap();
+        assert!(WITHOUT_EDDSA.install_default().is_ok());
+        verify(&jwt(), &key().public(), CLUSTER, NOW_MS).unwrap();
+    }
+
     fn verified(header: &str, claims: &str, signed: bool) -> Result<u64, BadJwt> {
         let message = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header), BASE64_URL_SAFE_NO_PAD.encode(claims));
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key().as_pkcs8()).unwrap();
@@ -269,6 +245,8 @@ mod tests {
         let endless = format!(r#"{{"sub":"shop-1","aud":"{CLUSTER}"}}"#);
         check_refused(r#"{"alg":"none"}"#, &claims, false);
         check_refused(r#"{"alg":"EdDSA"}"#, &claims, false);
+        check_refused(r#"{"alg":"EdDSA","crit":["x"],"x":1}"#, &claims, true);
+        check_refused(r#"{"alg":"EdDSA"}"#, &format!(r#"{{"sub":"shop-1","exp":{exp}}}"#), true);
         check_refused(r#"{"alg":"HS256"}"#, &claims, true);
         check_refused(r#"{"alg":"EdDSA"}"#, &repeated, true);
         check_refused(r#"{"alg":"EdDSA"}"#, &endless, true);

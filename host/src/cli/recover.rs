@@ -6,8 +6,10 @@ use clap::Args;
 use skerry_api::cli::{Output, Table, patiently, plain, utc};
 use skerry_model::env::{SystemClock, SystemRandom};
 use skerry_model::{ClusterId, Origin, TokenName};
+use skerry_store::fjall::FjallLog;
 
 use crate::lost_quorum::{self, AccessList, Choices, LogPosition, Recovered, Report, StoppedNode};
+use crate::telemetry::logs;
 
 /// Tokens or edges listed by name. The rest are only counted.
 const NAMES_SHOWN_MAX: usize = 20;
@@ -41,25 +43,45 @@ pub(super) struct Recover {
     /// according to this folder keeps it, even if another node has revoked it since
     #[arg(long, requires = "make_sole_member")]
     only_admins: bool,
+    /// First cut the log where the disk has damaged it, and keep the file as a copy. The folder is then an older copy:
+    /// do not start it before you have recovered it with --older-copy
+    #[arg(long)]
+    cut_damaged_journal: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error(transparent)]
     Recovery(#[from] lost_quorum::Error),
+    #[error("{0}: recover another node, or give up the writes behind the damage with --cut-damaged-journal")]
+    DamagedJournal(#[source] skerry_store::Error),
     #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
 }
 
 impl Recover {
+    fn open(&self) -> Result<StoppedNode, Error> {
+        logs::begin("skerry_store=warn", false);
+        let log = self.data.join("log");
+        if self.cut_damaged_journal {
+            FjallLog::cut_damaged_journal(&log).map_err(lost_quorum::Error::Store)?;
+        }
+        let is_in_log =
+            |error: &_| matches!(error, skerry_store::Error::Journal { path, .. } if path.starts_with(&log));
+        match StoppedNode::open(&self.data) {
+            Err(lost_quorum::Error::Store(error)) if is_in_log(&error) => Err(Error::DamagedJournal(error)),
+            opened => Ok(opened?),
+        }
+    }
+
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
-        let folder = StoppedNode::open(&self.data)?;
+        let folder = self.open()?;
         let Some(cluster) = self.confirm else {
             return Ok(output.show(&folder.report()?, report)?);
         };
         let choices = Choices {
             replay_edges: self.replay_edges,
-            older_copy: self.older_copy,
+            older_copy: self.older_copy || self.cut_damaged_journal,
             only_admins: self.only_admins,
             ..Choices::default()
         };

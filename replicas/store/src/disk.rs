@@ -56,9 +56,8 @@ impl FolderDisk {
 
 impl DiskProbe for FolderDisk {
     fn space(&self) -> io::Result<DiskSpace> {
-        let found = rustix::fs::statvfs(&self.0)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(DiskSpace { free: bytes(found.f_bavail), total: bytes(found.f_blocks) })
+        let found = fs4::statvfs(&self.0)?;
+        Ok(DiskSpace { free: found.available_space(), total: found.total_space() })
     }
 }
 

@@ -8,9 +8,14 @@ use std::sync::Arc;
 pub enum Error {
     #[error("the database in {} is in use by another process: stop that process or name another data folder", path.display())]
     Locked { path: PathBuf },
-    /// A log database is never repaired in place: the node must be replaced.
     #[error("cannot open the database in {}", path.display())]
     Open { path: PathBuf, source: Arc<::fjall::Error> },
+    /// A batch that had been synced is unreadable. A power cut does not cause this.
+    #[error("the journal {} is damaged at byte {offset}, before later writes, and was left unchanged", path.display())]
+    Journal { path: PathBuf, offset: u64 },
+    /// The operating system refused to read or repair the files.
+    #[error("cannot open the database in {}: {source}", path.display())]
+    Repair { path: PathBuf, source: Arc<std::io::Error> },
     #[error("the keyspace name {name:?} has {} bytes, allowed are 1 to 255", name.len())]
     KeyspaceName { name: String },
     #[error("cannot {action} the keyspace {keyspace}")]
@@ -62,7 +67,7 @@ impl Error {
     /// `false` if the operating system refused something, or if another version of the program wrote the files.
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        let Self::Open { source, .. } = self else { return false };
+        let Self::Open { source, .. } = self else { return matches!(self, Self::Journal { .. }) };
         match &**source {
             ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => matches!(
                 error.kind(),

@@ -20,7 +20,9 @@ use ::fjall::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use self::repair::{OnDamage, repair};
 use crate::disk::{DiskProbe as _, FolderDisk};
+use crate::journal::BEHIND_UNSYNCED;
 use crate::range::first_out_of_order;
 use crate::{
     Batch, Direction, Durability, Error, KeyRange, Keyspace, Limit, LogDb, OrderedStore, Row, StateDb, limits,
@@ -28,12 +30,15 @@ use crate::{
 
 #[cfg(test)]
 mod crashes;
+mod repair;
 
 const LOG_KEYSPACE: &str = "log";
 
 pub struct FjallLog {
     database: Database,
     log: FjallKeyspace,
+    /// Whether the journal ends with an unsynced batch. Locked during a commit. fjall syncs a journal when it opens it.
+    has_unsynced: Mutex<bool>,
     compaction: Option<Mutex<Compaction>>,
 }
 
@@ -63,11 +68,12 @@ impl Compaction {
 }
 
 impl FjallLog {
-    /// Opens the database in `path`, and creates it if it does not exist. Holds the folder's lock until dropped.
+    /// Opens the database in `path`, and creates it if it does not exist. Holds the folder's lock until dropped. Drops
+    /// the batches that a power cut has torn.
     ///
     /// # Errors
     /// [`Error::Locked`] if another process still holds the folder after 300 ms. [`Error::Open`] if the files cannot be
-    /// read: the node must then be replaced, because a log is never repaired in place.
+    /// read, and [`Error::Journal`] if a synced batch is damaged.
     pub fn open(path: &Path) -> Result<Self, Error> {
         // With two workers, one can always flush. The log must not wait for a compaction.
         Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 2)
@@ -82,7 +88,17 @@ impl FjallLog {
         Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 1)
     }
 
+    /// Lets a closed database open after [`Error::Journal`]. It loses the damaged batch and all later ones, so it is then like
+    /// an older copy of itself. The journal is kept under another name.
+    ///
+    /// # Errors
+    /// [`Error::Locked`], or [`Error::Repair`] if the journal cannot be copied.
+    pub fn cut_damaged_journal(path: &Path) -> Result<(), Error> {
+        repair(path, OnDamage::Cut)
+    }
+
     fn open_with(path: &Path, (memtable_bytes, table_bytes): (u64, u64), workers: usize) -> Result<Self, Error> {
+        repair(path, OnDamage::Refuse)?;
         let database = open_database(path, |builder| {
             builder
                 .cache_size(limits::LOG_CACHE_BYTES)
@@ -99,7 +115,7 @@ impl FjallLog {
                 .data_block_compression_policy(CompressionPolicy::disabled())
         };
         let log = FjallKeyspace::open(&database, LOG_KEYSPACE, memtable_bytes, options)?;
-        Ok(Self { database, log, compaction: None })
+        Ok(Self { database, log, has_unsynced: Mutex::new(false), compaction: None })
     }
 
     /// Merges all files when deleted rows take `garbage` bytes. Only for databases whose rows are soon deleted, because a
@@ -155,19 +171,23 @@ impl OrderedStore for FjallLog {
 }
 
 impl LogDb for FjallLog {
-    fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
+    fn commit(&self, mut batch: Batch, durability: Durability) -> Result<(), Error> {
         let mode = match durability {
             Durability::Buffered => PersistMode::Buffer,
-            Durability::Synced if batch.is_empty() => {
-                return self
-                    .database
-                    .persist(PersistMode::SyncData)
-                    .map_err(|source| self.log.write_error(0, 0, source));
-            }
             Durability::Synced => PersistMode::SyncData,
         };
         let deletes = batch.rows().any(|(_, value)| value.is_none());
-        self.log.commit_with(&self.database, batch, mode)?;
+        let mut has_unsynced = self.has_unsynced.lock();
+        if batch.is_empty() {
+            self.database.persist(mode).map_err(|source| self.log.write_error(0, 0, source))?;
+        } else {
+            if *has_unsynced {
+                batch.delete(BEHIND_UNSYNCED);
+            }
+            self.log.commit_with(&self.database, batch, mode)?;
+        }
+        *has_unsynced = durability == Durability::Buffered;
+        drop(has_unsynced);
         if deletes {
             self.compact();
         }
@@ -188,6 +208,7 @@ impl FjallState {
     /// [`Error::Locked`] if another process still holds the folder after 300 ms. [`Error::Open`] if the files cannot be
     /// read: the node then rebuilds the state from a peer.
     pub fn open(path: &Path) -> Result<Self, Error> {
+        repair(path, OnDamage::Replay)?;
         // With several workers, the first one spins while another one compacts, so a small machine gets only one. The
         // memtables and the overlay take the writes that wait for it.
         let workers = thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4).min(4));

@@ -1,6 +1,6 @@
 //! Creates data folders.
 
-use std::fs::DirBuilder;
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::path::Path;
 
@@ -13,6 +13,14 @@ pub fn create(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(path)
+}
+
+/// Writes the names of a folder's files to the disk. Does nothing on Windows, where a folder cannot be opened as a file.
+///
+/// # Errors
+/// The error of the operating system.
+pub fn sync(path: &Path) -> io::Result<()> {
+    if cfg!(windows) { Ok(()) } else { File::open(path)?.sync_all() }
 }
 
 /// Checks that this process can write to a data folder, or create it. Changes nothing.
@@ -34,6 +42,7 @@ pub fn check(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// [`io::ErrorKind::PermissionDenied`].
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has user ids"))]
 pub fn check_owner(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     if let Ok(owner) = path.metadata().map(|found| std::os::unix::fs::MetadataExt::uid(&found))

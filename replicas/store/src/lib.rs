@@ -25,6 +25,7 @@ mod error;
 mod failure;
 pub mod fjall;
 pub mod folder;
+mod journal;
 pub mod limits;
 mod log_writer;
 #[cfg(test)]

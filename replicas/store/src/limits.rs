@@ -23,6 +23,12 @@ pub const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Rows of the overlay that one step of a scan reads.
 pub const SCAN_STEP_ROWS: usize = 1_024;
+/// How often a process tries to lock a database, whose last user may be just ending.
+pub const LOCK_ATTEMPTS: usize = 3;
+/// The pause after each of these attempts.
+pub const LOCK_PAUSE: Duration = Duration::from_millis(100);
+/// The size of one read in the search for the end of a journal.
+pub const JOURNAL_READ_BYTES: usize = 64 << 10;
 
 /// The share of a disk that must be free. With less, writes are refused.
 pub const DISK_FREE_PERCENT_MIN: u64 = 5;

@@ -1,5 +1,5 @@
-//! The databases in memory, on a simulated machine that can crash. A crash keeps all synced batches, and a random
-//! number of the unsynced ones that follow.
+//! The databases in memory, on a simulated machine that can crash. A crash keeps all synced batches, and tears the
+//! pages of the others out of order. The reader of real journals then decides which of them are left.
 //!
 //! Invariants:
 //! - Each keyspace keeps a prefix of its own, in whole batches. fjall does the same, because it flushes keyspaces
@@ -15,11 +15,14 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::disk::{DiskProbe, DiskSpace};
+use crate::journal::{self, BEHIND_UNSYNCED, Tail};
 use crate::range::first_out_of_order;
 use crate::{Batch, Direction, Durability, Error, KeyRange, Keyspace, Limit, LogDb, OrderedStore, Row, StateDb};
 
 /// The free space, in bytes, until [`Disk::set_space`] is called.
 const SPACE_BYTES: u64 = 1 << 40;
+/// A crash loses whole pages. They are small, so that most batches have several.
+const PAGE_BYTES: usize = 64;
 
 /// The disk of one machine, with a log and a state database. Clones share the same disk.
 #[derive(Debug, Clone)]
@@ -194,10 +197,32 @@ impl Rows {
     }
 
     fn crash(&mut self, random: &mut u64) {
-        let kept = draw(random, self.unsynced.len());
-        self.unsynced.truncate(kept);
+        let (mut written, mut bounds) = (Vec::new(), vec![0]);
+        for mut batch in self.unsynced.iter().cloned() {
+            if !written.is_empty() {
+                batch.delete(BEHIND_UNSYNCED);
+            }
+            journal::append(&mut written, &batch);
+            bounds.push(written.len());
+        }
+        if let [start, end, ..] = bounds[draw(random, self.unsynced.len())..] {
+            tear(&mut written[start..], end - start, *random);
+        }
+        let (readable, tail) = journal::inspect(&written);
+        assert_ne!(tail, Tail::Damaged, "a database opens after every power cut");
+        self.unsynced.truncate(bounds.binary_search(&readable).expect("only whole batches are readable"));
         self.sync();
         self.visible = Arc::new(self.durable.clone());
+    }
+}
+
+/// Zeroes one page within the first batch, and a quarter of the later pages.
+fn tear(written: &mut [u8], first_batch_bytes: usize, mut random: u64) {
+    let first = draw(&mut random, (first_batch_bytes - 1) / PAGE_BYTES);
+    for (index, page) in written.chunks_mut(PAGE_BYTES).enumerate().skip(first) {
+        if index == first || draw(&mut random, 3) == 0 {
+            page.fill(0);
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! acknowledged the lost entries, so it must not start. If the state lacks entries that the log has already purged, the
 //! state is copied from a peer.
 //!
-//! A damaged log can open without an error, because fjall silently cuts its journal at the first unreadable record.
+//! A damaged log can open without an error, because damage at the end of its journal looks like a power cut.
 //!
 //! The state is copied before the Raft group starts: openraft refuses a log that is purged beyond the applied entry,
 //! and sends no snapshot to a follower that has all entries. Emptying the log would take back acknowledged entries.

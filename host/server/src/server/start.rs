@@ -119,14 +119,14 @@ pub enum StartError {
     State(#[from] crate::consensus::state_machine::Error),
     #[error(
         "{}: a damaged log cannot be repaired, since this node may have acknowledged the lost entries; replace the \
-         node by a new one with an empty data folder, see skerry cluster replace",
+         node by a new one with an empty data folder, see skerry cluster replace; without other nodes, see skerry recover",
         with_cause(source)
     )]
     LogDamaged { source: skerry_store::Error },
     #[error(
         "the log of shard {shard} ends at entry {last}, but this node has applied entry {applied}: the log was rolled \
          back or damaged, and this node may have acknowledged the lost entries; replace the node by a new one with an \
-         empty data folder, see skerry cluster replace"
+         empty data folder, see skerry cluster replace; without other nodes, see skerry recover --older-copy"
     )]
     LogShort { shard: ShardId, last: u64, applied: u64 },
     #[error(

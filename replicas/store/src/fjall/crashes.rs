@@ -1,6 +1,6 @@
 //! Tests what a power cut leaves of real database folders. The folder of a running database is copied, and the copy's
 //! journal is cut at every byte of the last batch, or some of its pages are zeroed. When opened, the copy has all
-//! earlier batches, and the last one completely or not at all; or it does not open.
+//! earlier batches, and the last one completely or not at all. Damage to synced batches is reported.
 
 use std::fs::{File, OpenOptions};
 use std::io::Read;
@@ -143,12 +143,12 @@ async fn log(bytes: usize) -> (Copy, u64) {
     (Copy::of(folder.path(), starts[usize::from(BATCHES) - 1]), starts[1])
 }
 
-/// The number of batches in a log. `None` if it does not open.
+/// The number of batches in a log. `None` if its journal is reported as damaged.
 #[track_caller]
 fn log_prefix(path: &Path, bytes: usize, how: &str) -> Option<u8> {
     match FjallLog::open(path) {
         Ok(log) => Some(prefix(&log, bytes, how)),
-        Err(Error::Open { .. }) => None,
+        Err(Error::Journal { .. }) => None,
         Err(error) => panic!("{how}: {error}"),
     }
 }
@@ -161,24 +161,111 @@ async fn a_log_cut_in_its_last_batch_holds_the_others() {
 }
 
 #[tokio::test]
-async fn a_log_whose_last_batch_lacks_pages_holds_the_others_or_does_not_open() {
+async fn a_log_whose_last_batch_lacks_pages_holds_the_others() {
     let (copy, _) = log(3_000).await;
-    let start = copy.last.start;
-    copy.zero(start, |path, how| assert!(matches!(log_prefix(path, 3_000, how), None | Some(4)), "{how}"));
+    copy.zero(copy.last.start, |path, how| {
+        let torn = std::fs::read(journal(path)).unwrap();
+        assert_eq!(log_prefix(path, 3_000, how), Some(BATCHES - 1), "{how}");
+        assert!(std::fs::read(path.join(repair::TORN_COPY)).unwrap() == torn, "{how}");
+        FjallLog::open(path).unwrap().commit(batch(BATCHES - 1, 3_000), Durability::Synced).unwrap();
+        assert_eq!(log_prefix(path, 3_000, how), Some(BATCHES), "{how}");
+    });
 }
 
-/// Lost pages of synced batches are outside the fault model. The log never has anything but a prefix of the batches.
-/// But fjall may open a log that is too short without an error, so a node compares its log with the state that it has
-/// applied.
+/// The power fails during the sync of the last batch. Every subset of the unsynced pages is lost in turn.
+#[test]
+fn unsynced_batches_may_be_torn_in_any_order() {
+    use Durability::{Buffered, Synced};
+    let folder = tempfile::tempdir().unwrap();
+    let log = FjallLog::open(folder.path()).unwrap();
+    let mut ends = Vec::new();
+    for (number, durability) in (0..).zip([Buffered, Synced, Buffered, Buffered, Buffered, Synced]) {
+        log.commit(batch(number, 900), durability).unwrap();
+        ends.push(written(&journal(folder.path())));
+    }
+    let copy = Copy::of(folder.path(), ends[1]);
+    let pages = ends[1] / PAGE_BYTES..copy.last.end.div_ceil(PAGE_BYTES);
+    for subset in 1..1_u64 << (pages.end - pages.start) {
+        let lost = pages.clone().filter(|page| (subset >> (page - pages.start)) & 1 == 1);
+        let lost: Vec<_> = lost.map(|page| (page * PAGE_BYTES).max(ends[1])..(page + 1) * PAGE_BYTES).collect();
+        let whole = ends.iter().filter(|end| **end <= lost[0].start).count();
+        copy.damaged(
+            |journal| {
+                lost.iter().for_each(|page| journal.write_all_at(&vec![0; page.clone().count()], page.start).unwrap())
+            },
+            |path| assert_eq!(log_prefix(path, 900, "torn").map(usize::from), Some(whole), "{lost:?}"),
+        );
+    }
+    // The sync of the second batch included the first.
+    copy.damaged(
+        |journal| journal.write_all_at(&[0; 512], 0).unwrap(),
+        |path| assert_eq!(log_prefix(path, 900, ""), None),
+    );
+}
+
+/// A sector is lost at the start of a batch, or within a value.
 #[tokio::test]
-async fn a_log_that_lacks_synced_pages_holds_a_prefix_or_does_not_open() {
+async fn damage_before_later_batches_is_reported_and_cut_only_on_request() {
     let (copy, second) = log(3_000).await;
-    let is_shorter = std::cell::Cell::new(false);
-    copy.zero(second, |path, how| {
-        let found = log_prefix(path, 3_000, how);
-        is_shorter.set(is_shorter.get() || found.is_some_and(|found| found < BATCHES - 1));
-    });
-    assert!(is_shorter.get(), "fjall reports every short log: the node need not compare any more");
+    for at in [second, second + 1_000] {
+        let check = |path: &Path| {
+            let damaged = std::fs::read(journal(path)).unwrap();
+            let error = FjallLog::open(path).err().unwrap();
+            assert!(matches!(error, Error::Journal { offset, .. } if offset == second), "{error}");
+            assert!(std::fs::read(journal(path)).unwrap() == damaged);
+            FjallLog::cut_damaged_journal(path).unwrap();
+            assert_eq!(log_prefix(path, 3_000, "cut"), Some(1));
+            assert!(std::fs::read(path.join("0.jnl.damaged-1")).unwrap() == damaged);
+        };
+        copy.damaged(|journal| journal.write_all_at(&[0; 512], at).unwrap(), check);
+    }
+}
+
+#[tokio::test]
+async fn damage_at_the_end_of_an_older_journal_leaves_no_gap() {
+    let (copy, _) = log(10).await;
+    let path = copy.folder.path();
+    let whole = std::fs::read(journal(path)).unwrap();
+    let (older, newer) = whole.split_at(usize::try_from(copy.last.start).unwrap());
+    std::fs::write(path.join("0.jnl"), &older[..older.len() - 1]).unwrap();
+    std::fs::write(path.join("1.jnl"), newer).unwrap();
+    assert_eq!(log_prefix(path, 10, "damaged"), None);
+    FjallLog::cut_damaged_journal(path).unwrap();
+    assert_eq!(log_prefix(path, 10, "cut"), Some(BATCHES - 2));
+    assert_eq!(std::fs::read(path.join("1.jnl.damaged-1")).unwrap(), newer);
+}
+
+#[test]
+fn a_database_whose_creation_was_interrupted_is_new() {
+    let steps: [(&str, &[u8]); 6] = [
+        ("lock", b""),
+        ("0.jnl", &[0; 100]),
+        ("version", b""),
+        ("version", b"FJL"),
+        ("version", b"FJL\x03"),
+        ("keyspaces/0/v0", b""),
+    ];
+    for done in 1..=steps.len() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, content) in &steps[..done] {
+            let file = folder.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, content).unwrap();
+        }
+        FjallLog::open(folder.path()).unwrap().commit(batch(0, 10), Durability::Synced).unwrap();
+        assert_eq!(log_prefix(folder.path(), 10, "new"), Some(1), "{done}");
+    }
+}
+
+#[tokio::test]
+async fn a_database_that_lost_its_version_is_not_new() {
+    let (copy, _) = log(10).await;
+    let path = copy.folder.path();
+    std::fs::remove_file(path.join("version")).unwrap();
+    std::fs::rename(journal(path), path.join("1.jnl")).unwrap();
+    let before = files(path);
+    assert!(FjallLog::open(path).err().unwrap().is_damage());
+    assert_eq!(files(path), before);
 }
 
 /// Two keyspaces with [`BATCHES`] batches each. Every batch includes its header row.
@@ -216,11 +303,11 @@ async fn a_state_cut_in_its_last_batch_holds_the_others() {
 }
 
 #[tokio::test]
-async fn a_state_whose_last_batch_lacks_pages_holds_the_others_or_does_not_open() {
+async fn a_state_whose_last_batch_lacks_pages_holds_the_others() {
     let copy = state(3_000).await;
     let start = copy.last.start;
     copy.zero(start, |path, how| {
-        assert!(matches!(state_prefixes(path, 3_000, how), None | Some([BATCHES, 4])), "{how}");
+        assert_eq!(state_prefixes(path, 3_000, how), Some([BATCHES, 4]), "{how}");
     });
 }
 

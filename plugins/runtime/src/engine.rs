@@ -1,12 +1,13 @@
 //! A wasmtime engine, configured by a runtime profile.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use wasmtime::{Config, Engine, OptLevel, WasmFeatures};
+use wasmtime::{Config, Engine, Memory, MemoryType, OptLevel, Store, WasmFeatures};
 
 use crate::alarm::Alarm;
 use crate::calls::Calls;
 use crate::error::Error;
+use crate::limits::{AMPLE_ADDRESS_SPACE_BYTES, SMALL_GUARD_BYTES};
 use crate::profile::{RuntimeProfile, WASMTIME_MAJOR};
 
 /// How plugins are executed. Results and fuel are the same under both.
@@ -26,6 +27,7 @@ pub struct Runtime {
     pub(crate) profile: Arc<RuntimeProfile>,
     pub(crate) alarm: Arc<Alarm>,
     pub(crate) calls: Arc<Calls>,
+    backend: Backend,
 }
 
 impl Runtime {
@@ -34,17 +36,18 @@ impl Runtime {
     /// # Errors
     /// The profile does not fit this build, or the system cannot start a thread.
     pub fn new(profile: RuntimeProfile) -> Result<Self, Error> {
-        Self::start(profile, &mut Config::new())
+        Self::with_backend(profile, Backend::Native)
     }
 
     /// # Errors
     /// As [`Runtime::new`].
     pub fn with_backend(profile: RuntimeProfile, backend: Backend) -> Result<Self, Error> {
-        let mut config = match backend {
-            Backend::Native => Config::new(),
-            Backend::Pulley => pulley(&profile)?,
-        };
-        Self::start(profile, &mut config)
+        Self::start(profile, backend, &mut Config::new())
+    }
+
+    /// A runtime for another profile, with the back end and the counters of this one.
+    pub(crate) fn under(&self, profile: RuntimeProfile) -> Result<Self, Error> {
+        Ok(Self { calls: Arc::clone(&self.calls), ..Self::with_backend(profile, self.backend)? })
     }
 
     /// A runtime with Pulley and without optimization, to compare results with those of another runtime. It compiles
@@ -52,9 +55,10 @@ impl Runtime {
     ///
     /// # Errors
     /// As [`Runtime::new`].
-    pub(crate) fn for_comparison(profile: RuntimeProfile) -> Result<Self, Error> {
-        let mut config = pulley(&profile)?;
-        Self::start(profile, config.cranelift_opt_level(OptLevel::None))
+    pub(crate) fn for_comparison(mut profile: RuntimeProfile) -> Result<Self, Error> {
+        // A plugin that passes here has enough fuel left to fill its memory on any platform.
+        profile.instantiation_fuel = profile.instantiation_fuel.map(|fuel| fuel / 2);
+        Self::start(profile, Backend::Pulley, Config::new().cranelift_opt_level(OptLevel::None))
     }
 
     #[must_use]
@@ -68,10 +72,18 @@ impl Runtime {
         &self.calls
     }
 
-    fn start(profile: RuntimeProfile, config: &mut Config) -> Result<Self, Error> {
-        if profile.wasmtime != WASMTIME_MAJOR {
+    fn start(profile: RuntimeProfile, backend: Backend, config: &mut Config) -> Result<Self, Error> {
+        if profile.wasmtime > WASMTIME_MAJOR {
             let RuntimeProfile { name, wasmtime, .. } = profile;
             return Err(Error::Wasmtime { profile: name, expected: wasmtime, found: WASMTIME_MAJOR });
+        }
+        if backend == Backend::Pulley {
+            let target = if cfg!(target_pointer_width = "64") { "pulley64" } else { "pulley32" };
+            config.target(target).map_err(|error| refused(&profile, &error))?;
+        }
+        // Pulley checks bounds anyway. On 32 bits, wasmtime reserves little by itself.
+        if cfg!(target_pointer_width = "64") && (backend == Backend::Pulley || !*HAS_AMPLE_ADDRESS_SPACE) {
+            config.memory_reservation(profile.memory_bytes as u64).memory_guard_size(SMALL_GUARD_BYTES);
         }
         config
             .wasm_features(WasmFeatures::all(), false)
@@ -86,17 +98,39 @@ impl Runtime {
             .coredump_on_trap(true);
         let engine = Engine::new(config).map_err(|error| refused(&profile, &error))?;
         let alarm = Alarm::start(&engine).map_err(Error::Thread)?;
-        Ok(Self { engine, profile: Arc::new(profile), alarm: Arc::new(alarm), calls: Arc::default() })
+        Ok(Self { engine, profile: Arc::new(profile), alarm: Arc::new(alarm), calls: Arc::default(), backend })
     }
 }
 
-fn pulley(profile: &RuntimeProfile) -> Result<Config, Error> {
-    let mut config = Config::new();
-    let target = if cfg!(target_pointer_width = "64") { "pulley64" } else { "pulley32" };
-    config.target(target).map_err(|error| refused(profile, &error))?;
-    Ok(config)
-}
+/// Found by trying, because each system limits the address space in its own way.
+static HAS_AMPLE_ADDRESS_SPACE: LazyLock<bool> = LazyLock::new(|| {
+    let engine = Engine::new(Config::new().memory_reservation(AMPLE_ADDRESS_SPACE_BYTES));
+    engine.and_then(|engine| Memory::new(Store::new(&engine, ()), MemoryType::new(1, None))).is_ok()
+});
 
 fn refused(profile: &RuntimeProfile, error: &wasmtime::Error) -> Error {
     Error::Profile { profile: profile.name.clone(), reason: format!("{error:#}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use skerry_model::policy::MergePolicy as _;
+
+    use super::*;
+    use crate::standard::MAX_REGISTER;
+
+    fn fuel(profile: &str, copy_on_write: bool) -> u64 {
+        let profile = RuntimeProfile::named(profile).unwrap();
+        let runtime = Runtime::start(profile, Backend::Native, Config::new().memory_init_cow(copy_on_write)).unwrap();
+        let policy = runtime.compile_policy(MAX_REGISTER.component).unwrap();
+        policy.view(&policy.empty().unwrap()).unwrap();
+        policy.calls().fuel()
+    }
+
+    #[test]
+    fn since_profile_2_fuel_does_not_depend_on_copy_on_write() {
+        let expected = fuel("2", true);
+        assert_eq!(fuel("2", false), expected);
+        assert!(fuel("1", false) > expected);
+    }
 }

@@ -13,6 +13,8 @@ pub const FAILURE_MARK: &str = "\0failed:";
 pub enum Error {
     #[error("runtime profile {profile} is for wasmtime {expected}, this is wasmtime {found}")]
     Wasmtime { profile: String, expected: u32, found: u32 },
+    #[error("it needs runtime profile {profile}, which this release does not know: upgrade this program")]
+    UnknownProfile { profile: String },
     #[error("the cost table of runtime profile {profile} has unknown, repeated or missing operators: {operators}")]
     OperatorCosts { profile: String, operators: String },
     /// Wasmtime refused the settings of the profile.

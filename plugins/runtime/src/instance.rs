@@ -91,8 +91,7 @@ impl ResourceLimiter for Limiter {
     }
 }
 
-/// Runs `work` in a new instance, which may return `output_bytes` bytes. Returns the result and the fuel of the whole
-/// call.
+/// Runs `work` in a new instance, which may return `output_bytes` bytes. Returns the result and the fuel of the call.
 ///
 /// # Errors
 /// [`Failure`].
@@ -113,12 +112,15 @@ pub(crate) fn call<I, T>(
     let mut store = Store::new(&runtime.engine, limiter);
     store.limiter(|limiter| limiter);
     store.set_hostcall_fuel(output_bytes + ANSWER_OVERHEAD_BYTES);
-    store.set_fuel(profile.fuel).expect("the engine counts fuel");
+    store.set_fuel(profile.instantiation_fuel.unwrap_or(profile.fuel)).expect("the engine counts fuel");
     store.set_epoch_deadline(Alarm::epochs(profile.alarm_ms));
 
     let running = runtime.alarm.watch();
     let bounds = Bounds { profile, output_bytes };
     let instance = instantiate(&mut store).map_err(|error| failure(&error, &store, Stage::Instantiation, bounds))?;
+    if profile.instantiation_fuel.is_some() {
+        store.set_fuel(profile.fuel).expect("the engine counts fuel");
+    }
     let answer = work(&instance, &mut store);
     drop(running);
     let answer = answer.map_err(|error| failure(&error, &store, Stage::Call, bounds))?;
@@ -162,6 +164,9 @@ fn failure(error: &Error, store: &Store<Limiter>, stage: Stage, bounds: Bounds<'
         }
     });
     match (trap, asked_for_more) {
+        (Some(Trap::OutOfFuel), _) if stage == Stage::Instantiation && profile.instantiation_fuel.is_some() => {
+            Failure::Plugin("it ran out of fuel in its instantiation".to_owned())
+        }
         (Some(Trap::OutOfFuel), _) => Failure::Plugin(format!("it ran out of fuel, the limit is {}", profile.fuel)),
         (Some(Trap::StackOverflow), _) => Failure::Plugin(format!(
             "its calls nest deeper than the stack limit of {} bytes allows",

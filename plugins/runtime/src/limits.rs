@@ -35,6 +35,10 @@ pub const LAW_FUEL_CASES: u32 = 100;
 pub const LAW_OVERTIME_MS_MAX: u64 = 300_000;
 /// The accuracy of a call's time limit, in milliseconds.
 pub const ALARM_TICK_MS: u64 = 50;
+/// A process with this much free address space reserves 4 GiB for each memory of a call, which saves the bounds checks.
+pub const AMPLE_ADDRESS_SPACE_BYTES: u64 = 256 << 30;
+/// The guard around a memory that reserves only the profile's limit.
+pub const SMALL_GUARD_BYTES: u64 = 64 << 10;
 
 /// What wasmtime counts for the lists in the largest valid answer, in addition to their text.
 pub(crate) const ANSWER_OVERHEAD_BYTES: usize =

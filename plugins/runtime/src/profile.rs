@@ -10,8 +10,10 @@ use crate::error::Error;
 /// The major version of wasmtime in this build, as in Cargo.toml.
 pub(crate) const WASMTIME_MAJOR: u32 = 48;
 
-/// The profiles of this build by name, oldest first.
-const KNOWN: [(&str, &str); 1] = [("1", include_str!("../profiles/1.toml"))];
+/// The profiles of this build by name, oldest first. A file has only the settings that differ from the previous profile.
+///
+/// None is ever removed, because deployed plugins name them. A new one needs a new format of the cluster.
+const KNOWN: [(&str, &str); 2] = [("1", include_str!("../profiles/1.toml")), ("2", include_str!("../profiles/2.toml"))];
 
 /// The conditions under which a plugin runs. Replicas with equal profiles get equal results with equal fuel. So each
 /// deployed version names its profile, and a changed profile gets a new name.
@@ -19,12 +21,14 @@ const KNOWN: [(&str, &str); 1] = [("1", include_str!("../profiles/1.toml"))];
 #[serde(deny_unknown_fields)]
 pub struct RuntimeProfile {
     pub name: String,
-    /// The major version of wasmtime.
+    /// The oldest major version of wasmtime that runs it. The golden test holds later ones to the same results and fuel.
     pub wasmtime: u32,
     /// The WebAssembly proposals that a component may use.
     pub features: BTreeSet<Feature>,
-    /// Fuel of one call, including the instantiation.
+    /// Fuel of one call.
     pub fuel: u64,
+    /// Fuel of the instantiation before a call. With `None` it counts as fuel of the call, which then depends on the platform.
+    pub instantiation_fuel: Option<u64>,
     /// All linear memories of one call together, in bytes.
     pub memory_bytes: usize,
     /// All tables of one call together, in elements.
@@ -100,8 +104,17 @@ impl RuntimeProfile {
     /// Never: a test reads every profile that is built in.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        let (_, text) = KNOWN.iter().find(|(known, _)| *known == name)?;
-        Some(toml::from_str(text).expect("the profiles in this crate are read by its tests"))
+        let last = Self::names().position(|known| known == name)?;
+        let mut settings = toml::Table::new();
+        for (_, text) in &KNOWN[..=last] {
+            settings.extend(text.parse::<toml::Table>().expect("the profiles in this crate are read by its tests"));
+        }
+        Some(settings.try_into().expect("the profiles in this crate are read by its tests"))
+    }
+
+    /// The names of the profiles that this build knows, oldest first.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        KNOWN.into_iter().map(|(name, _)| name)
     }
 
     /// The features as wasmtime's flags, together with those that every component needs.
@@ -113,7 +126,8 @@ impl RuntimeProfile {
     /// The cost table in wasmtime's type.
     ///
     /// # Errors
-    /// [`Error::OperatorCosts`] unless the table has exactly the operators of this wasmtime, each once.
+    /// [`Error::OperatorCosts`] unless the table has exactly the operators of this wasmtime, each once. The table for an
+    /// older wasmtime may lack operators: they belong to later proposals, which its profile does not allow.
     pub(crate) fn operator_cost(&self) -> Result<OperatorCost, Error> {
         let mut costs = BTreeMap::new();
         let mut wrong = Vec::new();
@@ -129,6 +143,7 @@ impl RuntimeProfile {
         for (operator, cost) in fields.iter_mut().filter(|(name, _)| *name != "variable") {
             match costs.remove(operator.as_str()) {
                 Some(fuel) => *cost = fuel.into(),
+                None if self.wasmtime < WASMTIME_MAJOR => {}
                 None => wrong.push(operator.clone()),
             }
         }
@@ -168,6 +183,7 @@ mod tests {
             let profile = RuntimeProfile::named(name).unwrap();
             assert_eq!(profile.name, name);
             profile.operator_cost().unwrap();
+            assert!(profile.instantiation_fuel.is_none_or(|fuel| fuel / 2 > profile.memory_bytes as u64));
             assert_eq!(
                 serde_json::from_str::<RuntimeProfile>(&serde_json::to_string(&profile).unwrap()).unwrap(),
                 profile

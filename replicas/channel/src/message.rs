@@ -629,4 +629,18 @@ pub struct Collection {
     /// Whether the collection was created with `--local`, so that it is never shared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_local: bool,
+    /// The runtime profile of the plugin. `None` for [`FIRST_PROFILE`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
+}
+
+/// The only runtime profile of the releases before format 12.
+pub const FIRST_PROFILE: &str = "1";
+
+impl Collection {
+    /// The name of the runtime profile under which the plugin runs.
+    #[must_use]
+    pub fn profile(&self) -> &str {
+        self.profile.as_deref().unwrap_or(FIRST_PROFILE)
+    }
 }

@@ -59,6 +59,25 @@ fn check(folder: TempDir) {
     }
 }
 
+#[test]
+fn a_new_runtime_profile_waits_for_all_linked_clusters() {
+    let (folder, other) = (unpacked(&["shops-11"]).remove(0), tempfile::tempdir().unwrap());
+    fs::rename(folder.path().join("munich"), other.path().join("core-1")).unwrap();
+    let berlin = open(folder);
+    let component = berlin.folder().join("all.wasm");
+    fs::write(&component, skerry_runtime::standard::MULTI_VALUE.component).unwrap();
+    let deploy = || {
+        let deployed = berlin.cli(&["plugin", "deploy", "all", component.to_str().unwrap(), "--json"]).unwrap();
+        deployed.parse::<Value>().unwrap()["laws"]["profile"].clone()
+    };
+    assert_eq!(deploy(), "1");
+    let munich = open(other);
+    munich.cli(&["replica", "link", &berlin.url(0)]).unwrap();
+    berlin.cli(&["replica", "resume", "munich"]).unwrap();
+    munich.cli(&["replica", "resume", "berlin"]).unwrap();
+    until("the new profile", || (deploy() == "2").then_some(()));
+}
+
 fn check_stored(core: &str) {
     // Format 11 has stored 95. The upgrade corrects the view without a write.
     until_reads(core, "rope", &json!({ "remaining": 96 }));

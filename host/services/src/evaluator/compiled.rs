@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skerry_channel::message::FIRST_PROFILE;
 use skerry_model::PluginDigest;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::policy::{MergePolicy, Resolver};
@@ -11,6 +12,8 @@ use skerry_runtime::{Calls, CheckedPlugin, CompiledPlugin, LawChecker, Plugins, 
 use crate::consensus::state_machine::ShardState;
 use crate::evaluate::Resolvers;
 use crate::evaluator::limits::LAW_EFFORT;
+use crate::shard::catalog::Catalog;
+use crate::shard::format::{Format, Release};
 use crate::shard::read;
 
 pub struct NodePlugins {
@@ -30,11 +33,8 @@ impl NodePlugins {
     /// # Errors
     /// A sentence that says why it cannot run here.
     pub fn compiled(&self, digest: PluginDigest) -> Result<CompiledPlugin, String> {
-        // Under another profile the plugin might decide differently than on other nodes.
-        let own = &self.plugins.runtime().profile().name;
-        if let Some(profile) = self.catalog.catalog().profile(digest).filter(|profile| profile != own) {
-            return Err(format!("it needs runtime profile {profile}, but this node has {own}: update the node"));
-        }
+        let catalog = self.catalog.catalog();
+        let profile = catalog.profile(digest).unwrap_or_else(|| self.profile_of_new(&catalog));
         let mut failure = None;
         let load = || {
             read::plugin(&self.catalog.store(), digest).unwrap_or_else(|error| {
@@ -42,8 +42,21 @@ impl NodePlugins {
                 None
             })
         };
-        let compiled = self.plugins.get(digest, load);
+        let compiled = self.plugins.get_under(profile, digest, load);
         compiled.map_err(|error| failure.unwrap_or_else(|| error.to_string()))
+    }
+
+    /// The runtime profile for a deployment: the newest one that all nodes know, also those of linked clusters.
+    fn profile_of_new(&self, catalog: &Catalog) -> &str {
+        let linked = catalog.links.others().map(|(_, other, _)| Release::read_announced(&other.release).reads);
+        match linked.fold(catalog.format, Format::min) >= Format::RESOLVERS {
+            true => &self.plugins.runtime().profile().name,
+            false => FIRST_PROFILE,
+        }
+    }
+
+    fn runtime_of_new(&self) -> Result<Runtime, skerry_runtime::Error> {
+        self.plugins.runtime_under(self.profile_of_new(&self.catalog.catalog()))
     }
 
     /// Checks the laws with a component that is not stored yet, also on cases made from live documents. The component
@@ -58,7 +71,7 @@ impl NodePlugins {
         samples: impl FnOnce(&CompiledPlugin) -> Result<Samples, Problem>,
     ) -> Result<(CheckedPlugin, u64), Problem> {
         let unfit = |error: skerry_runtime::Error| unfit(&error.into());
-        let checker = LawChecker::new(self.plugins.runtime().profile()).map_err(unfit)?;
+        let checker = LawChecker::new(self.runtime_of_new().map_err(unfit)?.profile()).map_err(unfit)?;
         let candidate = checker.compile(component).map_err(unfit)?;
         let samples = samples(candidate.plugin())?;
         let live = (samples.conflicts.len() + samples.states.len()) as u64;
@@ -71,12 +84,12 @@ impl NodePlugins {
     /// # Errors
     /// Why it cannot run here.
     pub fn compile(&self, component: &[u8]) -> Result<CompiledPlugin, skerry_runtime::Error> {
-        self.plugins.runtime().compile(component)
+        self.runtime_of_new()?.compile(component)
     }
 
     /// Compiles a component on an engine of its own, so that its failures do not count in the node's metrics.
     pub(crate) fn compile_apart(&self, component: &[u8]) -> Result<CompiledPlugin, Problem> {
-        let runtime = Runtime::new(self.plugins.runtime().profile().clone());
+        let runtime = self.runtime_of_new().and_then(|shared| Runtime::new(shared.profile().clone()));
         runtime.and_then(|runtime| runtime.compile(component)).map_err(|error| unfit(&error.into()))
     }
 
@@ -89,8 +102,10 @@ impl NodePlugins {
     /// The results of this node's calls to each of these plugin versions, counted.
     #[must_use]
     pub fn calls(&self, digests: &[PluginDigest]) -> Vec<PluginCalls> {
+        let catalog = self.catalog.catalog();
         let counted = |digest: &PluginDigest| {
-            self.plugins.compiled(*digest).map_or_else(PluginCalls::default, |plugin| counted(plugin.calls()))
+            let plugin = catalog.profile(*digest).and_then(|profile| self.plugins.compiled_under(profile, *digest));
+            plugin.map_or_else(PluginCalls::default, |plugin| counted(plugin.calls()))
         };
         digests.iter().map(counted).collect()
     }

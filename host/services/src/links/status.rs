@@ -12,6 +12,7 @@ use crate::messages::link::{LinkReport, ShardReport};
 use crate::node::Shard;
 use crate::shard::catalog::Catalog;
 use crate::shard::catalog::links::Link;
+use crate::shard::format::Release;
 use crate::shard::keys::feed;
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::read;
@@ -94,7 +95,7 @@ impl LinkService {
             last_contact: report.shards.values().map(|heard| i64::try_from(heard.heard_ms).unwrap_or(i64::MAX)).max(),
             lag_ms,
             lag_changes: known.map(|lags| lags.iter().map(|lag| lag.changes).sum()),
-            release: Some(other.release.clone()),
+            release: Some(Release::read_announced(&other.release).version),
             advice,
             link: Some(link),
             ..Replica::new(name, ReplicaKind::Cluster, state)

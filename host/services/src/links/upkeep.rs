@@ -58,7 +58,7 @@ impl LinkService {
         let mut description = Description {
             revision: known.map_or(now_ms, |known| known.description.revision),
             name: links.name_of(own.cluster),
-            release: Release::own().version,
+            release: Release::own().announced(catalog.format),
             shards: self.node.peers().founding().shards,
             key: public_key(&own),
             urls: urls.filter(|url| url.len() <= LINK_URL_BYTES_MAX).take(LINK_URLS_MAX).collect(),

@@ -639,6 +639,7 @@ impl Catalog {
     /// The catalog as edges get it.
     #[must_use]
     pub fn for_edges(&self) -> message::Catalog {
+        let profile = |policy| self.profile(self.digest(policy)?).filter(|name| *name != message::FIRST_PROFILE);
         let collections = self.collections.iter().map(|(name, collection)| message::Collection {
             id: collection.id,
             name: name.clone(),
@@ -651,6 +652,7 @@ impl Catalog {
             inbox: collection.inbox.clone(),
             birth: collection.shared().map(|shared| shared.birth.digest()),
             is_local: collection.sharing == Sharing::Local,
+            profile: profile(&collection.policy).map(str::to_owned),
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

@@ -81,4 +81,18 @@ impl Release {
     pub fn own() -> Self {
         Self { version: env!("CARGO_PKG_VERSION").to_owned(), reads: Format::newest() }
     }
+
+    /// The version that a cluster tells linked clusters, with its format as build metadata: `0.2.0+12`. Older clusters pass
+    /// this text on, whereas they would drop a new field.
+    #[must_use]
+    pub fn announced(self, format: Format) -> String {
+        if format < Format::RESOLVERS { self.version } else { format!("{}+{format}", self.version) }
+    }
+
+    /// Reads a text of [`Self::announced`].
+    #[must_use]
+    pub fn read_announced(text: &str) -> Self {
+        let (version, format) = text.split_once('+').unwrap_or((text, ""));
+        Self { version: version.to_owned(), reads: format.parse().map_or(Format::LINKS, Format) }
+    }
 }

@@ -212,9 +212,19 @@ fn a_describe_that_fails_is_refused() {
 }
 
 #[test]
-fn a_profile_for_another_wasmtime_is_refused() {
-    let error = Runtime::new(profile(|profile| profile.wasmtime = 47)).unwrap_err();
-    assert!(matches!(error, Error::Wasmtime { expected: 47, found: 48, .. }));
+fn a_profile_for_a_newer_wasmtime_is_refused() {
+    let error = Runtime::new(profile(|profile| profile.wasmtime = 49)).unwrap_err();
+    assert!(matches!(error, Error::Wasmtime { expected: 49, found: 48, .. }));
     let error = Runtime::new(profile(|profile| profile.stack_bytes = 0)).unwrap_err().to_string();
-    assert!(error.starts_with("runtime profile 1 does not work here: "), "{error}");
+    assert!(error.starts_with("runtime profile 2 does not work here: "), "{error}");
+}
+
+#[test]
+fn a_profile_for_an_older_wasmtime_runs_without_knowing_later_operators() {
+    let older = profile(|profile| {
+        profile.wasmtime = 47;
+        profile.operator_cost[1].operators.retain(|name| !name.contains("Atomic"));
+    });
+    let call = |profile| Guest::default().call(profile, &crate::guest::one_conflict()).unwrap();
+    assert_eq!(call(&older), call(&RuntimeProfile::newest()));
 }

@@ -90,11 +90,17 @@ fn outcome(plugin: &CompiledPlugin, case: &Value) -> Golden {
     Golden { result, fuel: plugin.calls().fuel() - before }
 }
 
+/// A new wasmtime must pass this under every profile, because deployed plugins keep theirs.
 #[test]
 fn results_and_fuel_are_the_golden_ones() {
+    // The fuel of profile 1 is that of Linux.
+    RuntimeProfile::names().filter(|name| cfg!(target_os = "linux") || *name != "1").for_each(check);
+}
+
+fn check(profile: &str) {
     let mut found = [BTreeMap::new(), BTreeMap::new()];
     for (found, backend) in found.iter_mut().zip([Backend::Native, Backend::Pulley]) {
-        let runtime = Runtime::with_backend(RuntimeProfile::newest(), backend).unwrap();
+        let runtime = Runtime::with_backend(RuntimeProfile::named(profile).unwrap(), backend).unwrap();
         for plugin in standard::ALL {
             let compiled = runtime.compile(plugin.component).unwrap();
             for (name, case) in corpus(plugin.name) {
@@ -109,5 +115,5 @@ fn results_and_fuel_are_the_golden_ones() {
         std::fs::write(&path, format!("{:#}\n", json!(native))).unwrap();
     }
     let golden: BTreeMap<String, Golden> = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    assert_eq!(native, golden);
+    assert_eq!(native, golden, "profile {profile}");
 }

@@ -82,7 +82,7 @@ fn bytes_that_are_not_a_component_are_refused_before_the_check() {
 #[test]
 fn the_check_reports_the_world() {
     let checked = check(standard::MAX_REGISTER.component, &Samples::default()).unwrap();
-    assert_eq!((checked.world, checked.profile.as_str()), (World::MergePolicy, "1"));
+    assert_eq!((checked.world, checked.profile.as_str()), (World::MergePolicy, "2"));
 }
 
 /// A check without any time stands for a machine that is very busy.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skerry_model::PluginDigest;
 use skerry_runtime::limits::PLUGINS_COMPILED_MAX;
-use skerry_runtime::{CompiledPlugin, Error, Plugins, Runtime, RuntimeProfile};
+use skerry_runtime::{CompiledPlugin, Error, LawChecker, Plugins, Runtime, RuntimeProfile};
 
-use crate::guest::{Choice, Guest};
+use crate::guest::{Choice, Guest, one_conflict};
 
 fn plugins() -> Plugins {
     Plugins::new(Runtime::new(RuntimeProfile::newest()).unwrap())
@@ -81,5 +81,39 @@ fn compiled_plugins_are_bounded() {
     let kept: Vec<_> = kept.collect();
     let still = versions.iter().filter(|component| plugins.get(PluginDigest::of(component), || None).is_ok());
     assert!((1..=PLUGINS_COMPILED_MAX).contains(&still.count()));
-    assert!(kept[0].clone().resolver().unwrap().resolve(&crate::guest::one_conflict()).is_ok());
+    assert!(kept[0].clone().resolver().unwrap().resolve(&one_conflict()).is_ok());
+}
+
+/// A plugin whose start function takes 8 fuel in each round.
+fn starting(rounds: u32) -> Bytes {
+    let functions = format!(
+        "(func $start (local $i i32) (loop $again
+            (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) (i32.const 1))) (i32.const {rounds})))))
+        (start $start)"
+    );
+    Guest { functions, ..Guest::default() }.bytes().into()
+}
+
+#[test]
+fn a_plugin_runs_under_the_profile_of_its_deployment() {
+    let (plugins, component) = (plugins(), starting(1_000));
+    let get = |profile| plugins.get_under(profile, PluginDigest::of(&component), || Some(component.clone()));
+    let [first, second] = ["1", "2"].map(|profile| {
+        let CompiledPlugin::Resolver(resolver) = get(profile).unwrap() else { panic!("not a resolver") };
+        resolver.call(&one_conflict()).unwrap().fuel
+    });
+    assert!(first > 8_000 && second < 1_000, "{first} {second}");
+    assert_eq!(plugins.runtime().calls().fuel(), first + second);
+    assert!(matches!(get("99"), Err(Error::UnknownProfile { .. })));
+}
+
+#[test]
+fn the_law_check_allows_half_the_fuel_of_an_instantiation() {
+    let profile = RuntimeProfile { instantiation_fuel: Some(10_000), ..RuntimeProfile::newest() };
+    let (checker, runtime) = (LawChecker::new(&profile).unwrap(), Runtime::new(profile).unwrap());
+    assert!(checker.compile(&starting(500)).is_ok());
+    assert!(runtime.compile(&starting(1_000)).is_ok());
+    for error in [checker.compile(&starting(1_000)).err(), runtime.compile(&starting(2_000)).err()] {
+        assert_eq!(error.unwrap().to_string(), "describe() gave no answer: it ran out of fuel in its instantiation");
+    }
 }

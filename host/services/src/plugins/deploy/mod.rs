@@ -125,6 +125,8 @@ impl PluginService {
             let detail = format!("the component has {size} bytes, the limit is {PLUGIN_BYTES_MAX}");
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
+        // The format also decides the runtime profile, and a new cluster raises it in a moment.
+        let upgraded = self.node.await_format(Format::RESOLVERS, "document resolvers").await;
         let (service, name, component) = (self.clone(), name.clone(), component.clone());
         let checked = compute_apart(self.node.executor(), move || {
             let plugins = service.documents.evaluator().plugins();
@@ -139,7 +141,7 @@ impl PluginService {
         let failed = || Problem::new(ProblemKind::Refused, "the component cannot be checked: see this node's log");
         let (checked, live, documents_only) = checked.await.unwrap_or_else(|| Err(failed()))?;
         if documents_only {
-            self.node.await_format(Format::RESOLVERS, "document resolvers").await?;
+            upgraded?;
         }
         Ok((checked, live))
     }

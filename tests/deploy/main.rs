@@ -15,6 +15,8 @@ mod folders;
 #[cfg(test)]
 mod guarded;
 #[cfg(test)]
+mod journals;
+#[cfg(test)]
 mod links;
 #[cfg(test)]
 mod machines;
@@ -24,6 +26,8 @@ mod monitoring;
 mod nginx;
 #[cfg(test)]
 mod openapi;
+#[cfg(test)]
+mod profiles;
 #[cfg(test)]
 mod revocation;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use skerry_model::CollectionName;
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::builder::EdgeBuilder;
 use crate::changes::{ChangeEvent, Changes};
 use crate::edge::{self, EdgeOptions, OpenError};
 use crate::limits::BLOCKING_THREADS;
@@ -45,8 +46,12 @@ impl Edge {
     /// # Errors
     /// [`Error`].
     pub fn open(options: EdgeOptions) -> Result<Self, Error> {
+        Self::open_with(edge::Edge::builder(options))
+    }
+
+    pub(crate) fn open_with(builder: EdgeBuilder) -> Result<Self, Error> {
         let runtime = Builder::new_multi_thread().worker_threads(BLOCKING_THREADS).enable_all().build()?;
-        let edge = runtime.block_on(edge::Edge::open(options))?;
+        let edge = runtime.block_on(builder.open())?;
         Ok(Self { runtime, edge })
     }
 

@@ -137,6 +137,10 @@ struct Serve {
     #[arg(long, default_value_t = limits::KEPT_BYTES_MAX, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(..=limits::KEPT_BYTES_MAX))]
     kept_bytes: u64,
+    /// Start although the disk has damaged the journal. The file is kept as a copy, and unsent changes behind the damage are
+    /// lost. A power cut never needs this
+    #[arg(long)]
+    cut_damaged_journal: bool,
     /// TOML file with options under their long names, such as `data = "shop-1"`. Environment variables such as
     /// SKERRY_EDGE_DATA override it, and the command line overrides both
     #[arg(long, value_name = "FILE")]
@@ -220,6 +224,8 @@ enum Error {
     Client(#[from] client::Error),
     #[error(transparent)]
     Open(#[from] OpenError),
+    #[error("{0}: check the disk; to start without the unsent changes behind the damage, add --cut-damaged-journal")]
+    DamagedJournal(#[source] OpenError),
     #[error(transparent)]
     Listen(#[from] ListenError),
     #[error(transparent)]
@@ -367,14 +373,17 @@ impl Serve {
             _ => self.core.clone(),
         };
         let tokens = TokenStore::of(&self.data)?;
-        let edge = Edge::open(EdgeOptions {
+        let builder = Edge::builder(EdgeOptions {
             replica: replica.ok_or(Error::Nameless)?,
             cores,
             data: self.data.clone(),
             subscription: subscription(&self.subscribe)?,
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
-        })
-        .await?;
+        });
+        let edge = match builder.cut_damaged_journal(self.cut_damaged_journal).open().await {
+            Err(error) if error.is_damaged_journal() => return Err(Error::DamagedJournal(error)),
+            opened => opened?,
+        };
         edge.limit_kept(self.kept_bytes).await?;
         output.note(&format!("replica {} listens on {}://{address}", edge.status().replica, options.scheme()));
         let access = options.access(Arc::new(tokens.clone()));

@@ -19,6 +19,7 @@ use skerry_store::limits::DISK_LOOK_INTERVAL;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
+use crate::builder::EdgeBuilder;
 use crate::changes::Changes;
 use crate::core_client::{self, CoreClient};
 use crate::credential::Signer;
@@ -36,7 +37,7 @@ use crate::{limits, plugins};
 #[cfg(test)]
 mod tests;
 
-/// How to open an edge.
+/// How to open an edge. [`Edge::builder`] has further options.
 #[derive(Debug, Clone)]
 pub struct EdgeOptions {
     /// The name of this edge: unique in the cluster, and the same at every start on this folder.
@@ -109,6 +110,14 @@ pub enum OpenError {
     Stopping,
 }
 
+impl OpenError {
+    /// Whether the disk has damaged the journal of the database. See [`EdgeBuilder::cut_damaged_journal`].
+    #[must_use]
+    pub fn is_damaged_journal(&self) -> bool {
+        matches!(self, Self::Store(skerry_store::Error::Journal { .. }))
+    }
+}
+
 /// The parts of an edge, for callers that provide clock, storage and network themselves, such as simulations.
 pub struct Parts {
     /// How to open the replica.
@@ -145,16 +154,15 @@ impl Edge {
     /// # Errors
     /// [`OpenError`].
     pub async fn open(options: EdgeOptions) -> Result<Self, OpenError> {
-        let space = Arc::new(FolderDisk::new(options.data.clone()));
-        Self::open_on(options, space).await
+        Self::builder(options).open().await
     }
 
-    async fn open_on(options: EdgeOptions, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
+    pub(crate) async fn open_on(builder: EdgeBuilder, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
         let disk = Arc::new(DiskMonitor::new(space));
         let looking = Arc::clone(&disk);
         // This reads the database and compiles stored plugins, so it may block.
         let opening = tokio::task::spawn_blocking(move || {
-            let parts = parts(options, Arc::clone(&looking))?;
+            let parts = parts(builder, Arc::clone(&looking))?;
             looking.look();
             Self::assemble(parts)
         });
@@ -526,7 +534,7 @@ pub fn enrol(options: EdgeOptions) -> Result<(), OpenError> {
         return Err(OpenError::NoFolder { path: options.data });
     }
     let disk = Arc::new(DiskMonitor::new(Arc::new(FolderDisk::new(options.data.clone()))));
-    Ok(Replica::enrol(parts(options, disk)?.replica)?.close()?)
+    Ok(Replica::enrol(parts(Edge::builder(options), disk)?.replica)?.close()?)
 }
 
 /// Checks that an edge can use a data folder, or create it.
@@ -538,9 +546,13 @@ pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
 }
 
 /// The parts of an edge on a real machine.
-fn parts(options: EdgeOptions, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
+fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
+    let EdgeBuilder { options, plugin_backend, cut_damaged_journal } = builder;
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
+    if cut_damaged_journal {
+        FjallLog::cut_damaged_journal(&data.join("edge"))?;
+    }
     check_folder(&data)?;
     let database = Arc::new(FjallLog::open_lasting(&data.join("edge"))?);
     let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
@@ -552,7 +564,7 @@ fn parts(options: EdgeOptions, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
         database,
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
-        resolvers: plugins::start()?,
+        resolvers: plugins::start(plugin_backend)?,
     };
     Ok(Parts { replica, cores, wire, runs: RunsOn::InThread, disk })
 }

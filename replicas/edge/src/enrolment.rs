@@ -185,7 +185,7 @@ pub(crate) fn write(path: &Path, content: &[u8]) -> Result<(), Error> {
         file.sync_all()?;
         fs::rename(&new, path)?;
         // Without this, a power cut can undo the renaming.
-        path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())
+        path.parent().map_or(Ok(()), skerry_store::folder::sync)
     });
     written.map_err(|source| Error::File { path: path.to_owned(), source })
 }

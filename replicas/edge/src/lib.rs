@@ -41,6 +41,7 @@
 #![forbid(unsafe_code)]
 
 pub mod blocking;
+mod builder;
 mod changes;
 #[cfg(feature = "cli")]
 pub mod cli;
@@ -62,6 +63,7 @@ mod sync_loop;
 mod table;
 pub mod wire;
 
+pub use builder::{EdgeBuilder, PluginBackend};
 pub use changes::{ChangeEvent, Changes};
 pub use core_client::Error as CoreError;
 pub use edge::{CoreTrust, Edge, EdgeOptions, OpenError, Parts, enrol};

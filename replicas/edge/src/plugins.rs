@@ -7,8 +7,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use skerry_model::PluginDigest;
 use skerry_model::policy::{MergePolicy, Resolver};
-use skerry_runtime::{CompiledPlugin, Error, Plugins, Runtime, RuntimeProfile};
+use skerry_runtime::{Backend, CompiledPlugin, Error, Plugins, Runtime, RuntimeProfile};
 
+use crate::builder::PluginBackend;
 use crate::edge::OpenError;
 use crate::limits::PLUGIN_FAILURES_MAX;
 use crate::replica::Resolvers;
@@ -18,13 +19,19 @@ use crate::replica::Resolvers;
 #[derive(Debug, Clone)]
 struct CompiledPlugins {
     plugins: Arc<Plugins>,
-    failures: Arc<Mutex<BTreeMap<PluginDigest, String>>>,
+    profile: String,
+    failures: Arc<Mutex<BTreeMap<(String, PluginDigest), String>>>,
 }
 
 /// Starts the runtime for plugins.
-pub(crate) fn start() -> Result<Arc<dyn Resolvers>, OpenError> {
-    let runtime = Runtime::new(RuntimeProfile::newest()).map_err(OpenError::Runtime)?;
-    Ok(Arc::new(CompiledPlugins { plugins: Arc::new(Plugins::new(runtime)), failures: Arc::default() }))
+pub(crate) fn start(backend: PluginBackend) -> Result<Arc<dyn Resolvers>, OpenError> {
+    let backend = match backend {
+        PluginBackend::Native => Backend::Native,
+        PluginBackend::Pulley => Backend::Pulley,
+    };
+    let runtime = Runtime::with_backend(RuntimeProfile::newest(), backend).map_err(OpenError::Runtime)?;
+    let profile = runtime.profile().name.clone();
+    Ok(Arc::new(CompiledPlugins { plugins: Arc::new(Plugins::new(runtime)), profile, failures: Arc::default() }))
 }
 
 impl Resolvers for CompiledPlugins {
@@ -43,24 +50,30 @@ impl Resolvers for CompiledPlugins {
     ) -> Result<Arc<dyn MergePolicy>, String> {
         self.compiled(digest, component)?.merge_policy()
     }
+
+    fn for_profile(&self, profile: &str) -> Option<Arc<dyn Resolvers>> {
+        Some(Arc::new(Self { profile: profile.to_owned(), ..self.clone() }))
+    }
 }
 
 impl CompiledPlugins {
     fn compiled(&self, digest: PluginDigest, component: &dyn Fn() -> Option<Bytes>) -> Result<CompiledPlugin, String> {
-        if let Some(reason) = self.failures.lock().get(&digest) {
+        let key = (self.profile.clone(), digest);
+        if let Some(reason) = self.failures.lock().get(&key) {
             return Err(reason.clone());
         }
-        match self.plugins.get(digest, component) {
+        match self.plugins.get_under(&self.profile, digest, component) {
             Ok(plugin) => Ok(plugin),
             Err(Error::NotStored { .. }) => Err("has not been fetched yet".to_owned()),
             Err(Error::Host { reason }) => Err(format!("cannot run here now: {reason}")),
+            Err(error @ (Error::UnknownProfile { .. } | Error::Thread(_))) => Err(format!("cannot run here: {error}")),
             Err(error) => {
                 let reason = format!("does not compile here: {error}");
                 let mut failures = self.failures.lock();
                 if failures.len() >= PLUGIN_FAILURES_MAX {
                     failures.pop_first();
                 }
-                failures.insert(digest, reason.clone());
+                failures.insert(key, reason.clone());
                 Err(reason)
             }
         }

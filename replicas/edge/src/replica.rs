@@ -235,6 +235,17 @@ pub trait Resolvers: Send + Sync + 'static {
         digest: PluginDigest,
         component: &dyn Fn() -> Option<Bytes>,
     ) -> Result<Arc<dyn MergePolicy>, String>;
+
+    /// The provider for plugins that were deployed under this runtime profile. `None` if this one serves all profiles.
+    fn for_profile(&self, _profile: &str) -> Option<Arc<dyn Resolvers>> {
+        None
+    }
+}
+
+impl dyn Resolvers {
+    pub(crate) fn under(self: &Arc<Self>, profile: &str) -> Arc<Self> {
+        self.for_profile(profile).unwrap_or_else(|| Arc::clone(self))
+    }
 }
 
 /// How to open a replica.

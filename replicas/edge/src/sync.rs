@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    Answer, Catalog, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome, content_bytes,
+    Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request,
+    Welcome, content_bytes,
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
@@ -412,11 +413,13 @@ impl Exchange {
     /// Fetches the new versions of plugins in a catalog that is not taken yet. If the core is unavailable, the edge stays
     /// with its catalog and its old versions.
     async fn fetch_replacements(&self, next: Catalog) -> Result<(), Error> {
-        let missing = self.owner.run(move |replica| Ok(replica.missing_replacements(&next))).await?;
+        let (missing, next) = self.owner.run(move |replica| Ok((replica.missing_replacements(&next), next))).await?;
         for (name, digest) in missing {
             // After any other failure the catalog is taken. `fetch` then tries again and logs the reason.
             match self.core.component(&name, &digest).await {
-                Ok(component) => drop(self.store_component(digest, component).await?),
+                Ok(component) => {
+                    drop(self.store_component(digest, profile_of(digest, &next.collections), component).await?)
+                }
                 Err(
                     error @ (core_client::Error::Unreachable { .. }
                     | core_client::Error::Status { status: 429 | 500.., .. }),
@@ -439,14 +442,23 @@ impl Exchange {
     /// The inner error says why the plugin is not available for now.
     async fn fetch_component(&self, name: &PluginName, digest: PluginDigest) -> Result<Result<(), String>, Error> {
         match self.core.component(name, &digest).await {
-            Ok(component) => self.store_component(digest, component).await,
+            Ok(component) => {
+                let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
+                let profile = profile_of(digest, known.collections().map(Arc::as_ref));
+                self.store_component(digest, profile, component).await
+            }
             Err(error) => Ok(Err(error.to_string())),
         }
     }
 
-    async fn store_component(&self, digest: PluginDigest, component: Bytes) -> Result<Result<(), String>, Error> {
+    async fn store_component(
+        &self,
+        digest: PluginDigest,
+        profile: &str,
+        component: Bytes,
+    ) -> Result<Result<(), String>, Error> {
         // Compiled here, so that the owner of the replica does not wait for it.
-        let (resolvers, bytes) = (Arc::clone(&self.resolvers), component.clone());
+        let (resolvers, bytes) = (self.resolvers.under(profile), component.clone());
         let compiling = tokio::task::spawn_blocking(move || {
             let component = || Some(bytes.clone());
             let is_resolver = resolvers.resolver(digest, &component).map(drop);
@@ -516,4 +528,10 @@ impl Exchange {
             goal = goal.filter(|goal| all(goal, Cursor::is_of_same_feed)).or(ends).filter(|_| !is_joining);
         }
     }
+}
+
+/// The runtime profile of a plugin, according to the collections that use it.
+fn profile_of<'a>(digest: PluginDigest, collections: impl IntoIterator<Item = &'a Collection>) -> &'a str {
+    let user = collections.into_iter().find(|collection| collection.plugin == Some(digest));
+    user.map_or(FIRST_PROFILE, Collection::profile)
 }

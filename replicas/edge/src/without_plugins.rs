@@ -6,6 +6,7 @@ use bytes::Bytes;
 use skerry_model::PluginDigest;
 use skerry_model::policy::{MergePolicy, Resolver};
 
+use crate::builder::PluginBackend;
 use crate::edge::OpenError;
 use crate::replica::Resolvers;
 
@@ -23,6 +24,6 @@ impl Resolvers for WithoutPlugins {
     }
 }
 
-pub(crate) fn start() -> Result<Arc<dyn Resolvers>, OpenError> {
+pub(crate) fn start(_: PluginBackend) -> Result<Arc<dyn Resolvers>, OpenError> {
     Ok(Arc::new(WithoutPlugins))
 }

@@ -90,7 +90,7 @@ async fn world_on(disk: Disk) -> World {
         subscription: None,
         trust: CoreTrust::default(),
     };
-    let edge = Edge::open_on(options, Arc::new(disk)).await.unwrap();
+    let edge = Edge::open_on(Edge::builder(options), Arc::new(disk)).await.unwrap();
     let listener = Listener::open(&HttpOptions::local("127.0.0.1:0".parse().unwrap())).await.unwrap();
     let url = format!("http://{}", listener.address().unwrap());
     tokio::spawn(http::serve(

@@ -43,7 +43,8 @@ impl Replica {
                 Decider::Missing(format!("plugin {name} is not active yet"))
             }
             (Policy::Plugin { name, .. }, Some(digest)) if is_json => {
-                match self.resolvers.resolver(digest, &|| self.stored_component(&digest).ok().flatten()) {
+                let resolvers = self.resolvers.under(collection.profile());
+                match resolvers.resolver(digest, &|| self.stored_component(&digest).ok().flatten()) {
                     Ok(resolver) => Decider::Resolver(resolver),
                     Err(reason) => Decider::Missing(format!("plugin {name} {reason}")),
                 }

@@ -55,7 +55,7 @@ impl Replica {
     fn merge_policy(&self, collection: &Collection) -> Option<Arc<dyn MergePolicy>> {
         let of_plugin = |digest| -> Arc<dyn MergePolicy> {
             let component = || self.stored_component(&digest).ok().flatten();
-            let found = self.resolvers.merge_policy(digest, &component);
+            let found = self.resolvers.under(collection.profile()).merge_policy(digest, &component);
             found.unwrap_or_else(|reason| Arc::new(Unavailable { digest, reason: format!("it {reason}") }))
         };
         built_in(&collection.policy).or_else(|| collection.plugin.map(of_plugin))

@@ -329,7 +329,11 @@ impl Replica {
     /// Stores a catalog if it is newer than the stored one.
     fn take_catalog(&mut self, catalog: Catalog) -> Result<(), Error> {
         let first = self.table.get(&keys::catalog::ROWS.key(()))?.is_none();
-        if catalog.version <= self.known.catalog && !first {
+        // An earlier release has stored the catalog without its runtime profiles.
+        let mut named = catalog.collections.iter().filter(|new| new.profile.is_some());
+        let adds_profiles = catalog.version == self.known.catalog
+            && named.any(|new| self.known.by_id(new.id).is_some_and(|old| old.profile.is_none()));
+        if catalog.version <= self.known.catalog && !first && !adds_profiles {
             return Ok(());
         }
         self.replace_catalog(&catalog)

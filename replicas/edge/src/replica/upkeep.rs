@@ -75,7 +75,9 @@ impl Replica {
         let gone = before.collections().map(|collection| collection.id).filter(|id| known.by_id(*id).is_none());
         self.vanished.extend(gone.map(|id| (id, RowsLeft::all(id))));
         let changed = |id: CollectionId| match (before.by_id(id), known.by_id(id)) {
-            (Some(old), Some(new)) => old.policy != new.policy || old.plugin != new.plugin,
+            (Some(old), Some(new)) => {
+                old.policy != new.policy || old.plugin != new.plugin || old.profile != new.profile
+            }
             (None, _) | (_, None) => false,
         };
         self.stale.extend(self.outbox.documents().filter(|place| changed(place.collection)).cloned());

@@ -139,3 +139,27 @@ fn a_plugin_that_differs_from_the_cores_is_counted_and_changes_no_view() {
     assert_eq!(edge.replica().counts().divergences, 1);
     edge.check("rope", json!({"n": 7, "other": 1}), VersionState::Committed);
 }
+
+/// The catalog keeps its version, as for an edge whose earlier release has ignored the profile.
+#[cfg(feature = "plugins")]
+#[test]
+fn a_plugin_does_not_run_under_another_profile_than_at_the_core() {
+    let component = Bytes::from_static(skerry_runtime::standard::MULTI_VALUE.component);
+    let digest = PluginDigest::of(&component);
+    let mut core = Core::new(1);
+    core.set_collection(1, "items", "plugin:all".parse().unwrap(), Some(digest));
+    core.write("rope", &put(json!({"n": 1})));
+    let mut edge = Machine::with_resolvers("shop", crate::plugins::start(crate::PluginBackend::Pulley).unwrap());
+    edge.sync(&mut core);
+    assert!(edge.replica().take_component(digest, &component));
+    edge.patch("rope", json!({"n": 20}));
+    core.write("rope", &skerry_model::engine::Write::Patch(json!({"n": 300})));
+    edge.pull(&mut core);
+    assert_eq!(edge.read("rope").unwrap().fallback, None);
+    core.catalog.collections.last_mut().unwrap().profile = Some("99".to_owned());
+    edge.hello(&mut core);
+    while edge.replica().upkeep().unwrap() {}
+    edge.replica().commit().unwrap();
+    let reason = edge.read("rope").unwrap().fallback.unwrap();
+    assert!(reason.contains("it needs runtime profile 99"), "{reason}");
+}

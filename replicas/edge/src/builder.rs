@@ -1,0 +1,65 @@
+//! The options of an edge beyond [`EdgeOptions`]. A new option is a new method, so that programs keep compiling.
+
+use std::sync::Arc;
+
+use skerry_store::disk::FolderDisk;
+
+use crate::blocking;
+use crate::edge::{Edge, EdgeOptions, OpenError};
+
+/// Opens an edge with further options. See [`Edge::builder`].
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct EdgeBuilder {
+    pub(crate) options: EdgeOptions,
+    pub(crate) plugin_backend: PluginBackend,
+    pub(crate) cut_damaged_journal: bool,
+}
+
+/// How an edge executes plugins. Results and fuel are the same on all back ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum PluginBackend {
+    /// Machine code, if the compiler supports the processor. Otherwise the interpreter.
+    #[default]
+    Native,
+    /// The interpreter Pulley. It is slower, but works where a program may not generate machine code.
+    Pulley,
+}
+
+impl Edge {
+    /// Like [`Edge::open`], with further options.
+    pub fn builder(options: EdgeOptions) -> EdgeBuilder {
+        EdgeBuilder { options, plugin_backend: PluginBackend::default(), cut_damaged_journal: false }
+    }
+}
+
+impl EdgeBuilder {
+    /// Has no effect without the feature `plugins`.
+    pub fn plugin_backend(self, plugin_backend: PluginBackend) -> Self {
+        Self { plugin_backend, ..self }
+    }
+
+    /// Whether the edge opens although the disk has damaged its journal ([`OpenError::is_damaged_journal`]). The journal is
+    /// kept as a copy, and **unsent changes behind the damage are lost**. A power cut never needs this.
+    pub fn cut_damaged_journal(self, cut_damaged_journal: bool) -> Self {
+        Self { cut_damaged_journal, ..self }
+    }
+
+    /// Like [`Edge::open`].
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    pub async fn open(self) -> Result<Edge, OpenError> {
+        let space = Arc::new(FolderDisk::new(self.options.data.clone()));
+        Edge::open_on(self, space).await
+    }
+
+    /// Like [`blocking::Edge::open`].
+    ///
+    /// # Errors
+    /// [`blocking::Error`].
+    pub fn open_blocking(self) -> Result<blocking::Edge, blocking::Error> {
+        blocking::Edge::open_with(self)
+    }
+}

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -46,7 +47,26 @@ impl fmt::Debug for Expiries {
 /// The error of the operating system.
 pub fn survive_hangup() -> std::io::Result<()> {
     // tokio never restores the default action of a signal.
-    signal(SignalKind::hangup()).map(drop)
+    Hangups::listen().map(drop)
+}
+
+/// The SIGHUPs of this process. Only Unix has them.
+struct Hangups(#[cfg(unix)] tokio::signal::unix::Signal);
+
+impl Hangups {
+    fn listen() -> std::io::Result<Self> {
+        Ok(Self(
+            #[cfg(unix)]
+            signal(SignalKind::hangup())?,
+        ))
+    }
+
+    async fn next(&mut self) {
+        #[cfg(unix)]
+        self.0.recv().await;
+        #[cfg(not(unix))]
+        std::future::pending::<()>().await;
+    }
 }
 
 impl<T> Clone for Reloaded<T> {
@@ -107,9 +127,9 @@ async fn watch_files<T>(
     make: impl Fn(&[PemFile]) -> Result<T, Error>,
     value: watch::Sender<Arc<T>>,
 ) {
-    let mut hangup = signal(SignalKind::hangup()).ok();
-    let asked = async |hangup: &mut Option<tokio::signal::unix::Signal>| match hangup {
-        Some(hangup) => drop(hangup.recv().await),
+    let mut hangup = Hangups::listen().ok();
+    let asked = async |hangup: &mut Option<Hangups>| match hangup {
+        Some(hangup) => hangup.next().await,
         None => std::future::pending().await,
     };
     let mut complaint = String::new();

@@ -19,6 +19,8 @@ mod folders;
 #[cfg(test)]
 mod guarded;
 #[cfg(test)]
+mod journals;
+#[cfg(test)]
 mod links;
 #[cfg(test)]
 mod machines;
@@ -30,6 +32,8 @@ mod monitoring;
 mod nginx;
 #[cfg(test)]
 mod openapi;
+#[cfg(test)]
+mod profiles;
 #[cfg(test)]
 mod revocation;
 #[cfg(test)]

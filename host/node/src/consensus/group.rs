@@ -20,18 +20,19 @@ pub fn start(
     node: NodeId,
     factory: Factory,
     log: LogStore,
-    machine: StateMachine,
+    mut machine: StateMachine,
     thresholds: Thresholds,
     may_campaign: bool,
 ) -> BoxFuture<'static, Result<Raft<StateMachine>, String>> {
+    machine.complete_entries_with(log.defer_records());
     let config = Config {
         cluster_name: factory.peers.founding().cluster.to_string(),
         heartbeat_interval: millis(HEARTBEAT),
         election_timeout_min: millis(ELECTION_TIMEOUT_MAX) / 2,
         election_timeout_max: millis(ELECTION_TIMEOUT_MAX),
         enable_pre_vote: Some(true),
-        // A leader sends entries to its followers while its own disk still writes them. A leader that crashed may have
-        // lost such entries. If it continued in the same term, it would write different entries at the same indexes.
+        // A restarted leader would campaign at once, and its followers would vote for it although the grants that it gave
+        // before are still valid.
         enable_leader_restore: Some(false),
         // Lets a follower on an older copy of its folder catch up. Its peers remember the votes and entries that it
         // forgot: consensus/promises.rs.

@@ -80,6 +80,8 @@ pub const ARCHIVE_WAITING_BYTES_MAX: u64 = 10 << 30;
 const _: () = assert!(GRANT_UPDATED_EVERY.as_millis() + HEARTBEAT.as_millis() + 200 < GRANT_LIFETIME.as_millis());
 // No grant outlives the votes behind it, even if the clocks of two nodes differ in speed by 0.1 %.
 const _: () = assert!(GRANT_LIFETIME.as_millis() * 1_002 / 1_000 < ELECTION_TIMEOUT_MAX.as_millis());
+// Followers vote for their own leader at any time. Its grants must end within the shortest election timeout.
+const _: () = assert!(GRANT_LIFETIME.as_millis() <= ELECTION_TIMEOUT_MAX.as_millis() / 2);
 const _: () = assert!(NODE_FRAME_BYTES_MAX > RECORD_BYTES_MAX);
 const _: () = assert!(NODE_QUEUE_BYTES_MAX >= NODE_FRAME_BYTES_MAX);
 const _: () = assert!(NODE_WORK_BYTES_MAX >= NODE_FRAME_BYTES_MAX);

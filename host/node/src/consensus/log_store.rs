@@ -17,7 +17,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, Stream};
+use futures::stream::{self, Stream, StreamExt as _};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
@@ -33,8 +33,10 @@ use self::rows::LogRow;
 use self::sizes::Sizes;
 use crate::shard::raft::{Entry, TypeConfig};
 
+pub(crate) use deferred::DeferredRecords;
 pub use inspect::{LogContents, LoggedEntry, follow, inspect};
 
+mod deferred;
 mod inspect;
 mod recent;
 mod rows;
@@ -123,6 +125,8 @@ struct State<C: RaftTypeConfig> {
     sizes: Sizes,
     /// Number of truncations. A read starts again if there was one meanwhile.
     truncations: u64,
+    /// Whether `entries_stream` leaves out the records.
+    defers_records: bool,
 }
 
 impl<C> LogStore<C>
@@ -165,7 +169,17 @@ where
             return Err(Error::Missing { shard, first: start, last: end - 1, missing: start });
         }
         let (recent, sizes) = (Recent::new(end, recent_bytes_max), count(&*database, &range)?);
-        let state = Mutex::new(State { vote, committed, purged, last, first, recent, sizes, truncations: 0 });
+        let state = Mutex::new(State {
+            vote,
+            committed,
+            purged,
+            last,
+            first,
+            recent,
+            sizes,
+            truncations: 0,
+            defers_records: false,
+        });
         let durable_end = watch::Sender::new(end);
         Ok(Self { log: Arc::new(Log { shard, database, writer, state, durable_end }) })
     }
@@ -405,13 +419,19 @@ where
         Ok(self.log.read_some(start, end, APPEND_BYTES_MAX)?)
     }
 
-    /// Keeps at most [`APPLY_STEP_BYTES`] in memory, or one larger entry, however long the range is.
+    /// Reads at most [`APPLY_STEP_BYTES`] at once, or one larger entry. openraft collects the stream: see `deferred.rs`.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<C::Entry, io::Error>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (next, end) = ends(&range);
-        stream::iter(Entries { log: self.log.clone(), next, end, read: Vec::new().into_iter() })
+        let defers_records = self.log.state.lock().defers_records;
+        let entries = Entries { log: self.log.clone(), next, end, read: Vec::new().into_iter() };
+        stream::iter(entries).then(move |entry| async move {
+            // A long range must not keep other tasks from this thread.
+            tokio::task::consume_budget().await;
+            if defers_records { entry.map(deferred::without_record::<C>) } else { entry }
+        })
     }
 }
 

@@ -15,6 +15,7 @@ use skerry_model::{CatalogVersion, CollectionId, Ordinal, Scn, ShardId, VersionI
 use skerry_store::{Batch, OrderedStore, ShardStore};
 use tokio::sync::watch;
 
+use super::log_store::DeferredRecords;
 use super::snapshot::{self, Generations, Received, Snapshot, SnapshotHandle};
 use crate::fusion::slots::{ChangeCounts, Slot};
 use crate::shard::apply::{self, Application, ConflictCounts, ShardView, apply};
@@ -24,7 +25,7 @@ use crate::shard::format::Format;
 use crate::shard::intents::Intents;
 use crate::shard::keys::{self, catalog, header};
 use crate::shard::live::LiveDocuments;
-use crate::shard::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::shard::raft::{Command, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::shard::record::{self, Applied, Documents, Effect, Record};
 use crate::shard::transaction::ShardChange;
 
@@ -218,6 +219,8 @@ pub struct StateMachine {
     store: ShardStore,
     header: header::Header,
     membership: StoredMembership,
+    /// `None` outside a Raft group, where entries arrive with their records.
+    records: Option<DeferredRecords>,
 }
 
 impl StateMachine {
@@ -242,7 +245,11 @@ impl StateMachine {
             conflicts: Mutex::default(),
         });
         let (header, membership) = (rows.header, rows.membership);
-        Ok((Self { parts, state: Arc::clone(&state), store, header, membership }, state))
+        Ok((Self { parts, state: Arc::clone(&state), store, header, membership, records: None }, state))
+    }
+
+    pub(super) fn complete_entries_with(&mut self, records: DeferredRecords) {
+        self.records = Some(records);
     }
 
     /// Id of the last log entry applied.
@@ -292,7 +299,7 @@ impl StateMachine {
     async fn install(
         &mut self,
         at: LogId,
-        payload: EntryPayload<crate::shard::raft::Command, skerry_model::NodeId, crate::shard::raft::NodeAddress>,
+        payload: EntryPayload<Command, Membership>,
         is_own: bool,
     ) -> Result<Applied, Error> {
         let (shard, index) = (self.state.id, at.index);
@@ -421,6 +428,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            let entry = match &self.records {
+                Some(records) => records.complete(entry)?,
+                None => entry,
+            };
             let applied =
                 self.install(entry.log_id, entry.payload, responder.is_some()).await.map_err(io::Error::other)?;
             if let Some(responder) = responder {

@@ -167,7 +167,7 @@ impl Node {
         };
         // This is the first entry of the leader's term, or a later one.
         let (term, index) = (linearizer.read_log_id().committed_leader_id().term, linearizer.read_log_id().index());
-        // openraft has confirmed this already, but it can count an answer that was given before (see `Lease`).
+        // openraft has confirmed this already, but only infers which requests were answered (see `Lease`).
         if !shard.confirm(Term::new(term), since).await {
             let is_leader = shard.raft.is_leader();
             return Err(if is_leader { no_quorum().into() } else { Refused::NotLeader(shard.leader()) });

@@ -108,6 +108,11 @@ impl Shard {
     }
 
     #[must_use]
+    pub fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    #[must_use]
     pub fn term(&self) -> Term {
         Term::new(self.raft.metrics().borrow_watched().current_term)
     }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use skerry_api::serve::Server;
 use skerry_model::env::Random;
@@ -21,6 +19,7 @@ use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
 };
 use crate::consensus::network::message::{Request, Response};
+use crate::consensus::network::raft::VoteRequest;
 use crate::consensus::network::refusals::{Reason, Refusal, Refusals};
 use crate::consensus::network::server::Handler;
 use crate::consensus::promises::PeerRuns;
@@ -247,13 +246,15 @@ impl PeerServer {
                 let reason = "the candidate lacks committed entries, or this node may already have voted in that term";
                 Response::Failed(reason.to_owned())
             }
-            Request::Vote(vote) => raft_answer(shard.raft.vote(vote).await, Response::Vote),
-            Request::PreVote(vote) => raft_answer(shard.raft.pre_vote(vote).await, Response::Vote),
-            Request::Heartbeat(entries) | Request::Append(entries) => {
-                raft_answer(shard.raft.append_entries(entries).await, Response::Heartbeat)
+            Request::Vote(vote) => raft_answer(shard.raft.vote(vote.for_voter(shard.vote())).await, Response::Vote),
+            Request::PreVote(vote) => {
+                raft_answer(shard.raft.pre_vote(vote.for_voter(shard.vote())).await, Response::Vote)
             }
-            Request::TransferLeader(transfer) => match shard.raft.handle_transfer_leader(transfer).await {
-                Ok(answer) => Response::TransferLeader(answer),
+            Request::Heartbeat(entries) | Request::Append(entries) => {
+                raft_answer(shard.raft.append_entries(entries.into()).await, Response::Heartbeat)
+            }
+            Request::TransferLeader(transfer) => match shard.raft.handle_transfer_leader(transfer.into()).await {
+                Ok(answer) => Response::TransferLeader(answer.map_err(Into::into)),
                 Err(fatal) => Response::Failed(fatal.to_string()),
             },
             Request::Snapshot(part) => self.take_snapshot(shard, part).await,
@@ -312,13 +313,10 @@ impl PeerServer {
                 Response::HandedOver
             }
             Request::HandOver(_) => Response::NotLeader(shard.leader()),
-            Request::Fetch { node, at } => {
-                let vote = shard.raft.server_metrics().borrow_watched().vote;
-                match shard.fetches.next(node, at, vote).await {
-                    Ok(part) => Response::Fetched(part),
-                    Err(error) => Response::Failed(error.to_string()),
-                }
-            }
+            Request::Fetch { node, at } => match shard.fetches.next(node, at, shard.vote()).await {
+                Ok(part) => Response::Fetched(part),
+                Err(error) => Response::Failed(error.to_string()),
+            },
             Request::Promise(node, promises) => match self.node().peers().promises().remember(node, &promises).await {
                 Ok(remembered) => Response::Promised(remembered, self.node().peers().addresses()),
                 Err(error) => Response::Failed(error.to_string()),
@@ -332,8 +330,7 @@ impl PeerServer {
 
 impl PeerServer {
     async fn take_snapshot(&self, shard: &Shard, part: snapshot::Part) -> Response {
-        let own = shard.raft.server_metrics().borrow_watched().vote;
-        match shard.snapshots.take(part, own, |vote, whole| shard.install_snapshot(vote, whole)).await {
+        match shard.snapshots.take(part, shard.vote(), |vote, whole| shard.install_snapshot(vote, whole)).await {
             Ok(reply) => Response::Snapshot(reply),
             Err(error) => {
                 tracing::error!(shard = %shard.id, %error, "a part of a snapshot could not be stored");
@@ -343,9 +340,12 @@ impl PeerServer {
     }
 }
 
-fn raft_answer<T>(answer: Result<T, RaftError<TypeConfig>>, respond: impl FnOnce(T) -> Response) -> Response {
+fn raft_answer<T>(
+    answer: Result<impl Into<T>, RaftError<TypeConfig>>,
+    respond: impl FnOnce(T) -> Response,
+) -> Response {
     match answer {
-        Ok(answer) => respond(answer),
+        Ok(answer) => respond(answer.into()),
         Err(error) => {
             let fatal: Option<&Fatal<TypeConfig>> = error.fatal();
             Response::Failed(fatal.map_or_else(|| error.to_string(), ToString::to_string))

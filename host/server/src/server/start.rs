@@ -280,9 +280,8 @@ impl Running {
         let node = self.services.node.clone();
         let tasks = &mut self.tasks;
         let stopped = node.shards().iter().map(|shard| {
-            // The server metrics change seldom, and their channel closes when the Raft group ends. The other metrics
-            // change with every record.
-            let mut ended = shard.raft.server_metrics();
+            // The vote changes seldom, and its channel closes when the Raft group ends. The metrics change with every record.
+            let mut ended = shard.raft.watch_vote_progress();
             Box::pin(async move {
                 while ended.changed().await.is_ok() {}
                 match &shard.raft.metrics().borrow_watched().running_state {

@@ -11,12 +11,12 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::future::BoxFuture;
-use openraft::raft::VoteResponse;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use skerry_host::consensus::network::hello::{Hello, Purpose};
 use skerry_host::consensus::network::message::{Call, Lane, Reply, Request, Response};
+use skerry_host::consensus::network::raft::VoteResponse;
 use skerry_host::env::network::{Listener, Network, Opening, Stream};
 use skerry_host::shard::raft::Vote;
 use skerry_model::{NodeId, ShardId};

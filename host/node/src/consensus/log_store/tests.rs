@@ -74,6 +74,23 @@ async fn apply_reads_through_disk_and_memory() {
     assert_eq!(entries[2], entry(1, 7, 300 << 10));
 }
 
+/// openraft collects the whole stream for apply.
+#[tokio::test]
+async fn entries_that_wait_for_apply_hold_no_records() {
+    let mut log = on_disk(30, 300 << 10).await;
+    let records = log.defer_records();
+    let mut reader = log.reader();
+    let waiting: Vec<_> = futures::TryStreamExt::try_collect(reader.entries_stream(..).await).await.unwrap();
+    assert_eq!(indexes(&waiting), Vec::from_iter(0..30));
+    for (index, waiting) in (0..).zip(&waiting) {
+        assert_eq!(waiting.payload, EntryPayload::Blank);
+        assert_eq!(records.complete(waiting.clone()).unwrap(), entry(1, index, 300 << 10));
+    }
+    log.purge(log_id(1, 3)).await.unwrap();
+    let error = records.complete(waiting[3].clone()).unwrap_err().to_string();
+    assert_eq!(error, "the log of shard 1 holds 4 to 29, but entry 3 is missing");
+}
+
 /// An entry stays in memory until it is on the disk, so readers see it while its append is still being written.
 #[tokio::test]
 async fn entries_can_be_read_before_they_are_written() {

@@ -13,8 +13,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, StorageError};
@@ -35,8 +35,8 @@ const PIPELINE_DEPTH: usize = 8;
 /// The lease of a shard's leader. A node that has answered a heartbeat votes for no other leader for
 /// [`ELECTION_TIMEOUT_MAX`](crate::consensus::limits::ELECTION_TIMEOUT_MAX), unless this one hands over the leadership.
 ///
-/// openraft has a lease of its own, but it can end too late: openraft counts one answer also for later requests without
-/// entries, which the follower may not have got yet (`InflightAppendQueue::drain_acked`).
+/// openraft has a lease of its own, but its clock stands still while the machine is suspended. It also infers from log ids
+/// which request an answer belongs to. Here each answer counts only for its own request.
 pub trait Lease: Send + Sync {
     /// The time that [`answered`](Self::answered) gets.
     fn now(&self) -> Duration;
@@ -112,7 +112,7 @@ struct Pipeline<S> {
     input: S,
     ended: bool,
     notices: Notices<AppendEntriesRequest<TypeConfig>>,
-    waiting: FuturesOrdered<BoxFuture<'static, Rpc<StreamAppendResult<TypeConfig>>>>,
+    waiting: FuturesOrdered<BoxFuture<'static, Rpc<AppendResult<TypeConfig>>>>,
     peers: Arc<Peers>,
     target: NodeId,
     shard: ShardId,
@@ -122,7 +122,7 @@ struct Pipeline<S> {
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
     /// The next answer. After an error or a conflict the stream ends, and openraft starts a new one at the last entry
     /// that it knows to match.
-    async fn next(mut self) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Option<Self>)> {
+    async fn next(mut self) -> Option<(Rpc<AppendResult<TypeConfig>>, Option<Self>)> {
         loop {
             let may_send = !self.ended && self.waiting.len() < PIPELINE_DEPTH;
             let due = self.notices.due().filter(|_| may_send);
@@ -161,7 +161,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
         }
         let (lease, target) = (Arc::clone(&self.lease), self.target);
         let (term, at) = (Term::new(request.vote.leader_id.term), lease.now());
-        let sent = self.peers.send(self.target, Lane::Append, self.shard, Request::Append(request)).await;
+        let sent = self.peers.send(self.target, Lane::Append, self.shard, Request::Append(request.into())).await;
         self.waiting.push_back(Box::pin(async move {
             let answer = answer(sent).await;
             if matches!(answer, Ok(Ok(_))) {
@@ -173,10 +173,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
     }
 }
 
-async fn answer(sent: Result<peers::PendingReply, peers::Error>) -> Rpc<StreamAppendResult<TypeConfig>> {
+async fn answer(sent: Result<peers::PendingReply, peers::Error>) -> Rpc<AppendResult<TypeConfig>> {
     let pending = sent.map_err(|error| rpc_error(&error))?;
     match pending.answer(NODE_APPEND_TIMEOUT).await {
-        Ok(Response::Append(result)) => Ok(result),
+        Ok(Response::Append(result)) => Ok(result.map_err(Into::into)),
         Ok(other) => Err(unexpected(&other)),
         Err(error) => Err(rpc_error(&error)),
     }
@@ -205,24 +205,23 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let (term, sent) = (Term::new(request.vote.leader_id.term), self.lease.now());
-        match self.call(Lane::Control, Request::Heartbeat(request), option.hard_ttl()).await? {
-            Response::Heartbeat(response) => {
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    self.lease.answered(self.target, term, sent);
-                }
-                Ok(response)
-            }
-            other => Err(unexpected(&other)),
+        let previous = request.prev_log_id;
+        let response = self.call(Lane::Control, Request::Heartbeat(request.into()), option.hard_ttl()).await?;
+        let Response::Heartbeat(answer) = &response else { return Err(unexpected(&response)) };
+        let result = answer.clone().into_result(previous).ok_or_else(|| unexpected(&response))?;
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
+            self.lease.answered(self.target, term, sent);
         }
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -247,10 +246,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {
         self.may_campaign().await?;
-        match self.call(Lane::Control, Request::Vote(request), option.soft_ttl()).await? {
+        match self.call(Lane::Control, Request::Vote(request.into()), option.soft_ttl()).await? {
             Response::Vote(response) => {
                 self.peers.promises().has_voted(self.target, self.shard, response.vote.leader_id.term);
-                Ok(response)
+                Ok(response.into())
             }
             other => Err(unexpected(&other)),
         }
@@ -258,8 +257,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     async fn pre_vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {
         self.may_campaign().await?;
-        match self.call(Lane::Control, Request::PreVote(request), option.soft_ttl()).await? {
-            Response::Vote(response) => Ok(response),
+        match self.call(Lane::Control, Request::PreVote(request.into()), option.soft_ttl()).await? {
+            Response::Vote(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -302,8 +301,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
         // openraft also hands over by itself, after this node was removed from the group.
         self.lease.end(Term::new(request.from_leader().leader_id.term)).await;
-        match self.call(Lane::Control, Request::TransferLeader(request), option.soft_ttl()).await? {
-            Response::TransferLeader(response) => Ok(response),
+        match self.call(Lane::Control, Request::TransferLeader(request.into()), option.soft_ttl()).await? {
+            Response::TransferLeader(response) => Ok(response.map_err(Into::into)),
             other => Err(unexpected(&other)),
         }
     }

@@ -4,10 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize};
 use skerry_channel::message::{Push, Pushed};
 use skerry_channel::rights::Rights;
@@ -18,6 +14,9 @@ use skerry_model::request::{Address, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
 use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId};
 
+use super::raft::{
+    AppendRejection, AppendRequest, HeartbeatResponse, TransferRejection, TransferRequest, VoteRequest, VoteResponse,
+};
 use crate::consensus::promises::Promise;
 use crate::consensus::snapshot;
 use crate::fusion::hot::Waits;
@@ -31,7 +30,7 @@ use crate::shard::catalog::CatalogStep;
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::audit::AuditEntry;
 use crate::shard::keys::token::StoredToken;
-use crate::shard::raft::{LogId, NodeAddress, TypeConfig};
+use crate::shard::raft::{LogId, NodeAddress};
 
 pub use crate::messages::Lane;
 
@@ -54,13 +53,13 @@ pub struct Reply {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Request {
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Asks whether the node would vote for the sender, before the sender starts an election.
-    PreVote(VoteRequest<TypeConfig>),
-    Heartbeat(AppendEntriesRequest<TypeConfig>),
+    PreVote(VoteRequest),
+    Heartbeat(AppendRequest),
     /// Log entries. The requests of one connection are handled in order.
-    Append(AppendEntriesRequest<TypeConfig>),
-    TransferLeader(TransferLeaderRequest<TypeConfig>),
+    Append(AppendRequest),
+    TransferLeader(TransferRequest),
     /// A part of a snapshot, sent by the leader.
     Snapshot(snapshot::Part),
     /// Asks the leader for the log index that a linearizable read must have applied.
@@ -138,7 +137,7 @@ impl Request {
         let vote = match self {
             Self::Vote(request) | Self::PreVote(request) => &request.vote,
             Self::Heartbeat(entries) | Self::Append(entries) => &entries.vote,
-            Self::TransferLeader(transfer) => transfer.from_leader(),
+            Self::TransferLeader(transfer) => &transfer.from_leader,
             Self::Snapshot(snapshot::Part::Begin { vote, .. } | snapshot::Part::End { vote, .. }) => vote,
             _ => return None,
         };
@@ -150,10 +149,11 @@ impl Request {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Response {
     /// Answers `Vote` and `PreVote`.
-    Vote(VoteResponse<TypeConfig>),
-    Heartbeat(AppendEntriesResponse<TypeConfig>),
-    Append(StreamAppendResult<TypeConfig>),
-    TransferLeader(TransferLeaderResponse<TypeConfig>),
+    Vote(VoteResponse),
+    Heartbeat(HeartbeatResponse),
+    /// The last entry that the follower now shares with the leader.
+    Append(Result<Option<LogId>, AppendRejection>),
+    TransferLeader(Result<(), TransferRejection>),
     Snapshot(snapshot::Reply),
     ReadIndex(u64),
     /// The leader has begun. Says why its last attempt failed, if it did.

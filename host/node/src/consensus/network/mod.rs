@@ -2,7 +2,7 @@
 //! After it both sides send CBOR frames, each after its length. A node has several connections to each peer, one per
 //! [`message::Lane`], so that votes never wait behind log entries.
 //!
-//! - [`hello`]: the first messages on a connection; [`message`]: requests and answers after that
+//! - [`hello`]: the first messages on a connection; [`message`]: requests and answers after that; [`raft`]: those of Raft
 //! - [`peers`]: calls to other nodes; [`adapter`]: the same for openraft
 //! - [`server`]: answers other nodes; [`refusals`]: counts connections that it refused
 
@@ -10,6 +10,7 @@ pub mod adapter;
 pub mod hello;
 pub mod message;
 pub mod peers;
+pub mod raft;
 pub mod refusals;
 pub mod server;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
@@ -202,7 +202,7 @@ async fn take_requests(
                     tokio::spawn(append_in_order(raft, receiver, replies.clone()));
                     sender
                 });
-                if lane.send((id, entries)).await.is_err() {
+                if lane.send((id, entries.into())).await.is_err() {
                     return Err(io::Error::other(format!("shard {shard} has stopped")));
                 }
             }
@@ -259,8 +259,8 @@ async fn append_stream(
                 let Some(id) = waiting.pop_front() else { return result.is_some() };
                 match result {
                     Some(Ok(result)) => {
-                        let goes_on: bool = StreamAppendResult::<TypeConfig>::is_ok(&result);
-                        reply(replies, id, Response::Append(result)).await;
+                        let goes_on = result.is_ok();
+                        reply(replies, id, Response::Append(result.map_err(Into::into))).await;
                         if !goes_on {
                             break;
                         }

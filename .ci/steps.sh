@@ -11,6 +11,7 @@ failed=()
 left_out=()
 # Measurements need an idle machine, and long-lived documents a release build. `make_folders` adds files.
 skipped=(--skip measure --skip long_lived --skip make_folders)
+[ -n "${SKERRY_PREVIOUS:-}" ] || skipped+=(--skip mixed_releases)
 output=$(mktemp)
 trap 'rm -f "$output"' EXIT
 

@@ -20,6 +20,8 @@ mod damage;
 #[cfg(test)]
 mod disks;
 #[cfg(test)]
+mod divergence;
+#[cfg(test)]
 mod durability;
 #[cfg(test)]
 mod field;
@@ -46,6 +48,8 @@ mod link_frames;
 mod links;
 #[cfg(test)]
 mod membership;
+#[cfg(test)]
+mod mixed_releases;
 #[cfg(test)]
 mod moves;
 #[cfg(test)]

@@ -6,11 +6,15 @@ mod archive;
 #[cfg(test)]
 mod disks;
 #[cfg(test)]
+mod divergence;
+#[cfg(test)]
 mod edges;
 #[cfg(test)]
 mod effects;
 #[cfg(test)]
 mod history;
+#[cfg(test)]
+mod leases;
 // Release builds have no switches for mistakes.
 #[cfg(test)]
 #[cfg(debug_assertions)]

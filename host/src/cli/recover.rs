@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use skerry_api::cli::{Output, Table, patiently, plain, utc};
-use skerry_model::env::{SystemClock, SystemRandom};
+use skerry_model::env::{Random as _, SystemClock, SystemRandom};
 use skerry_model::{ClusterId, Origin, TokenName};
 
 use crate::lost_quorum::{self, AccessList, Choices, LogPosition, Recovered, Report, StoppedNode};
@@ -37,6 +37,10 @@ pub(super) struct Recover {
     /// node already is the only member
     #[arg(long, requires = "make_sole_member")]
     older_copy: bool,
+    /// Turn the folder into a cluster of its own, to read its documents while the other nodes continue. It has no archive
+    /// and no links, and edges do not take it for the old cluster
+    #[arg(long, requires = "make_sole_member", conflicts_with = "replay_edges")]
+    copy: bool,
     /// Revoke all tokens without the right admin, and block all edges. Without this option, everybody who has access
     /// according to this folder keeps it, even if another node has revoked it since
     #[arg(long, requires = "make_sole_member")]
@@ -61,11 +65,12 @@ impl Recover {
             replay_edges: self.replay_edges,
             older_copy: self.older_copy,
             only_admins: self.only_admins,
+            new_cluster: self.copy.then(|| ClusterId::from_bytes(SystemRandom.id())),
             ..Choices::default()
         };
         let done = folder.make_sole_member(cluster, choices, &SystemClock, &SystemRandom);
         let recovered = patiently("recovering", done).await?;
-        Ok(output.show(&recovered, outcome)?)
+        Ok(output.show(&recovered, |recovered| outcome(recovered, self.copy))?)
     }
 }
 
@@ -92,7 +97,7 @@ fn report(report: &Report) -> String {
     format!("cluster {cluster}, timeline {timeline}, in the data folder of node {node}\n\n{rows}\n\n{next}")
 }
 
-fn outcome(recovered: &Recovered) -> String {
+fn outcome(recovered: &Recovered, is_copy: bool) -> String {
     let Recovered { cluster, timeline, node, removed, changed, scn: _, access, partial_transactions } = recovered;
     let access = access_lines(access);
     if !changed {
@@ -108,9 +113,12 @@ fn outcome(recovered: &Recovered) -> String {
         format!("a transaction may be there only in part, check its documents: {documents}\n")
     });
     let notes = partial.collect::<String>() + &access;
+    let next = match is_copy {
+        true => "Start it without --member, at an address that the clients of the old cluster do not use.",
+        false => "Start it as before, then add new nodes with new ids and empty folders: see skerry cluster add.",
+    };
     format!(
-        "node {node} is the only member of cluster {cluster}, on the new timeline {timeline}{removed}\n{notes}Start it as \
-         before, then add new nodes with new ids and empty folders: see skerry cluster add."
+        "node {node} is the only member of cluster {cluster}, on the new timeline {timeline}{removed}\n{notes}{next}"
     )
 }
 

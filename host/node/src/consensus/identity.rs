@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skerry_model::{NodeId, Nonce, Timeline};
+use skerry_model::{NodeId, Nonce, ShardId, Timeline};
 use skerry_store::{Batch, KeyRange, Limit, LogDb, LogWriter};
 
 use crate::consensus::network::hello::Founding;
@@ -123,6 +123,22 @@ impl Identities {
         Ok(self.writer.write(batch).await?)
     }
 
+    /// The shard in which this node has diverged from the cluster on a timeline. A recovery begins another timeline.
+    ///
+    /// # Errors
+    /// The row cannot be read.
+    pub fn diverged(&self, timeline: Timeline) -> Result<Option<ShardId>, Error> {
+        Ok(self.db.get(&diverged_key(timeline))?.map(|row| keys::decode("diverged", &row)).transpose()?)
+    }
+
+    /// Stores that this node has diverged. It is on the disk when this returns.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub async fn set_diverged(&self, timeline: Timeline, shard: ShardId) -> Result<(), Error> {
+        self.write(diverged_key(timeline), &shard).await
+    }
+
     async fn write<T: Serialize>(&self, key: Bytes, value: &T) -> Result<(), Error> {
         let mut batch = Batch::new();
         batch.put(key, keys::encode(value));
@@ -132,6 +148,10 @@ impl Identities {
 
 fn promises_key(peer: NodeId) -> Bytes {
     [&PREFIX[..], b"a", &peer.get().to_be_bytes()].concat().into()
+}
+
+fn diverged_key(timeline: Timeline) -> Bytes {
+    [&PREFIX[..], b"d", timeline.as_bytes()].concat().into()
 }
 
 fn own_key() -> Bytes {

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use self::recent::Recent;
 use self::rows::LogRow;
 use self::sizes::Sizes;
-use crate::shard::raft::{Entry, TypeConfig};
+use crate::shard::raft::{Entry, LogId, TypeConfig, Vote};
 
 pub(crate) use deferred::DeferredRecords;
 pub use inspect::{LogContents, LoggedEntry, follow, inspect};
@@ -275,6 +275,12 @@ impl LogReader {
     /// An entry is missing or cannot be read.
     pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         self.log.read_some(start, end, bytes_max)
+    }
+
+    /// This node's vote, and the last entry that it knew to be committed at the same moment.
+    pub(super) fn vote_and_committed(&self) -> Option<(Vote, LogId)> {
+        let state = self.log.state.lock();
+        state.vote.zip(state.committed)
     }
 
     /// The latest term in which this node has voted or followed a leader. It is on the disk.

@@ -2,7 +2,9 @@
 //! a group, its snapshots, and the network between nodes.
 //!
 //! [`identity`] and [`promises`] protect a cluster from nodes whose data folder was replaced or is an older copy.
+//! [`divergence`] finds nodes that have committed different entries all the same.
 
+pub mod divergence;
 pub mod group;
 pub mod identity;
 pub mod limits;

@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::time::Instant;
 
+use super::divergence::Tip;
 use super::log_store::LogReader;
 use super::state_machine::{ShardState, StateMachine};
 use crate::consensus::identity::{self, Identities};
@@ -84,6 +85,9 @@ pub struct Introduction {
     pub own: Vec<Promise>,
     /// The promises of the called node that the caller remembers.
     pub remembered: Vec<Promise>,
+    /// The histories of the caller, for a comparison. Empty if it has applied nothing, or its release does not compare them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tips: Vec<Tip>,
 }
 
 /// This node's replica of one shard.
@@ -157,10 +161,16 @@ impl Promises {
         self.replicas.lock().iter().map(|(shard, replica)| replica.promise(*shard)).collect()
     }
 
-    /// The introduction of this node to a peer.
+    /// The introduction of this node to a peer, without tips.
     #[must_use]
     pub fn introduction(&self, to: NodeId) -> Introduction {
-        Introduction { run: self.run, address: self.address.clone(), own: self.own(), remembered: self.of(to) }
+        Introduction {
+            run: self.run,
+            address: self.address.clone(),
+            own: self.own(),
+            remembered: self.of(to),
+            tips: Vec::new(),
+        }
     }
 
     /// Whether a peer has sent its promises to this node.

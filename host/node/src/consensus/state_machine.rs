@@ -23,6 +23,7 @@ use crate::shard::catalog::Catalog;
 use crate::shard::effects::{EffectHash, Marks};
 use crate::shard::format::Format;
 use crate::shard::intents::Intents;
+use crate::shard::keys::landmark::{self, Landmark};
 use crate::shard::keys::{self, catalog, header};
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
@@ -219,6 +220,8 @@ pub struct StateMachine {
     store: ShardStore,
     header: header::Header,
     membership: StoredMembership,
+    /// The latest landmark.
+    landmark: Option<Landmark>,
     /// `None` outside a Raft group, where entries arrive with their records.
     records: Option<DeferredRecords>,
 }
@@ -244,8 +247,9 @@ impl StateMachine {
             changes: ChangeCounts::default(),
             conflicts: Mutex::default(),
         });
+        let landmark = landmark::up_to::<Error>(&store, u64::MAX)?;
         let (header, membership) = (rows.header, rows.membership);
-        Ok((Self { parts, state: Arc::clone(&state), store, header, membership, records: None }, state))
+        Ok((Self { parts, state: Arc::clone(&state), store, header, membership, landmark, records: None }, state))
     }
 
     pub(super) fn complete_entries_with(&mut self, records: DeferredRecords) {
@@ -281,6 +285,7 @@ impl StateMachine {
         if !rows.catalog.format.is_readable() {
             return Err(Error::Format { shard: self.state.id, format: rows.catalog.format });
         }
+        self.landmark = landmark::up_to::<Error>(&store, u64::MAX)?;
         let (progress, marks) = (rows.progress(), rows.marks());
         // In this order, so that a reader that has seen the new progress also finds the new catalog and rows.
         let current = CurrentGeneration { generation, store: store.clone() };
@@ -312,6 +317,7 @@ impl StateMachine {
         let mut content = self.state.progress().content;
         let (mut group, mut changed, mut changes_tokens) = (None, Vec::new(), false);
         let (mut new_intents, mut ended_intents) = Default::default();
+        let landmark = self.landmark_of(at, &payload);
         self.header.applied = Some(at);
         match payload {
             EntryPayload::Blank => {}
@@ -346,6 +352,10 @@ impl StateMachine {
         if let Some(group) = group {
             batch.put(header::membership_key(), group);
         }
+        if let Some(landmark) = landmark {
+            batch.put(landmark::key(index), keys::encode(&landmark));
+            self.landmark = Some(landmark);
+        }
         batch.put(header::key(), header::encode(&self.header));
         self.store.install(batch).await?;
         for (collection, counts) in conflicts {
@@ -375,6 +385,16 @@ impl StateMachine {
         self.state.marks.lock().note(index, effects);
         self.state.progress.send_replace(Progress { index, scn, resolved, content, catalog, effects });
         Ok(applied)
+    }
+
+    /// The landmark that the next entry leaves, if any.
+    fn landmark_of(&self, at: LogId, payload: &EntryPayload<Command, Membership>) -> Option<Landmark> {
+        let record = match payload {
+            EntryPayload::Normal(command) => Some(&command.bytes()[..]),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        };
+        let landmark = Landmark::of(at, record, self.header.applied, self.landmark);
+        landmark.filter(|_| self.state.catalog().format >= Format::LANDMARKS)
     }
 
     fn application(&self, catalog: &Catalog, index: u64, record: &Record) -> Result<Application, apply::Error> {

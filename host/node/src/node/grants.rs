@@ -114,6 +114,12 @@ impl Grants {
         self.led.lock().directory.as_ref().map(|directory| directory.readers(now)).unwrap_or_default()
     }
 
+    /// Whether another node may still read under a grant of this one, even if this one no longer leads.
+    pub fn are_in_force(&self) -> bool {
+        let now = self.now();
+        self.led.lock().directory.as_ref().is_some_and(|directory| directory.is_free(&Touched::All, now).is_err())
+    }
+
     /// The slots that other nodes must not read without asking, while this node leads the shard.
     pub fn closed_slots(&self) -> usize {
         self.led.lock().directory.as_ref().map_or(0, Directory::closed_slots)

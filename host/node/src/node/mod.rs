@@ -163,7 +163,11 @@ impl Node {
     /// The peers whose replica of a shard differs from this node's.
     #[must_use]
     pub fn differing(&self, shard: &Shard) -> BTreeSet<NodeId> {
-        self.0.peers.promises().differing(shard.id)
+        let mut differing = self.0.peers.promises().differing(shard.id);
+        let findings = self.0.peers.histories().watch().borrow().clone();
+        let diverged = findings.peers.into_iter().filter(|(peer, id)| *id == shard.id && !self.has_left(*peer));
+        differing.extend(diverged.map(|(peer, _)| peer));
+        differing
     }
 
     /// All shards, in the order of their ids.

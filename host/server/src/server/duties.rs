@@ -42,6 +42,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     let Duties { identities, identity, own_address, submitted, wait, retention } = duties;
     tasks.spawn(introduce(node.clone(), identities, identity));
     tasks.spawn(promise(node.clone()));
+    tasks.spawn(compare_histories(node.clone()));
     tasks.spawn(announce(node.clone(), membership.clone(), own_address));
     tasks.spawn(node.clone().watch_fitness());
     tasks.spawn(membership.clone().recopy_when_asked());
@@ -141,6 +142,18 @@ async fn promise(node: Node) {
         tokio::time::sleep(PROMISE_PAUSE).await;
         let others = node.peers().others().into_iter().filter(|peer| !node.has_left(*peer));
         futures::future::join_all(others.map(|peer| node.peers().promise(peer))).await;
+    }
+}
+
+/// While a peer has another history, compares with all peers again and again. One that was only behind when it connected may
+/// have taken a side since.
+async fn compare_histories(node: Node) {
+    loop {
+        tokio::time::sleep(PROMISE_PAUSE).await;
+        if node.peers().histories().diverged_peers().iter().any(|peer| !node.has_left(*peer)) {
+            let others = node.peers().others().into_iter().filter(|peer| !node.has_left(*peer));
+            futures::future::join_all(others.map(|peer| node.peers().compare_histories(peer))).await;
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! A core node as a process: opens the databases, starts the node and serves HTTP until a signal or a fatal error.
 
+mod diverged;
 mod duties;
 pub mod folder;
 pub mod limits;

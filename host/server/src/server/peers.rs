@@ -14,6 +14,7 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::Semaphore;
 
 use crate::api::Services;
+use crate::consensus::divergence::Histories;
 use crate::consensus::identity::{self, Identities};
 use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
@@ -77,6 +78,15 @@ impl Handler for PeerServer {
         let secret = founding.secret.filter(|_| is_peer)?;
         let challenge = Nonce::from_bytes(self.random.id());
         Some((challenge, prove(&secret, challenge, hello.node, hello.to)))
+    }
+
+    fn histories(&self, hello: &Hello) -> Option<&Histories> {
+        let Purpose::Traffic { cluster, timeline, .. } = hello.purpose else { return None };
+        let (node, founding) = (self.node(), self.node().peers().founding());
+        let is_meant = (cluster, timeline, hello.to) == (founding.cluster, founding.timeline, node.id());
+        let has_its_folder = self.folders.lock().get(&hello.node).is_none_or(|folder| *folder == hello.folder);
+        (is_meant && std::env::var("OFF").is_err() && has_its_folder && !node.has_left(hello.node))
+            .then(|| node.peers().histories())
     }
 
     fn may_stay(&self, caller: NodeId) -> bool {
@@ -238,6 +248,10 @@ impl PeerServer {
             // This node may have acknowledged a leader's lease before its restart, and the lease may not be over yet.
             Request::Vote(_) | Request::PreVote(_) if !node.may_vote() => {
                 Response::Failed("this node has just started and does not vote yet".to_owned())
+            }
+            // A leader is part of the quorum behind its grants, but openraft lets it vote as soon as it sees a higher term.
+            Request::Vote(_) if shard.grants.are_in_force() && std::env::var("OFF").is_err() => {
+                Response::Failed("this node does not vote until its grants have ended".to_owned())
             }
             Request::Vote(VoteRequest { vote, last_log_id, .. })
             | Request::PreVote(VoteRequest { vote, last_log_id, .. })

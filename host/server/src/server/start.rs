@@ -26,11 +26,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::diverged;
 use super::duties::{self, Duties};
 use super::peers::{HttpServers, PeerServer};
 use super::rebuild::Recovery;
 use crate::api::{self, Services};
 use crate::archive;
+use crate::consensus::divergence::Diverged;
 use crate::consensus::group;
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::limits::ELECTION_TIMEOUT_MAX;
@@ -149,6 +151,8 @@ pub enum StartError {
         "the data folder belongs to node {found}, but the node was started as {asked}: correct --node-id or --data"
     )]
     OtherNode { found: NodeId, asked: NodeId },
+    #[error(transparent)]
+    Diverged(#[from] Diverged),
     /// Some shards are recovered, others may not be.
     #[error("a recovery of the data folder was interrupted: run the same skerry recover command again")]
     HalfRecovered,
@@ -178,6 +182,7 @@ pub struct Running {
     pub services: Services,
     pub(super) metrics: Metrics,
     tasks: JoinSet<()>,
+    identities: Identities,
     log: Arc<LogWriter>,
     state: Arc<StateWriter>,
 }
@@ -270,8 +275,9 @@ pub async fn start_with(
         found_shard(&services.node, &identity, shard).await?;
     }
     let retention = options.retention;
-    duties::begin(&mut tasks, &services, Duties { identities, identity, own_address, submitted, wait, retention });
-    Ok(Running { services, metrics, tasks, log, state })
+    let duties = Duties { identities: identities.clone(), identity, own_address, submitted, wait, retention };
+    duties::begin(&mut tasks, &services, duties);
+    Ok(Running { services, metrics, tasks, identities, log, state })
 }
 
 impl Running {
@@ -295,6 +301,7 @@ impl Running {
             error = self.log.failed() => format!("the log database failed: {}", with_cause(&error)),
             panicked = panicked(tasks) => panicked,
             error = self.state.failed() => format!("the state database failed: {}", with_cause(&error)),
+            diverged = diverged::wait(&node, &self.identities) => diverged.to_string(),
             (stopped, _, _) = futures::future::select_all(stopped) => stopped,
             shard = outvoted(&node) => format!(
                 "most nodes hold other data in shard {shard} than this one: {OLDER_FOLDERS}"
@@ -342,6 +349,11 @@ async fn own_identity(options: &Options, identities: &Identities) -> Result<(Ide
         if identity.recovering.is_some() {
             return Err(StartError::HalfRecovered);
         }
+        if let Some(founding) = &identity.founding
+            && let Some(shard) = identities.diverged(founding.timeline)?
+        {
+            return Err(Diverged { shard }.into());
+        }
         let is_restart = identity.founding.is_some();
         return Ok((identity, is_restart));
     }
@@ -378,7 +390,7 @@ async fn join_or_found(
                 Ok(Welcome::Cluster { founding, members, .. }) => joined = Some((founding, members)),
                 Ok(Welcome::Refused(reason)) => return Err(StartError::Refused { peer: *peer, reason }),
                 Ok(Welcome::NotYet) => unknown = true,
-                Ok(Welcome::Prove(_) | Welcome::Come | Welcome::Known(_)) => {}
+                Ok(Welcome::Prove(_) | Welcome::Compare { .. } | Welcome::Come | Welcome::Known(_)) => {}
                 Err(error) => silent.say(*peer, &error),
             }
         }
@@ -496,6 +508,7 @@ async fn open_shards(
         let group =
             group::start(options.node, factory, store, machine, thresholds, may_campaign).await.map_err(raft)?;
         promises.promises().add(shard, &group, Arc::clone(&replica), promised);
+        promises.histories().add(Arc::clone(&replica), log.clone());
         let fetches = Fetches::new(Arc::clone(&replica), thresholds.chunk_bytes, Arc::clone(&options.executor));
         let (shard, submitted) = Shard::new(group, replica, log, cut, snapshots, fetches, grants);
         shards.push((Arc::new(shard), submitted));
@@ -521,7 +534,7 @@ async fn found_shard(node: &Node, identity: &Identity, shard: &Shard) -> Result<
 async fn outvoted(node: &Node) -> ShardId {
     loop {
         tokio::time::sleep(PROMISE_PAUSE).await;
-        let is_outvoted = |shard: &&Arc<Shard>| shard.is_quorum(&node.differing(shard));
+        let is_outvoted = |shard: &&Arc<Shard>| shard.is_quorum(&node.peers().promises().differing(shard.id));
         if let Some(shard) = node.shards().iter().find(is_outvoted) {
             return shard.id;
         }

@@ -242,16 +242,13 @@ fn decompress(compressed: &[u8]) -> (Vec<u8>, bool) {
 mod tests {
     use super::*;
     use crate::shard::format::Format;
-    use crate::shard::raft::{Command, LogId};
+    use crate::shard::raft::{Command, LogId, Membership};
     use crate::shard::record::Effect;
 
     const LINE: Line = Line { cluster: ClusterId::from_bytes([1; 16]), timeline: Timeline::from_bytes([2; 16]) };
     const SHARD: ShardId = ShardId::new(3);
 
-    fn entry(
-        index: u64,
-        payload: EntryPayload<Command, skerry_model::NodeId, crate::shard::raft::NodeAddress>,
-    ) -> Entry {
+    fn entry(index: u64, payload: EntryPayload<Command, Membership>) -> Entry {
         Entry { log_id: LogId::new_term_index(4, index), payload }
     }
 

@@ -28,6 +28,8 @@ impl Format {
     pub const TRANSACTIONS: Self = Self(10);
     /// Clusters can be linked, and operators can pause and remove edges.
     pub const LINKS: Self = Self(11);
+    /// Each term of a log leaves landmarks in the rows.
+    pub const LANDMARKS: Self = Self(12);
     /// All nodes run document resolvers, and compute views by a replay of the writes. The state engine stores concurrent
     /// creations apart.
     pub const RESOLVERS: Self = Self(12);

@@ -437,6 +437,11 @@ impl World {
         self.faults.add(FaultKind::OlderFolder);
     }
 
+    /// Ends the checks of Raft's guarantees, for a scenario that breaks their assumptions.
+    pub fn stop_checking_core(&mut self) {
+        self.checkers_of_core.clear();
+    }
+
     /// Runs `call` on a node. Returns its result, or `None` if it takes longer than `most` or the node does not run.
     ///
     /// # Errors

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use skerry_model::{ClusterId, NodeId, Nonce, Secret, Timeline};
+use skerry_model::{ClusterId, NodeId, Nonce, Secret, ShardId, Timeline};
 
 use super::message::Lane;
+use crate::consensus::divergence::Tip;
 use crate::consensus::promises::{Introduction, Promise};
 use crate::shard::format::Release;
 use crate::shard::raft::NodeAddress;
@@ -79,6 +80,10 @@ pub fn prove(secret: &Secret, challenge: Nonce, caller: NodeId, called: NodeId) 
 pub enum Welcome {
     /// A challenge: the caller must send the result of [`prove`], and then gets another `Welcome`.
     Prove(Nonce),
+    /// The tips of the called node, and the first shard in which it has found the caller's history to differ. The caller
+    /// must send the first shard that either node has found, or `None`, and then gets another `Welcome`. Sent only to a
+    /// caller that has sent tips.
+    Compare { tips: Vec<Tip>, difference: Option<ShardId> },
     /// The caller may send requests.
     Come,
     /// The caller may send requests. Contains the caller's promises as this node remembers them. Sent only to a caller

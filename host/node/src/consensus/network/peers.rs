@@ -16,10 +16,11 @@ use tokio::time::{Instant, interval, timeout, timeout_at};
 use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed};
 use super::message::{Call, Lane, Reply, Request, Response};
 use super::wire::{self, Outbox};
+use crate::consensus::divergence::Histories;
 use crate::consensus::limits::{
     NODE_BULK_SILENCE_MAX, NODE_CONNECT_TIMEOUT, NODE_CONNECTION_CHECK, NODE_FRAME_BYTES_MAX, NODE_PLACES_MAX,
 };
-use crate::consensus::promises::Promises;
+use crate::consensus::promises::{Introduction, Promises};
 use crate::env::limits::NODE_SILENCE_MAX;
 use crate::env::network::{Network, Stream};
 use crate::shard::format::Release;
@@ -49,6 +50,7 @@ pub struct Peers {
     caller: Caller,
     founding: Founding,
     promises: Arc<Promises>,
+    histories: Histories,
     addresses: Mutex<BTreeMap<NodeId, KnownAddresses>>,
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
@@ -137,12 +139,17 @@ impl Peers {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let (addresses, lines) = (Mutex::default(), Mutex::default());
-        Self { caller, founding, promises, addresses, network, clock, lines }
+        Self { caller, founding, promises, histories: Histories::default(), addresses, network, clock, lines }
     }
 
     #[must_use]
     pub fn promises(&self) -> &Promises {
         &self.promises
+    }
+
+    #[must_use]
+    pub fn histories(&self) -> &Histories {
+        &self.histories
     }
 
     /// The address to try next for every known node.
@@ -207,6 +214,13 @@ impl Peers {
     pub async fn tell_clock(&self, node: NodeId) {
         if let Err(error) = timeout(NODE_CONNECT_TIMEOUT, self.greet(node, Lane::Control)).await {
             tracing::debug!(peer = %node, %error, "cannot tell a peer the time of this node's clock");
+        }
+    }
+
+    /// Compares histories with a peer again. Only a new connection does that.
+    pub async fn compare_histories(&self, node: NodeId) {
+        if let Err(error) = timeout(NODE_CONNECT_TIMEOUT, self.greet(node, Lane::Control)).await {
+            tracing::debug!(peer = %node, %error, "cannot compare histories with a peer");
         }
     }
 
@@ -321,12 +335,13 @@ impl Peers {
         Ok(connection)
     }
 
-    /// Opens a connection, sends the Hello, and answers a challenge.
+    /// Opens a connection, sends the Hello, answers a challenge, and compares histories.
     async fn greet(&self, node: NodeId, lane: Lane) -> io::Result<(Welcome, wire::Reader, wire::Writer)> {
         let address = self.address(node).ok_or(io::ErrorKind::NotFound)?;
         let stream = self.network.connect(&address.node).await?;
         let (mut reader, mut writer) = wire::split(stream);
         let (cluster, timeline) = (self.founding.cluster, self.founding.timeline);
+        let tips = self.histories.tips().map_err(io::Error::other)?;
         let hello = Hello {
             protocol: PROTOCOL,
             node: self.caller.node,
@@ -335,12 +350,18 @@ impl Peers {
             clock_ms: self.clock.now_ms(),
             release: Release::own(),
             purpose: Purpose::Traffic { cluster, timeline, lane },
-            introduction: Some(self.promises.introduction(node)),
+            introduction: Some(Introduction { tips, ..self.promises.introduction(node) }),
         };
         wire::write(&mut writer, &hello).await?;
         let mut welcome = wire::read(&mut reader).await?;
         if let (Welcome::Prove(challenge), Some(secret)) = (&welcome, self.founding.secret) {
             wire::write(&mut writer, &prove(&secret, *challenge, self.caller.node, node)).await?;
+            welcome = wire::read(&mut reader).await?;
+        }
+        if let Welcome::Compare { tips, difference } = &welcome {
+            let difference = difference.or(self.histories.first_difference(tips).map_err(io::Error::other)?);
+            wire::write(&mut writer, &difference).await?;
+            self.histories.note(node, difference);
             welcome = wire::read(&mut reader).await?;
         }
         Ok((welcome, reader, writer))

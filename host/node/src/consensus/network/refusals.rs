@@ -27,7 +27,7 @@ pub enum Reason {
     Member,
     /// The caller belongs to another cluster.
     Cluster,
-    /// The caller is on another timeline.
+    /// The caller is on another timeline, or has committed other entries on the same one.
     Timeline,
     /// The caller uses another data folder than the known one, or another process of the same node is connected.
     Folder,

@@ -17,6 +17,7 @@ use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
 use super::message::{Call, Lane, Reply, Request, Response};
 use super::refusals::{Reason, Refusal, Refusals};
 use super::wire::{self, Outbox};
+use crate::consensus::divergence::{Histories, Tip};
 use crate::consensus::limits::{
     NODE_APPENDS_MAX, NODE_CONNECT_TIMEOUT, NODE_CONNECTION_CHECK, NODE_CONNECTIONS_MAX, NODE_CONTROL_SILENCE_MAX,
     NODE_WORK_BYTES_MAX, NODE_WORK_BYTES_MIN,
@@ -33,6 +34,11 @@ pub trait Handler: Send + Sync + 'static {
 
     /// A challenge for the caller and the correct answer. `None` if the caller need not prove that it knows the secret.
     fn challenge(&self, hello: &Hello) -> Option<(Nonce, Nonce)>;
+
+    /// This node's histories, if the caller is a peer that must have the same ones.
+    fn histories(&self, _hello: &Hello) -> Option<&Histories> {
+        None
+    }
 
     /// Whether a connected caller may stay connected. Asked again and again.
     fn may_stay(&self, caller: NodeId) -> bool;
@@ -115,10 +121,17 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
     let is_control = matches!(hello.purpose, Purpose::Traffic { lane: Lane::Control, .. });
     let introduced = hello.introduction.as_ref().filter(|_| is_control);
     let visit = introduced.filter(|_| is_known).map(|introduction| handler.runs().visit(hello.node, introduction.run));
+    let histories = handler.histories(&hello);
     let welcome = match visit {
         _ if !is_known => Err(Refusal::new(Reason::Member, NOT_KNOWN.to_owned())),
         Some(None) => Err(Refusal::new(Reason::Folder, second_process(hello.node))),
-        _ => handler.hello(&hello).await,
+        _ => match compare(histories, &hello, &mut reader, &mut writer).await? {
+            Some(shard) => Err(Refusal::new(
+                Reason::Timeline,
+                format!("the two nodes have committed different entries in shard {shard}"),
+            )),
+            None => handler.hello(&hello).await,
+        },
     };
     let welcome = welcome.unwrap_or_else(|refusal| {
         handler.refusals().note(&refusal, Some(hello.node));
@@ -135,7 +148,9 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
     wire::trust(&mut reader);
     let (replies, queue) = wire::outbox();
     let silence = introduced.map(|_| NODE_CONTROL_SILENCE_MAX);
-    let requests = take_requests(reader, Arc::clone(&handler), replies, silence);
+    let admit =
+        |shard, request: &Request| histories.is_none_or(|histories| histories.admit(hello.node, shard, request));
+    let requests = take_requests(reader, Arc::clone(&handler), replies, silence, admit);
     let ended = tokio::select! {
         biased;
         ended = requests => ended,
@@ -152,6 +167,23 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
         refused(reason, error, Some(hello.node));
     }
     ended.map(|()| Ended::Closed)
+}
+
+/// Compares histories with a caller that has sent its tips. Returns the first shard in which they differ.
+async fn compare(
+    histories: Option<&Histories>,
+    hello: &Hello,
+    reader: &mut wire::Reader,
+    writer: &mut wire::Writer,
+) -> io::Result<Option<ShardId>> {
+    let theirs: &[Tip] = hello.introduction.as_ref().map_or(&[], |introduction| &introduction.tips);
+    let Some(histories) = histories.filter(|_| !theirs.is_empty()) else { return Ok(None) };
+    let tips = histories.tips().map_err(io::Error::other)?;
+    let difference = histories.first_difference(theirs).map_err(io::Error::other)?;
+    wire::write(writer, &Welcome::Compare { tips, difference }).await?;
+    let difference = difference.or(timeout(NODE_CONNECT_TIMEOUT, wire::read(reader)).await??);
+    histories.note(hello.node, difference);
+    Ok(difference)
 }
 
 const NOT_KNOWN: &str = "the caller does not know the secret that the nodes of this cluster share";
@@ -173,6 +205,7 @@ async fn take_requests(
     handler: Arc<dyn Handler>,
     replies: Outbox,
     silence: Option<Duration>,
+    admit: impl Fn(ShardId, &Request) -> bool,
 ) -> io::Result<()> {
     let room = Arc::new(Semaphore::new(NODE_WORK_BYTES_MAX));
     let mut appends: BTreeMap<ShardId, mpsc::Sender<(u64, AppendEntriesRequest<TypeConfig>)>> = BTreeMap::new();
@@ -190,6 +223,9 @@ async fn take_requests(
         {
             let detail = format!("term {term} of shard {shard} is too high: no election can have reached it");
             return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
+        }
+        if !admit(shard, &request) {
+            return Err(io::Error::other("the peer has committed other entries than this node"));
         }
         match request {
             Request::Append(entries) => {

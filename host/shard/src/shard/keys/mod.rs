@@ -27,6 +27,7 @@ pub mod head;
 pub mod header;
 pub mod horizon;
 pub mod intent;
+pub mod landmark;
 pub mod link;
 pub mod plugin;
 pub mod reapplied;
@@ -50,6 +51,7 @@ enum RowKind {
     ReceiptSecret = 0x09,
     Audit = 0x0a,
     EdgeControl = 0x0b,
+    Landmark = 0x0f,
     Head = 0x10,
     Version = 0x11,
     Change = 0x12,

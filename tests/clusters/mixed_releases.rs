@@ -1,0 +1,99 @@
+//! Nodes of this release in one cluster with nodes of the previous one, whose `skerry` SKERRY_PREVIOUS names.
+
+use serde_json::json;
+use skerry_host::shard::format::Format;
+use skerry_tests::processes::{Binaries, Cluster, http, metric, until};
+
+use super::divergence::check_writes_are_saved;
+use super::requests::{BINARIES, Load, create, read, write};
+
+fn previous() -> Binaries {
+    Binaries::beside(&std::env::var("SKERRY_PREVIOUS").expect("SKERRY_PREVIOUS names skerry of the previous release"))
+}
+
+fn of_shard(cluster: &Cluster, node: usize, name: &str) -> f64 {
+    metric(&cluster.url(node), &format!("skerry_{name}{{shard=\"0\"}}"))
+}
+
+fn restart(cluster: &mut Cluster, node: usize, binaries: Binaries) {
+    assert!(cluster.node(node).stop(), "{}", cluster.node(node).said());
+    cluster.set_binaries(binaries);
+    cluster.start_node(node);
+    cluster.ready();
+}
+
+fn hand_over(cluster: &Cluster, to: usize) {
+    cluster.cli_at(to, &["cluster", "transfer-leader", "--to", &(to + 1).to_string()]).unwrap();
+    until("the new leader", || (cluster.leader() == to).then_some(()));
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn nodes_hand_over_and_copy_each_other_during_an_upgrade_under_writes() {
+    let mut cluster = Cluster::start(previous(), 3, 1);
+    create(&cluster.url(0), "items", "lww");
+    let load = Load::default();
+    let more_writes = || {
+        let before = load.count();
+        until("more writes", || (load.count() >= before + 10).then_some(()));
+    };
+    load.during(1, &cluster.urls(), || {
+        restart(&mut cluster, 0, BINARIES);
+        more_writes();
+        restart(&mut cluster, 0, previous());
+        for upgraded in 0..2 {
+            restart(&mut cluster, upgraded, BINARIES);
+            hand_over(&cluster, 0);
+            for (leader, follower) in [(2, 0), (0, 2)] {
+                more_writes();
+                let term = of_shard(&cluster, leader, "raft_term");
+                hand_over(&cluster, leader);
+                // Voters that take the request for an ordinary one refuse it, so the election needs another term.
+                assert_eq!(of_shard(&cluster, leader, "raft_term"), term + 1.0);
+                let generation = of_shard(&cluster, follower, "state_generation");
+                let name = format!("node-{}", follower + 1);
+                until("the command to be taken", || cluster.cli(&["replica", "recopy", &name]).ok());
+                until("a snapshot", || (of_shard(&cluster, follower, "state_generation") > generation).then_some(()));
+            }
+        }
+        restart(&mut cluster, 2, BINARIES);
+        until("the new format", || {
+            let (_, status) = http(&format!("{}/v1/cluster", cluster.url(0)), "GET", None).ok()?;
+            (status["format"].as_str()? == Format::newest().to_string()).then_some(())
+        });
+        // Now the nodes compare landmarks when they connect.
+        hand_over(&cluster, 1);
+        restart(&mut cluster, 1, BINARIES);
+        more_writes();
+    });
+    load.check(&cluster, 0..3);
+    (0..3).for_each(|node| assert_eq!(of_shard(&cluster, node, "differing_nodes"), 0.0));
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn a_leader_sends_its_snapshot_to_a_node_of_the_other_release() {
+    for (leading, joining) in [(previous(), BINARIES), (BINARIES, previous())] {
+        let mut cluster = Cluster::start(previous(), 3, 1);
+        create(&cluster.url(0), "items", "lww");
+        assert_eq!(write(&cluster.url(0), "PUT", "items", "early", &json!({})), 201);
+        restart(&mut cluster, 0, leading);
+        // A node that has copied a shard has no log up to there.
+        until("the command to be taken", || cluster.cli(&["replica", "recopy", "node-1"]).ok());
+        until("a purged log", || (of_shard(&cluster, 0, "raft_purged_index") > 0.0).then_some(()));
+        hand_over(&cluster, 0);
+        cluster.set_binaries(joining);
+        let new = cluster.add_node();
+        let address = cluster.address(new);
+        let add: Vec<_> = ["cluster", "add", "4"].into_iter().chain(address.iter().map(String::as_str)).collect();
+        cluster.cli(&add).unwrap();
+        assert_eq!(read(&cluster.url(new), "items", "early"), Some(json!({})));
+        assert!(of_shard(&cluster, new, "state_generation") >= 1.0);
+    }
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn a_node_stops_if_a_leader_of_the_previous_release_lacks_its_writes() {
+    check_writes_are_saved(previous());
+}

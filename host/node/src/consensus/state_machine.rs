@@ -15,6 +15,7 @@ use skerry_model::{CatalogVersion, CollectionId, Ordinal, Scn, ShardId, VersionI
 use skerry_store::{Batch, OrderedStore, ShardStore};
 use tokio::sync::watch;
 
+use super::log_store::DeferredRecords;
 use super::snapshot::{self, Generations, Received, Snapshot, SnapshotHandle};
 use crate::fusion::slots::{ChangeCounts, Slot};
 use crate::shard::apply::{self, Application, ConflictCounts, ShardView, apply};
@@ -22,9 +23,10 @@ use crate::shard::catalog::Catalog;
 use crate::shard::effects::{EffectHash, Marks};
 use crate::shard::format::Format;
 use crate::shard::intents::Intents;
+use crate::shard::keys::landmark::{self, Landmark};
 use crate::shard::keys::{self, catalog, header};
 use crate::shard::live::LiveDocuments;
-use crate::shard::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::shard::raft::{Command, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::shard::record::{self, Applied, Documents, Effect, Record};
 use crate::shard::transaction::ShardChange;
 
@@ -218,6 +220,10 @@ pub struct StateMachine {
     store: ShardStore,
     header: header::Header,
     membership: StoredMembership,
+    /// The latest landmark.
+    landmark: Option<Landmark>,
+    /// `None` outside a Raft group, where entries arrive with their records.
+    records: Option<DeferredRecords>,
 }
 
 impl StateMachine {
@@ -241,8 +247,13 @@ impl StateMachine {
             changes: ChangeCounts::default(),
             conflicts: Mutex::default(),
         });
+        let landmark = landmark::up_to::<Error>(&store, u64::MAX)?;
         let (header, membership) = (rows.header, rows.membership);
-        Ok((Self { parts, state: Arc::clone(&state), store, header, membership }, state))
+        Ok((Self { parts, state: Arc::clone(&state), store, header, membership, landmark, records: None }, state))
+    }
+
+    pub(super) fn complete_entries_with(&mut self, records: DeferredRecords) {
+        self.records = Some(records);
     }
 
     /// Id of the last log entry applied.
@@ -274,6 +285,7 @@ impl StateMachine {
         if !rows.catalog.format.is_readable() {
             return Err(Error::Format { shard: self.state.id, format: rows.catalog.format });
         }
+        self.landmark = landmark::up_to::<Error>(&store, u64::MAX)?;
         let (progress, marks) = (rows.progress(), rows.marks());
         // In this order, so that a reader that has seen the new progress also finds the new catalog and rows.
         let current = CurrentGeneration { generation, store: store.clone() };
@@ -292,7 +304,7 @@ impl StateMachine {
     async fn install(
         &mut self,
         at: LogId,
-        payload: EntryPayload<crate::shard::raft::Command, skerry_model::NodeId, crate::shard::raft::NodeAddress>,
+        payload: EntryPayload<Command, Membership>,
         is_own: bool,
     ) -> Result<Applied, Error> {
         let (shard, index) = (self.state.id, at.index);
@@ -305,6 +317,7 @@ impl StateMachine {
         let mut content = self.state.progress().content;
         let (mut group, mut changed, mut changes_tokens) = (None, Vec::new(), false);
         let (mut new_intents, mut ended_intents) = Default::default();
+        let landmark = self.landmark_of(at, &payload);
         self.header.applied = Some(at);
         match payload {
             EntryPayload::Blank => {}
@@ -339,6 +352,10 @@ impl StateMachine {
         if let Some(group) = group {
             batch.put(header::membership_key(), group);
         }
+        if let Some(landmark) = landmark {
+            batch.put(landmark::key(index), keys::encode(&landmark));
+            self.landmark = Some(landmark);
+        }
         batch.put(header::key(), header::encode(&self.header));
         self.store.install(batch).await?;
         for (collection, counts) in conflicts {
@@ -368,6 +385,16 @@ impl StateMachine {
         self.state.marks.lock().note(index, effects);
         self.state.progress.send_replace(Progress { index, scn, resolved, content, catalog, effects });
         Ok(applied)
+    }
+
+    /// The landmark that the next entry leaves, if any.
+    fn landmark_of(&self, at: LogId, payload: &EntryPayload<Command, Membership>) -> Option<Landmark> {
+        let record = match payload {
+            EntryPayload::Normal(command) => Some(&command.bytes()[..]),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        };
+        let landmark = Landmark::of(at, record, self.header.applied, self.landmark);
+        landmark.filter(|_| self.state.catalog().format >= Format::LANDMARKS)
     }
 
     fn application(&self, catalog: &Catalog, index: u64, record: &Record) -> Result<Application, apply::Error> {
@@ -421,6 +448,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            let entry = match &self.records {
+                Some(records) => records.complete(entry)?,
+                None => entry,
+            };
             let applied =
                 self.install(entry.log_id, entry.payload, responder.is_some()).await.map_err(io::Error::other)?;
             if let Some(responder) = responder {

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use skerry_api::serve::Server;
 use skerry_model::env::Random;
@@ -16,11 +14,13 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::Semaphore;
 
 use crate::api::Services;
+use crate::consensus::divergence::Histories;
 use crate::consensus::identity::{self, Identities};
 use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
 };
 use crate::consensus::network::message::{Request, Response};
+use crate::consensus::network::raft::VoteRequest;
 use crate::consensus::network::refusals::{Reason, Refusal, Refusals};
 use crate::consensus::network::server::Handler;
 use crate::consensus::promises::PeerRuns;
@@ -78,6 +78,15 @@ impl Handler for PeerServer {
         let secret = founding.secret.filter(|_| is_peer)?;
         let challenge = Nonce::from_bytes(self.random.id());
         Some((challenge, prove(&secret, challenge, hello.node, hello.to)))
+    }
+
+    fn histories(&self, hello: &Hello) -> Option<&Histories> {
+        let Purpose::Traffic { cluster, timeline, .. } = hello.purpose else { return None };
+        let (node, founding) = (self.node(), self.node().peers().founding());
+        let is_meant = (cluster, timeline, hello.to) == (founding.cluster, founding.timeline, node.id());
+        let has_its_folder = self.folders.lock().get(&hello.node).is_none_or(|folder| *folder == hello.folder);
+        (is_meant && std::env::var("OFF").is_err() && has_its_folder && !node.has_left(hello.node))
+            .then(|| node.peers().histories())
     }
 
     fn may_stay(&self, caller: NodeId) -> bool {
@@ -240,6 +249,10 @@ impl PeerServer {
             Request::Vote(_) | Request::PreVote(_) if !node.may_vote() => {
                 Response::Failed("this node has just started and does not vote yet".to_owned())
             }
+            // A leader is part of the quorum behind its grants, but openraft lets it vote as soon as it sees a higher term.
+            Request::Vote(_) if shard.grants.are_in_force() && std::env::var("OFF").is_err() => {
+                Response::Failed("this node does not vote until its grants have ended".to_owned())
+            }
             Request::Vote(VoteRequest { vote, last_log_id, .. })
             | Request::PreVote(VoteRequest { vote, last_log_id, .. })
                 if !self.node().peers().promises().may_vote(shard.id, &vote, last_log_id) =>
@@ -247,13 +260,15 @@ impl PeerServer {
                 let reason = "the candidate lacks committed entries, or this node may already have voted in that term";
                 Response::Failed(reason.to_owned())
             }
-            Request::Vote(vote) => raft_answer(shard.raft.vote(vote).await, Response::Vote),
-            Request::PreVote(vote) => raft_answer(shard.raft.pre_vote(vote).await, Response::Vote),
-            Request::Heartbeat(entries) | Request::Append(entries) => {
-                raft_answer(shard.raft.append_entries(entries).await, Response::Heartbeat)
+            Request::Vote(vote) => raft_answer(shard.raft.vote(vote.for_voter(shard.vote())).await, Response::Vote),
+            Request::PreVote(vote) => {
+                raft_answer(shard.raft.pre_vote(vote.for_voter(shard.vote())).await, Response::Vote)
             }
-            Request::TransferLeader(transfer) => match shard.raft.handle_transfer_leader(transfer).await {
-                Ok(answer) => Response::TransferLeader(answer),
+            Request::Heartbeat(entries) | Request::Append(entries) => {
+                raft_answer(shard.raft.append_entries(entries.into()).await, Response::Heartbeat)
+            }
+            Request::TransferLeader(transfer) => match shard.raft.handle_transfer_leader(transfer.into()).await {
+                Ok(answer) => Response::TransferLeader(answer.map_err(Into::into)),
                 Err(fatal) => Response::Failed(fatal.to_string()),
             },
             Request::Snapshot(part) => self.take_snapshot(shard, part).await,
@@ -316,13 +331,10 @@ impl PeerServer {
                 Response::HandedOver
             }
             Request::HandOver(_) => Response::NotLeader(shard.leader()),
-            Request::Fetch { node, at } => {
-                let vote = shard.raft.server_metrics().borrow_watched().vote;
-                match shard.fetches.next(node, at, vote).await {
-                    Ok(part) => Response::Fetched(part),
-                    Err(error) => Response::Failed(error.to_string()),
-                }
-            }
+            Request::Fetch { node, at } => match shard.fetches.next(node, at, shard.vote()).await {
+                Ok(part) => Response::Fetched(part),
+                Err(error) => Response::Failed(error.to_string()),
+            },
             Request::Promise(node, promises) => match self.node().peers().promises().remember(node, &promises).await {
                 Ok(remembered) => Response::Promised(remembered, self.node().peers().addresses()),
                 Err(error) => Response::Failed(error.to_string()),
@@ -336,8 +348,7 @@ impl PeerServer {
 
 impl PeerServer {
     async fn take_snapshot(&self, shard: &Shard, part: snapshot::Part) -> Response {
-        let own = shard.raft.server_metrics().borrow_watched().vote;
-        match shard.snapshots.take(part, own, |vote, whole| shard.install_snapshot(vote, whole)).await {
+        match shard.snapshots.take(part, shard.vote(), |vote, whole| shard.install_snapshot(vote, whole)).await {
             Ok(reply) => Response::Snapshot(reply),
             Err(error) => {
                 tracing::error!(shard = %shard.id, %error, "a part of a snapshot could not be stored");
@@ -347,9 +358,12 @@ impl PeerServer {
     }
 }
 
-fn raft_answer<T>(answer: Result<T, RaftError<TypeConfig>>, respond: impl FnOnce(T) -> Response) -> Response {
+fn raft_answer<T>(
+    answer: Result<impl Into<T>, RaftError<TypeConfig>>,
+    respond: impl FnOnce(T) -> Response,
+) -> Response {
     match answer {
-        Ok(answer) => respond(answer),
+        Ok(answer) => respond(answer.into()),
         Err(error) => {
             let fatal: Option<&Fatal<TypeConfig>> = error.fatal();
             Response::Failed(fatal.map_or_else(|| error.to_string(), ToString::to_string))

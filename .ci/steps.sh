@@ -9,8 +9,8 @@ export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 failed=()
 left_out=()
-# Measurements need an idle machine, and long-lived documents a release build. `make_folders` adds files.
-skipped=(--skip measure --skip long_lived --skip make_folders)
+# Measurements need an idle machine, and long-lived documents a release build. The last two add files.
+skipped=(--skip measure --skip long_lived --skip make_folders --skip make_first_release)
 output=$(mktemp)
 trap 'rm -f "$output"' EXIT
 

@@ -399,6 +399,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         inbox: None,
         birth: None,
         is_local: false,
+        plain_writers: false,
     };
     let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
     let cursor = |position| Cursor {

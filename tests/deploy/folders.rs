@@ -1,5 +1,6 @@
 //! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
+mod first_release;
 mod shops;
 
 use std::fs::File;

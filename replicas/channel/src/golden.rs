@@ -134,6 +134,7 @@ fn the_documented_answers_are_given() {
         inbox: None,
         birth: None,
         is_local: false,
+        plain_writers: false,
     };
     let welcome = Welcome {
         protocol: OLDEST_PROTOCOL,

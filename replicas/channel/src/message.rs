@@ -629,4 +629,7 @@ pub struct Collection {
     /// Whether the collection was created with `--local`, so that it is never shared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_local: bool,
+    /// Whether replicas write under their names alone, without their cluster, as they did in release 0.1.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plain_writers: bool,
 }

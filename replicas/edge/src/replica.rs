@@ -103,6 +103,7 @@ mod install;
 mod kept;
 pub(crate) mod known;
 mod live;
+mod migration;
 mod outbox;
 mod progress;
 mod push;
@@ -369,7 +370,8 @@ fn stored_value<K: KeyPart, V: Serialize + DeserializeOwned>(
 /// # Errors
 /// [`Error`].
 pub(crate) fn stored_time(database: &Arc<FjallLog>) -> Result<u64, Error> {
-    let table = Table::new(Arc::clone(database) as _);
+    let mut table = Table::new(Arc::clone(database) as _);
+    migration::begin(&mut table)?;
     let stored = stored_value(&table, &keys::time::ROWS, ())?;
     Ok(stored.and_then(|time| u64::try_from(time).ok()).unwrap_or_default())
 }
@@ -398,7 +400,8 @@ impl Replica {
 
     fn open_as(options: Options, anew: bool) -> Result<Self, Error> {
         let Options { replica, core, subscription, database, clock, random, resolvers } = options;
-        let table = Table::new(database);
+        let mut table = Table::new(database);
+        let old = migration::begin(&mut table)?;
         let stored = stored_value(&table, &keys::identity::ROWS, ())?;
         if let Some(stored) = stored.as_ref().filter(|stored| !stored.is_of(&replica) && !anew) {
             return Err(Error::OtherReplica { stored: stored.replica.clone(), given: replica });
@@ -423,6 +426,7 @@ impl Replica {
                 asked: None,
                 protocol: None,
                 deleted: BTreeMap::new(),
+                migrated: None,
             },
             Some(stored) if anew => {
                 let incarnation = new_incarnation(stored.incarnation.number.saturating_add(1));
@@ -484,6 +488,9 @@ impl Replica {
             opened.delete_core_marks()?;
         }
         opened.load()?;
+        if let Some(old) = old {
+            opened.finish_migration(&old)?;
+        }
         opened.table.put(keys::identity::ROWS.key(()), keys::identity::ROWS.encode(&opened.identity));
         opened.table.put(keys::subscription::ROWS.key(()), keys::subscription::ROWS.encode(&opened.subscribed));
         if let Some(wanted) = subscription {
@@ -638,8 +645,10 @@ impl Replica {
         }
     }
 
-    fn author(&self) -> Author {
-        Author::new(self.identity.author(), &self.identity.incarnation)
+    fn author(&self, collection: CollectionId) -> Author {
+        let is_plain = self.known.by_id(collection).is_some_and(|collection| collection.plain_writers);
+        let writer = if is_plain { self.identity.replica.clone().into() } else { self.identity.author() };
+        Author::new(writer, &self.identity.incarnation)
     }
 
     /// Updates the number of documents. `before` and `after` say whether readers find the document.

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    Answer, Catalog, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, Welcome, content_bytes,
+    Answer, Catalog, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request, TREE_PROTOCOL, Welcome,
+    content_bytes,
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
@@ -157,6 +158,9 @@ impl Exchange {
                 return Err(Error::OutOfPlace { question: "hello" });
             }
         };
+        if welcome.protocol < TREE_PROTOCOL {
+            self.owner.run(|replica| Ok(replica.check_older_core())).await?.map_err(Error::Refused)?;
+        }
         if let Some(restored) = &welcome.restored {
             let welcomed_ms = self.clock.counted_ms();
             let mut findings = self.probe(welcome.clone()).await?;

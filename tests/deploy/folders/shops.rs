@@ -158,7 +158,7 @@ fn archive_in(folder: &Path) -> String {
     format!("file://{}/archive", folder.display())
 }
 
-fn send(method: &str, url: &str, body: &Value) {
+pub(super) fn send(method: &str, url: &str, body: &Value) {
     let (status, answer) = http(url, method, Some(body)).unwrap();
     assert!(status < 300, "{url}: {answer}");
 }

@@ -472,6 +472,14 @@ impl Edge {
         edge
     }
 
+    /// Like [`Self::start`] on an existing folder, without a core that it can reach until it is restarted.
+    #[must_use]
+    pub fn start_offline(cluster: &Cluster, name: &str) -> Self {
+        let mut edge = Self::new(cluster, name, name);
+        edge.restart_offline();
+        edge
+    }
+
     /// Starts an edge that holds some collections and uses this token, if any. Does not wait until it has reached the
     /// core.
     #[must_use]

@@ -79,8 +79,7 @@ impl Identities {
     /// # Errors
     /// A row cannot be read.
     pub fn peers(&self) -> Result<BTreeMap<NodeId, Nonce>, Error> {
-        let range = KeyRange::prefix([&PREFIX[..], b"p"].concat());
-        let rows = self.db.scan(&range, Limit::rows(usize::MAX), skerry_store::Direction::Forward)?;
+        let rows = self.db.scan(&peer_keys(), Limit::rows(usize::MAX), skerry_store::Direction::Forward)?;
         rows.iter().map(|(_, row)| Ok(keys::decode("peer", row)?)).collect()
     }
 
@@ -134,6 +133,10 @@ fn promises_key(peer: NodeId) -> Bytes {
     [&PREFIX[..], b"a", &peer.get().to_be_bytes()].concat().into()
 }
 
-fn own_key() -> Bytes {
+pub(super) fn peer_keys() -> KeyRange {
+    KeyRange::prefix([&PREFIX[..], b"p"].concat())
+}
+
+pub(super) fn own_key() -> Bytes {
     [&PREFIX[..], b"i"].concat().into()
 }

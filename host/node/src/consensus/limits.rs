@@ -60,6 +60,8 @@ pub const LOG_BYTES_MAX: u64 = 1 << 30;
 pub const LOG_BYTES_KEPT: u64 = 512 << 20;
 /// Bytes of keys and values in one chunk of a snapshot. The last row of a chunk may exceed the limit.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
+/// A migration logs its progress each time it has written this many bytes.
+pub const MIGRATION_REPORT_BYTES: u64 = 32 << 20;
 /// Bytes per second that one snapshot transfer takes of the network and of the receiver's disk.
 pub const SNAPSHOT_BYTES_PER_SECOND_MAX: u64 = 64 << 20;
 /// How long it may take until a chunk of a snapshot is on the receiver's disk.

@@ -7,6 +7,7 @@ pub mod group;
 pub mod identity;
 pub mod limits;
 pub mod log_store;
+pub mod migration;
 pub mod network;
 pub mod promises;
 pub mod quorum;

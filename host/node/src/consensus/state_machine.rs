@@ -300,7 +300,7 @@ impl StateMachine {
         // node's own log: after a crash the log would end before the last applied entry.
         self.parts.durable_end.wait_for(|end| index < *end).await.map_err(|_closed| Error::LogClosed { shard })?;
         let mut batch = Batch::new();
-        let mut applied = Applied::Nothing;
+        let (mut applied, mut logged) = (Applied::Nothing, None);
         let (mut moved, mut conflicts) = (None, Vec::new());
         let mut content = self.state.progress().content;
         let (mut group, mut changed, mut changes_tokens) = (None, Vec::new(), false);
@@ -332,9 +332,10 @@ impl StateMachine {
                     content = application.scn;
                 }
                 self.header.cluster = application.founded.or(self.header.cluster);
+                logged = Some(record);
             }
         }
-        self.header.effects = self.header.effects.after(index, &batch);
+        self.header.effects = self.header.effects.after_entry(index, logged.as_ref(), &batch);
         // Not part of the hash, since a restored cluster has other members.
         if let Some(group) = group {
             batch.put(header::membership_key(), group);

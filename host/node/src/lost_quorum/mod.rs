@@ -34,6 +34,7 @@ use self::plan::Ending;
 use self::reached::LogEnd;
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::log_store::{self, LogStore};
+use crate::consensus::migration;
 use crate::consensus::snapshot;
 use crate::consensus::state_machine::{self, OwnRows};
 use crate::shard::keys::{self, catalog};
@@ -49,6 +50,10 @@ pub enum Error {
     NoNode { path: PathBuf },
     #[error("the data folder belongs to no cluster yet, so there is nothing to recover: name another one")]
     NoCluster,
+    #[error(
+        "the data folder is of release 0.1.0: run skerry serve on it once, which migrates it even without a quorum"
+    )]
+    NotMigrated,
     #[error("the data folder belongs to cluster {found}, not to {confirmed}: confirm the cluster that you mean")]
     OtherCluster { found: ClusterId, confirmed: ClusterId },
     #[error("the data folder has nothing of shard {shard}, which would be lost completely: recover another survivor")]
@@ -221,6 +226,9 @@ impl StoppedNode {
     }
 
     fn survivor(&self) -> Result<Survivor, Error> {
+        if migration::is_needed(&*self.log)? {
+            return Err(Error::NotMigrated);
+        }
         let identities = Identities::new(Arc::clone(&self.log), Arc::clone(&self.writer));
         let identity = identities.own()?.ok_or(Error::NoCluster)?;
         let founding = identity.founding.as_ref().ok_or(Error::NoCluster)?;

@@ -95,8 +95,8 @@ async fn put(
     let catalog = node.newest_catalog().await?;
     let known = catalog.collection(&name);
     let has_form = |known: &catalog::Collection| {
-        (&known.template, &known.text, &known.inbox, known.sharing == Sharing::Local)
-            == (&template, &spec.text, &spec.inbox, spec.local)
+        (&known.template, &known.text, &known.inbox) == (&template, &spec.text, &spec.inbox)
+            && catalog.fits_local(known, spec.local)
     };
     let step = match known {
         Some(known) if has_form(known) => {

@@ -3,8 +3,8 @@
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, Extension, Path, State};
-use axum::http::StatusCode;
-use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG, USER_AGENT};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures::StreamExt;
@@ -20,7 +20,7 @@ use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
-use skerry_channel::message::{Answer, Pull, Request};
+use skerry_channel::message::{Answer, Hello, OLDEST_PROTOCOL, Pull, Push, Refusal, Request};
 use skerry_channel::subscription::Subscription;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -106,7 +106,7 @@ async fn take_part(
         core.frames.forget(&digest);
         return Err(Problem::new(ProblemKind::Malformed, "the frame does not match its digest: send it again").into());
     }
-    sync(State(core), sender, tenure, RawBody(frame)).await
+    sync(State(core), sender, tenure, HeaderMap::new(), RawBody(frame)).await
 }
 
 fn check_digest(digest: &str) -> Result<(), Problem> {
@@ -136,9 +136,10 @@ async fn sync(
     State(Core { node, service, metrics, frames }): State<Core>,
     Extension(sender): Extension<Principal>,
     tenure: Option<Extension<Tenure>>,
+    headers: HeaderMap,
     RawBody(body): RawBody,
 ) -> Result<Response, ProblemResponse> {
-    let answered = answer(&node, &service, (&sender, tenure), body).await;
+    let answered = answer(&node, &service, (&sender, tenure), &headers, body).await;
     match &answered {
         Ok((Answer::Pushed(pushed), _)) => metrics.pushed(pushed),
         Ok((Answer::Refused(refusal), _)) => metrics.refused(&refusal.kind),
@@ -168,9 +169,18 @@ async fn answer(
     node: &Node,
     service: &SyncService,
     (sender, tenure): (&Principal, Option<Extension<Tenure>>),
+    headers: &HeaderMap,
     body: Bytes,
 ) -> Result<(Answer, Option<Reserved>), Problem> {
     let (mut request, mut turn) = frames::decode(node, body, REQUEST_BYTES_MAX).await?;
+    if is_of_first_release(headers, &request) {
+        let detail = "this edge runs release 0.1.0: upgrade it, which keeps its unsent changes (another client must send a \
+                      secret or a User-Agent)";
+        return Ok((
+            Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail: detail.to_owned() }),
+            None,
+        ));
+    }
     if let Request::Pull(pull) = &mut request {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
         if is_small(pull) {
@@ -192,6 +202,17 @@ async fn answer(
     };
     drop(turn);
     answered
+}
+
+/// Recognizes an edge of release 0.1.0, which can read neither new epochs nor the writers in a state. Its messages are
+/// those of any client without a secret, so only the headers tell the two apart.
+fn is_of_first_release(headers: &HeaderMap, request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Hello(Hello { protocol: OLDEST_PROTOCOL, secret: None, .. })
+            | Request::Push(Push { secret: None, .. })
+    ) && headers.get(ACCEPT).is_some_and(|accepted| accepted == frame::MEDIA_TYPE)
+        && !headers.contains_key(USER_AGENT)
 }
 
 /// Whether a pull takes little memory. A subscription with valid prefixes takes at most about 150 KiB.

@@ -46,6 +46,9 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(node.clone().watch_fitness());
     tasks.spawn(membership.clone().recopy_when_asked());
     tasks.spawn(membership.clone().raise_format());
+    if node.peers().founding().secret.is_none() {
+        tasks.spawn(services.access.clone().provide_ticket_secret());
+    }
     tasks.spawn(plugins.clone().watch_plugins());
     tasks.spawn(archive.clone().make_bases());
     tasks.spawn(links.clone().connect());

@@ -2,12 +2,16 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use skerry_model::NodeId;
 use skerry_store::fjall::{FjallLog, FjallState};
 use skerry_store::limits::LOG_GARBAGE_BYTES_MIN;
+use tokio_util::sync::CancellationToken;
 
-use super::start::StartError;
+use super::start::{Options, StartError};
+use crate::consensus::migration;
+use crate::env::executor::compute;
 
 /// Name of a core node's folder inside the data folder of `skerry dev`.
 pub fn core_folder(node: NodeId) -> String {
@@ -42,6 +46,17 @@ fn move_aside(path: &Path) -> io::Result<PathBuf> {
     let free = (1..).map(name).find(|name| !name.exists()).expect("a folder holds fewer than 2^64 others");
     std::fs::rename(path, &free)?;
     Ok(free)
+}
+
+/// Migrates the databases if release 0.1.0 has written them.
+pub(super) async fn migrate(options: &Options, stop: &CancellationToken) -> Result<(), StartError> {
+    let (log, state) = (Arc::clone(&options.log), Arc::clone(&options.state));
+    let (random, stop) = (Arc::clone(&options.random), stop.clone());
+    let job = move || migration::migrate(&*log, state.database(), &*random, &stop);
+    match compute(&*options.executor, job).await.expect("a migration does not panic") {
+        Err(migration::Error::Stopped) => Err(StartError::Stopped),
+        migrated => migrated.map_err(StartError::Migration),
+    }
 }
 
 pub(super) fn make_folder(path: &Path) -> Result<PathBuf, StartError> {

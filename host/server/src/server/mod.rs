@@ -254,6 +254,7 @@ fn micros(time: Duration) -> u32 {
 
 async fn start(options: start::Options, listener: &Listener, stop: &CancellationToken) -> Result<Running, Error> {
     let _starting = answer_while_starting(listener)?;
+    folder::migrate(&options, stop).await?;
     Ok(start::start(options, stop).await?)
 }
 

@@ -141,6 +141,8 @@ pub enum StartError {
         Format::newest()
     )]
     NewerFormat { format: Format },
+    #[error("the data folder of release 0.1.0 was not migrated, and still has all its data: {0}")]
+    Migration(crate::consensus::migration::Error),
     #[error(transparent)]
     Runtime(#[from] skerry_runtime::Error),
     #[error("{}", cannot_listen(.address, "--node-addr", .source))]

@@ -226,6 +226,6 @@ fn edge_of(shard: &Shard, name: &Origin) -> Result<Option<StoredEdge>, Problem> 
     row(shard, &edge::key(name), edge::decode)
 }
 
-fn receipt_secret(shard: &Shard) -> Result<Option<Secret>, Problem> {
+pub(super) fn receipt_secret(shard: &Shard) -> Result<Option<Secret>, Problem> {
     row(shard, &edge::receipt_secret_key(), edge::decode_receipt_secret)
 }

@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use skerry_api::access::{Freshness, Principal, Principals, Proof};
 use skerry_channel::rights::{Right, Rights};
 use skerry_channel::token::{Token, TokenHash, TokenId};
-use skerry_model::TokenName;
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{Secret, TokenName};
 use skerry_store::{Direction, KeyRange, Limit};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 use crate::access::limits::{RECENT_TOKENS_MAX, TOKENS_MAX};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
+use crate::membership::limits::STEER_PAUSE;
 use crate::node::Node;
 use crate::node::limits::{IN_TOUCH, PROPOSAL_TIMEOUT};
 use crate::node::propose::Proposed;
@@ -223,9 +224,32 @@ impl AccessService {
             }
         };
         let expires_ms = self.0.node.clock().now_ms().saturating_add(purpose.lifetime_ms());
-        let secret = self.0.node.peers().founding().secret;
-        let secret = secret.ok_or_else(|| refused("this cluster is too old to make tickets: create a new one"))?;
+        let not_yet =
+            || Problem::unavailable(Outcome::NotProposed, "the cluster has no secret for tickets yet: try again");
+        let secret = self.ticket_secret()?.ok_or_else(not_yet)?;
         Ok(Ticket { purpose, token, expires_ms }.sign(&secret))
+    }
+
+    /// The nodes of a cluster from release 0.1.0 have no common secret in their folders, so they use the one in the log.
+    fn ticket_secret(&self) -> Result<Option<Secret>, Problem> {
+        match self.0.node.peers().founding().secret {
+            None => edges::receipt_secret(self.0.node.catalog_shard()),
+            secret => Ok(secret),
+        }
+    }
+
+    /// Runs until the cluster has a secret for tickets.
+    pub async fn provide_ticket_secret(self) {
+        let shard = self.0.node.catalog_shard();
+        while matches!(self.ticket_secret(), Ok(None)) {
+            if shard.raft.is_leader()
+                && self.0.node.read_index(shard).await.is_ok()
+                && let Err(refused) = self.ensure_receipt_secret(shard).await
+            {
+                tracing::debug!(?refused, "the secret for tickets was not logged; trying again");
+            }
+            tokio::time::sleep(STEER_PAUSE).await;
+        }
     }
 
     /// Exchanges the ticket in a link to the console for a session.
@@ -238,7 +262,7 @@ impl AccessService {
 
     /// Reads a ticket, and finds out who asked for it. `None` if the ticket or its token is not valid now.
     fn owner(&self, purpose: Purpose, text: &str) -> Result<Option<(Principal, Ticket)>, Problem> {
-        let ticket = self.0.node.peers().founding().secret.and_then(|secret| Ticket::read(purpose, text, &secret));
+        let ticket = self.ticket_secret()?.and_then(|secret| Ticket::read(purpose, text, &secret));
         let now = self.0.node.clock().now_ms();
         let Some(ticket) = ticket.filter(|ticket| now < ticket.expires_ms) else { return Ok(None) };
         let owner = match ticket.token {

@@ -134,7 +134,9 @@ impl Roster for ShardRoster {
 
     fn check_recipient(&self, replica: &Writer) -> Result<(), Error> {
         let (name, catalog) = (replica.name(), self.shard().state.catalog());
-        let objection = if !self.is_of_this_cluster(replica) {
+        let has_plain_writers = || catalog.collections().any(|(_, collection)| catalog.has_plain_writers(collection));
+        let is_own = self.is_of_this_cluster(replica) || (replica.as_str() == name.as_str() && has_plain_writers());
+        let objection = if !is_own {
             // Only a linked cluster itself knows its edges.
             let mut linked = catalog.links.members.iter().filter(|(_, member)| member.is_linked());
             let is_linked = linked.any(|(cluster, _)| *replica == Writer::edge(&name, *cluster));

@@ -1,6 +1,7 @@
 //! Evaluates requests on a shard's leader. The result is a record with its preconditions. Evaluations are pure: they
 //! read rows and return a record. If one fails or panics, only its own request is affected.
 
+mod authors;
 mod base;
 mod health;
 pub mod limits;

@@ -9,13 +9,13 @@ use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied::{self, Span};
 use skerry_channel::push::receiver::Watermark;
-use skerry_model::Writer;
 use skerry_model::engine::{self, Author, Delta, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
 use std::sync::Arc;
 
+use super::authors::PushAuthors;
 use super::renew::renew_if_overgrown;
 use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
@@ -88,14 +88,15 @@ pub fn judge_documents(
     push: &Push,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
-    let author = Author::new(Writer::edge(&push.replica, context.cluster), &push.incarnation);
+    let authors = PushAuthors::new(context, push);
     let working_documents = Vec::with_capacity(documents.len());
     let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents, reapplied: Vec::new() };
     for (mut working, changes) in documents {
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
         let resolver = context.resolver(&collection.policy)?;
-        let document = DocumentPush { context, push, collection, author: &author, resolver: resolver.as_ref() };
+        let author = authors.of(context, collection, &changes);
+        let document = DocumentPush { context, push, collection, author, resolver: resolver.as_ref() };
         for (at, change) in &changes {
             if !can_take(context, collection, &working, change)? {
                 judged.ended = Some(judged.ended.map_or(*at, |first| first.min(*at)));

@@ -81,7 +81,7 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
         return;
     }
     let Ok(resolver) = context.resolver(&collection.policy) else { return };
-    let (author, time_ms) = (&context.core, context.time_ms());
+    let (author, time_ms) = (&*context.core_in(collection), context.time_ms());
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
     // If this fails, the document stays as it is.
     let renewed = catch_unwind(AssertUnwindSafe(|| {

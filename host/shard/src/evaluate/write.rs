@@ -178,7 +178,7 @@ fn merge(
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
     let circumstances = WriteContext {
-        author: &context.core,
+        author: &context.core_in(collection),
         time_ms: context.time_ms(),
         number: None,
         base: base.map(|base| &base.seen),

@@ -159,7 +159,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                     links::steer_edge(&mut batch, rows, (name, *command), scn)?;
                 }
                 links::note_new_ids(&mut batch, known, &next, step);
-                catalog::write(&mut batch, &next, step, scn);
+                catalog::write(&mut batch, &next, step, if record.is_migrated() { Scn::ZERO } else { scn });
                 moved = Some(next);
             }
             holds

@@ -3,6 +3,7 @@
 //! the version that it has reached.
 
 pub mod links;
+mod migrated;
 mod problems;
 pub mod shared;
 
@@ -51,6 +52,9 @@ pub struct Catalog {
     pub links: Links,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
+    /// The version that created the last collection of release 0.1.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    migrated: CatalogVersion,
     #[serde(skip)]
     names: NameIndex,
 }
@@ -214,6 +218,8 @@ pub enum CatalogStep {
     Links(LinkStep),
     /// Steers an edge. The catalog stays the same, but every shard stores the decision.
     Edge { name: Origin, command: EdgeCommand },
+    /// The creation of a collection by release 0.1.0.
+    Migrated(Box<Self>),
 }
 
 /// What an operator or a linked cluster can decide about the replication with an edge.
@@ -244,6 +250,7 @@ impl CatalogStep {
             | Self::SetArchive(_)
             | Self::SetWhenFull(_)
             | Self::RaiseFormat(_) => None,
+            Self::Migrated(creation) => Self::collection(creation),
         }
     }
 
@@ -406,7 +413,7 @@ impl Catalog {
             CatalogStep::CreateCollection { name, policy, template, text, settle, inbox, local } => {
                 if let Some(known) = self.collections.get(name) {
                     let same_form = known.template == *template && known.text == *text && known.inbox == *inbox;
-                    let same_place = (known.sharing == Sharing::Local) == *local;
+                    let same_place = self.fits_local(known, *local);
                     let same = known.policy == *policy && same_form && same_place && known.settle == *settle;
                     let (name, policy) = (name.clone(), known.policy.clone());
                     return if same { Ok(false) } else { Err(Error::CollectionExists { name, policy }) };
@@ -459,6 +466,7 @@ impl Catalog {
             CatalogStep::RaiseFormat(format) => Ok(self.format < *format),
             CatalogStep::Links(step) => self.check_link_step(step),
             CatalogStep::Edge { .. } => Ok(true),
+            CatalogStep::Migrated(creation) => self.check(creation),
         }
     }
 
@@ -565,6 +573,7 @@ impl Catalog {
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
             CatalogStep::Links(step) => next.take_link_step(step),
             CatalogStep::Edge { .. } => {}
+            CatalogStep::Migrated(creation) => next = self.after_migrated(creation),
         }
         next.forget_versions();
         next
@@ -651,6 +660,7 @@ impl Catalog {
             inbox: collection.inbox.clone(),
             birth: collection.shared().map(|shared| shared.birth.digest()),
             is_local: collection.sharing == Sharing::Local,
+            plain_writers: self.has_plain_writers(collection),
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use skerry_store::Batch;
 
+use super::record::Record;
+
 /// Number of latest records whose hashes a replica remembers: more than it applies between two promises of a peer.
 pub const MARKS_MAX: usize = 16_384;
 
@@ -15,6 +17,20 @@ pub const MARKS_MAX: usize = 16_384;
 pub struct EffectHash(#[serde(with = "serde_bytes")] [u8; 32]);
 
 impl EffectHash {
+    /// The hash from a record of release 0.1.0 until the first later record. Each node [migrates](super::migration) at
+    /// another entry between them.
+    pub(super) const MIGRATED: Self = Self([0xff; 32]);
+
+    /// The hash after a log entry. `record` is `None` for an entry of Raft itself.
+    #[must_use]
+    pub fn after_entry(self, index: u64, record: Option<&Record>, batch: &Batch) -> Self {
+        if record.map_or(self == Self::MIGRATED, Record::is_migrated) {
+            Self::MIGRATED
+        } else {
+            self.after(index, batch)
+        }
+    }
+
     /// The hash after the record at `index`, which made the changes in `batch`.
     #[must_use]
     pub fn after(self, index: u64, batch: &Batch) -> Self {

@@ -20,6 +20,9 @@ pub struct Format(u16);
 static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
 impl Format {
+    /// The log records of release 0.1.0, which only the [migration](super::migration) reads.
+    pub(super) const FIRST_RELEASE: Self = Self(5);
+
     /// The oldest format that this program can read. New clusters begin with it.
     pub const OLDEST: Self = Self(8);
     /// Shards have an index of open conflicts, and nodes tell each other their health.

@@ -18,6 +18,8 @@ pub const PATCHED_BYTES_MAX: usize = 256 << 20;
 pub const FOLD_DELTAS_MIN: usize = 128;
 /// Bytes of one document's deltas that are read at once: all of them together may not fit into memory.
 pub const DELTAS_STEP_BYTES: usize = 16 << 20;
+/// Rows that a migration reads or writes at once, in bytes.
+pub const MIGRATION_STEP_BYTES: usize = 1 << 20;
 /// Bytes of merge documents that one node keeps in memory between evaluations.
 pub const LIVE_BYTES_MAX: u64 = 256 << 20;
 /// How many documents one record looks at while the index of conflicts is built after an upgrade. Apply uses this

@@ -10,6 +10,7 @@ pub mod intents;
 pub mod keys;
 pub mod limits;
 pub mod live;
+pub mod migration;
 pub mod mistake;
 pub mod raft;
 pub mod read;

@@ -30,6 +30,7 @@ use super::keys::horizon::Horizon;
 use super::keys::link::PullEffect;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
+use super::migration::record::{OldRecord, is_old};
 use super::raft::Command;
 use super::transaction::{Attempt, ShardChange};
 
@@ -374,6 +375,12 @@ impl Record {
         Self { format, proposed, effect }
     }
 
+    /// Whether release 0.1.0 has logged this record.
+    #[must_use]
+    pub fn is_migrated(&self) -> bool {
+        self.format == Format::FIRST_RELEASE
+    }
+
     fn approximate_bytes(&self) -> usize {
         match &self.effect {
             Effect::Documents(changes) => changes.iter().map(Documents::approximate_bytes).sum(),
@@ -428,6 +435,9 @@ impl Record {
     /// # Errors
     /// [`Unreadable`]: the node must stop, since all others have installed it.
     pub fn decode(command: &Command) -> Result<Self, Unreadable> {
+        if is_old(command) {
+            return read(command).map(OldRecord::convert);
+        }
         let record: Self = read(command)?;
         check_format(command, record.format)?;
         Ok(record)
@@ -440,7 +450,7 @@ fn read<T: DeserializeOwned>(command: &Command) -> Result<T, Unreadable> {
 }
 
 fn check_format(command: &Command, format: Format) -> Result<(), Unreadable> {
-    if format.is_readable() {
+    if format.is_readable() || is_old(command) {
         return Ok(());
     }
     let (oldest, newest) = (Format::OLDEST, Format::newest());

@@ -29,6 +29,7 @@ mod tests {
             inbox: None,
             birth: None,
             is_local: false,
+            plain_writers: false,
         };
         let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
         check_golden(&ROWS.key(()), "03");

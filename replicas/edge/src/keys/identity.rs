@@ -52,6 +52,9 @@ pub(crate) struct Identity {
     /// The names of the last deleted collections. Changes to them may still be stranded, or be sent again after a restore.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) deleted: BTreeMap<CollectionId, CollectionName>,
+    /// The last incarnation under release 0.1.0, if the folder belonged to a cluster then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) migrated: Option<u32>,
 }
 
 /// An earlier name of the folder.
@@ -93,11 +96,17 @@ impl Identity {
         self.home.map_or_else(name, |home| Writer::edge(&self.replica, home.cluster))
     }
 
+    /// Whether release 0.1.0 has written the changes of an incarnation.
+    pub(crate) fn is_migrated(&self, incarnation: &Incarnation) -> bool {
+        Some(incarnation.number) <= self.migrated
+    }
+
     /// The author of the changes of an incarnation.
     pub(crate) fn author_of(&self, incarnation: &Incarnation) -> Writer {
         let (name, home) = (self.writer(incarnation), self.home.map(|home| home.cluster));
         self.former_cluster(incarnation)
             .or(home)
+            .filter(|_| !self.is_migrated(incarnation))
             .map_or_else(|| name.clone().into(), |cluster| Writer::edge(name, cluster))
     }
 
@@ -166,6 +175,7 @@ mod tests {
             former: Vec::new(),
             moved_from: Vec::new(),
             secret: None,
+            migrated: None,
             may: None,
             asked: None,
             protocol: None,

@@ -74,9 +74,9 @@ impl Replica {
         };
         let decider = self.decider(&target.collection);
         let basis = decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core());
-        self.skip_used_numbers(target.shard, scratch.as_ref());
+        self.skip_used_numbers(target.shard, &target.place, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
-        let evaluated = self.evaluate(target.shard, scratch, &request.write, version, seen, basis);
+        let evaluated = self.evaluate(&target, scratch, &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
         self.stage_write(&target, shown.as_ref(), evaluated, request.conditions.if_none_match == Some(Match::Any))
     }
@@ -129,7 +129,7 @@ impl Replica {
 
     fn evaluate(
         &self,
-        shard: ShardId,
+        target: &WriteTarget,
         mut document: Box<dyn MergeDocument>,
         write: &Write,
         base: Option<&Version>,
@@ -138,11 +138,11 @@ impl Replica {
     ) -> Answer<EvaluatedWrite> {
         let fields = object(seen)?;
         let operation = operation(write, document.as_ref(), seen, fields.as_ref())?;
-        let (author, time_ms) = (self.author(), self.now_ms());
+        let (author, time_ms) = (self.author(target.place.collection), self.now_ms());
         let context = WriteContext {
             author: &author,
             time_ms,
-            number: Some(self.next_sequence(shard)),
+            number: Some(self.next_sequence(target.shard)),
             base,
             seen: fields.as_ref(),
         };

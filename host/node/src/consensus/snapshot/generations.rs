@@ -108,6 +108,12 @@ pub fn current_rows(database: &dyn StateDb, shard: ShardId) -> Result<Option<Arc
     Ok(found.contains_key(&current).then(|| database.keyspace(&name(shard, current))).transpose()?)
 }
 
+/// The names of the keyspaces for a shard's current generation and for the next one.
+pub(crate) fn current_and_next(database: &dyn StateDb, shard: ShardId) -> Result<[String; 2], Error> {
+    let current = current(&find(database, shard)?);
+    Ok([name(shard, current), name(shard, current + 1)])
+}
+
 /// The generations of a shard, and whether each has its header row.
 fn find(database: &dyn StateDb, shard: ShardId) -> Result<BTreeMap<u64, bool>, Error> {
     let mut found = BTreeMap::new();

@@ -70,6 +70,7 @@ use serde::{Deserialize, Serialize};
 use skerry_store::Row;
 
 pub use fetches::Fetches;
+pub(super) use generations::current_and_next;
 pub use generations::{Generations, current_rows};
 pub use outgoing::Outgoing;
 pub use outgoing::stored;

@@ -37,7 +37,7 @@ pub mod watermark;
 /// The first byte of each kind's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-enum RowKind {
+pub(super) enum RowKind {
     Header = 0x00,
     Catalog = 0x01,
     CatalogStep = 0x02,

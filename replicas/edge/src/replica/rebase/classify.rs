@@ -98,6 +98,13 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
             true if entry.operation == Operation::Delete => Fate::Moot,
             _ => Fate::Refused(refusal.clone()),
         },
+        Evidence::Fork(runs, found) if local.is_ambiguous(runs, found) => {
+            if is_by_number {
+                Fate::Unknown
+            } else {
+                Fate::NumberUsed
+            }
+        }
         Evidence::Fork(runs, ForkedChange::Taken) => judged(runs, &local.number()),
         Evidence::Fork(runs, ForkedChange::Renumbered) => match judged(runs, &local.original()) {
             Fate::InCore if is_by_number => Fate::Renumbered,
@@ -143,6 +150,15 @@ impl LocalChange<'_> {
     /// The number under which the change was first written.
     pub(super) fn original(&self) -> Original {
         self.change.original.clone().unwrap_or_else(|| self.number())
+    }
+
+    /// Whether the core's numbers prove nothing. In release 0.1.0, copies of a folder shared an incarnation, and the core
+    /// remembered only the last one.
+    fn is_ambiguous(&self, runs: &SequenceRuns, found: ForkedChange) -> bool {
+        let incarnation = &self.entry.incarnation;
+        let is_forgotten = runs.taken.first().is_some_and(|oldest| oldest.incarnation.number > incarnation.number);
+        self.identity.is_migrated(incarnation)
+            && (found == ForkedChange::Taken || (found == ForkedChange::Missing && is_forgotten && self.is_by_number))
     }
 
     /// Whether a document proves that it contains this stranded change.

@@ -20,6 +20,7 @@ use skerry_model::{Incarnation, Nonce, Origin, ShardId};
 
 use super::Classified;
 use super::classify::{Evidence, Fate, classify};
+use crate::keys::DocumentId;
 use crate::replica::outbox::EVERYTHING;
 use crate::replica::{Error, PushOutcome, Replica};
 use crate::{keys, limits};
@@ -115,9 +116,14 @@ impl Replica {
 
     /// Takes a later incarnation if a document contains operations of this replica that this folder has not made. The
     /// numbers of operations must only rise.
-    pub(in crate::replica) fn skip_used_numbers(&mut self, shard: ShardId, document: &dyn MergeDocument) {
+    pub(in crate::replica) fn skip_used_numbers(
+        &mut self,
+        shard: ShardId,
+        place: &DocumentId,
+        document: &dyn MergeDocument,
+    ) {
         let Incarnation { number, nonce } = self.identity.incarnation;
-        let last = document.last_operation(&self.identity.author());
+        let last = document.last_operation(&self.author(place.collection).origin);
         if let Some((last, _)) = last.filter(|last| *last >= (number, self.next_sequence(shard))) {
             self.take_incarnation(Some(Incarnation { number: last, nonce }));
         }

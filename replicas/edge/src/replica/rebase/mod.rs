@@ -190,7 +190,7 @@ impl Replica {
         for place in documents {
             if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|it| it.delta_is_everything()) {
                 let (_, published) = self.published(place, engine.as_ref())?;
-                self.skip_used_numbers(id, published.as_ref());
+                self.skip_used_numbers(id, place, published.as_ref());
             }
         }
         Ok(())

@@ -108,7 +108,7 @@ impl Replica {
         if entry.create_only && target.exists && !(entry.covered && earlier.is_some()) {
             return Ok(ReapplyResult::Stranded(Refusal::already_exists()));
         }
-        let (author, sequence) = (self.author(), self.next_sequence(local.slot.shard));
+        let (author, sequence) = (self.author(place.collection), self.next_sequence(local.slot.shard));
         let context = WriteContext { author: &author, time_ms, number: Some(sequence), base: None, seen: None };
         let repeated =
             earlier.map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
@@ -189,7 +189,13 @@ impl Replica {
         if local.is_by_number {
             // The creation that has won may have the same number as the lost one.
             let fits = change.epoch == target.epoch && entry.lost_creation.is_none();
-            return Ok(if fits { Strategy::Renumber } else { Strategy::ByContent });
+            // Under a plain name, a restored core uses the numbers of lost operations again, and the state may have these.
+            let may_be_lost = target.collection.plain_writers && !self.identity.left.is_empty();
+            return Ok(if fits && (!may_be_lost || entry.operation == Operation::Delete) {
+                Strategy::Renumber
+            } else {
+                Strategy::ByContent
+            });
         }
         let Some(base) = target.document.built_on(&change.delta, &earlier.versions) else {
             return Ok(Strategy::ByContent);
@@ -215,7 +221,7 @@ impl Replica {
         let Some(collection) = self.known.by_id(place.collection) else { return Ok(false) };
         let Some(engine) = self.engines.get(&place.collection) else { return Ok(false) };
         let mut scratch = document.scratch();
-        let (author, time_ms) = (self.author(), entry.change()?.time_ms);
+        let (author, time_ms) = (self.author(place.collection), entry.change()?.time_ms);
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
         let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
         let made = present.apply(scratch.as_mut(), entry, Overlap::Decided, &context);

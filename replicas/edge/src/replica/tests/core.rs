@@ -98,6 +98,7 @@ impl Core {
             inbox: None,
             birth: None,
             is_local: false,
+            plain_writers: false,
         };
         self.catalog.collections.retain(|other| other.name != collection.name);
         self.catalog.collections.push(collection);

@@ -400,6 +400,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         birth: None,
         is_local: false,
         profile: None,
+        plain_writers: false,
     };
     let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
     let cursor = |position| Cursor {

@@ -135,6 +135,7 @@ fn the_documented_answers_are_given() {
         birth: None,
         is_local: false,
         profile: None,
+        plain_writers: false,
     };
     let welcome = Welcome {
         protocol: OLDEST_PROTOCOL,

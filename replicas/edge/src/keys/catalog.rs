@@ -30,6 +30,7 @@ mod tests {
             birth: None,
             is_local: false,
             profile: None,
+            plain_writers: false,
         };
         let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
         check_golden(&ROWS.key(()), "03");

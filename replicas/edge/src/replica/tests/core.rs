@@ -103,6 +103,7 @@ impl Core {
             birth: None,
             is_local: false,
             profile: None,
+            plain_writers: false,
         };
         self.catalog.collections.retain(|other| other.name != collection.name);
         self.catalog.collections.push(collection);

@@ -65,6 +65,8 @@ mod resolvers;
 #[cfg(test)]
 mod restore;
 #[cfg(test)]
+mod restore_fence;
+#[cfg(test)]
 mod shares;
 #[cfg(test)]
 mod snapshot;

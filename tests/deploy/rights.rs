@@ -53,6 +53,8 @@ POST   /v1/cluster/members/9/replace                    admin
 POST   /v1/cluster/transfer-leader                      admin
 PUT    /v1/collections/items                            admin
 DELETE /v1/collections/none                             admin
+PUT    /v1/collections/items/restore                    write:items
+DELETE /v1/collections/items/restore                    write:items
 GET    /v1/collections/items/documents/ab/history       read:items/ab
 GET    /v1/collections/items/documents/ab/last-merge    admin
 GET    /v1/changes                                      read

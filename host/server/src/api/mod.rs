@@ -17,6 +17,7 @@ mod metrics;
 mod openapi;
 mod plugins;
 mod replicas;
+mod restores;
 mod rights;
 mod sync;
 mod tokens;
@@ -121,6 +122,7 @@ pub fn router(
         .merge(collections::routes(node.clone(), documents.clone(), links.clone()))
         .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
+        .merge(restores::routes(transactions.clone()))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))

@@ -8,7 +8,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, links, metrics,
-    plugins, replicas, rights, sync, tokens,
+    plugins, replicas, restores, rights, sync, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -27,6 +27,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     backups::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     replicas::describe_routes(&mut api);
+    restores::describe_routes(&mut api);
     audit::describe_routes(&mut api);
     sync::describe_routes(&mut api);
     links::describe_routes(&mut api);

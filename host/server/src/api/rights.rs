@@ -3,6 +3,7 @@
 use axum::http::{Method, Uri};
 use skerry_api::access::{Needed, of_shared_routes, part_in_query, segments};
 use skerry_channel::rights::Right;
+use skerry_channel::subscription::Entry;
 use skerry_model::problem::Problem;
 
 pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
@@ -17,6 +18,9 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "console", "ticket"]) => return Ok(Needed::Credentials),
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
         (false, ["v1", "link"]) => Right::Peer,
+        (false, ["v1", "collections", name, "restore"]) => {
+            Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))
+        }
         (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),
         (true, ["v1", "plugins"] | ["v1", "sync", "events"]) => Right::Read(None),
         // Edges run the plugins of their collections.

@@ -60,6 +60,7 @@ use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use skerry_model::CollectionName;
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem};
 use tokio::sync::Semaphore;
@@ -72,6 +73,8 @@ use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
+use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::restores::RestoreStep;
 use crate::shard::format::Format;
 use crate::shard::transaction::ShardChange;
 use crate::transactions::limits::ATTEMPTS_BYTES_MAX;
@@ -120,6 +123,20 @@ impl TransactionService {
     #[must_use]
     pub fn counts(&self) -> &TransactionCounts {
         &self.0.counts
+    }
+
+    /// Begins or ends the restore of a collection. While it runs, no transaction commits on the collection.
+    pub async fn steer_restore(&self, name: CollectionName, step: RestoreStep) -> Result<(), Problem> {
+        let node = &self.0.node;
+        node.await_format(Format::RESOLVERS, "restores of a collection without --into").await?;
+        node.change_catalog(CatalogStep::Restore { name, step }).await?;
+        if let RestoreStep::Begin(_) = step {
+            // A transaction that has left its intents before the step can still commit.
+            for shard in node.shards() {
+                node.await_scn(shard, shard.state.progress().scn).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Answers a request as the leader of a shard.

@@ -248,8 +248,16 @@ impl OpenTransaction {
         let answer =
             service.commit_plan(&plan, Some(Repeatable::of_commit(&self.sender, self.id)), self.locks.take()).await;
         // `locked` would ask the client to commit again, but the transaction ends here.
-        let answer =
-            answer.map_err(|problem| if problem.kind == ProblemKind::Locked { waited_too_long() } else { problem });
+        let answer = answer.map_err(|problem| {
+            if problem.kind != ProblemKind::Locked {
+                return problem;
+            }
+            let collections = plan.parts().iter().flat_map(|part| part.addresses()).map(|at| &at.collection);
+            match service.0.node.catalog_shard().state.catalog().restores.admit(collections) {
+                Ok(()) => waited_too_long(),
+                Err(fenced) => Problem::new(ProblemKind::Changed, fenced.detail),
+            }
+        });
         service.count_result(&answer, plan.parts().len());
         answer
     }

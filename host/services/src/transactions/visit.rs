@@ -58,6 +58,7 @@ impl TransactionService {
             if attempt.context.catalog.version != catalog {
                 continue;
             }
+            attempt.context.catalog.restores.admit(visit.documents.iter().map(|plan| &plan.at.collection))?;
             let evaluated = evaluate(&attempt, visit, &footprint, ids).await?;
             if attempt.is_outdated().await {
                 continue;

@@ -4,6 +4,7 @@
 
 pub mod links;
 mod problems;
+pub mod restores;
 pub mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use skerry_model::policy::{EngineKind, Policy, World};
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
 use self::links::{LinkStep, Links};
+use self::restores::{RestoreStep, Restores};
 use self::shared::{End, Sharing};
 use super::format::{Format, is_default};
 use super::raft::NodeAddress;
@@ -49,6 +51,8 @@ pub struct Catalog {
     /// The clusters that are linked with this one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub links: Links,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restores: Restores,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
     #[serde(skip)]
@@ -214,6 +218,8 @@ pub enum CatalogStep {
     Links(LinkStep),
     /// Steers an edge. The catalog stays the same, but every shard stores the decision.
     Edge { name: Origin, command: EdgeCommand },
+    /// Begins or ends the restore of a collection. Needs [`Format::RESOLVERS`].
+    Restore { name: CollectionName, step: RestoreStep },
 }
 
 /// What an operator or a linked cluster can decide about the replication with an edge.
@@ -239,6 +245,7 @@ impl CatalogStep {
             Self::ActivatePlugin { .. }
             | Self::Links(_)
             | Self::Edge { .. }
+            | Self::Restore { .. }
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
@@ -304,6 +311,8 @@ pub enum Error {
     /// Only collections of the json engine have a template and text fields.
     #[error("collection {name} has policy {policy}, but template and text work only with lww, json and resolvers")]
     NoTemplate { name: CollectionName, policy: Policy },
+    #[error("this restore of {0} has been abandoned, or another one has begun meanwhile")]
+    RestoreSuperseded(CollectionName),
     #[error(transparent)]
     Link(#[from] links::Error),
 }
@@ -459,6 +468,10 @@ impl Catalog {
             CatalogStep::RaiseFormat(format) => Ok(self.format < *format),
             CatalogStep::Links(step) => self.check_link_step(step),
             CatalogStep::Edge { .. } => Ok(true),
+            CatalogStep::Restore { name, step } if self.collections.contains_key(name) => {
+                self.restores.check(name, *step)
+            }
+            CatalogStep::Restore { name, .. } => Err(Error::NoCollection(name.clone())),
         }
     }
 
@@ -565,6 +578,7 @@ impl Catalog {
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
             CatalogStep::Links(step) => next.take_link_step(step),
             CatalogStep::Edge { .. } => {}
+            CatalogStep::Restore { name, step } => next.restores.take(name, *step),
         }
         next.forget_versions();
         next
@@ -576,6 +590,7 @@ impl Catalog {
     }
 
     fn delete_collection(&mut self, name: &CollectionName) {
+        self.restores.take(name, RestoreStep::Abandon);
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }

@@ -1,5 +1,8 @@
 //! Restores a collection of a running cluster: compares its documents with those of an earlier moment, and writes the old
 //! values of all that differ.
+//!
+//! No transaction may be undone in part. So the cluster commits none on the collection meanwhile, and every document that
+//! differs goes back, even if a plain write has changed it since the comparison.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -11,10 +14,12 @@ use serde_json::{Map, Value, json};
 use skerry_api::bodies::CollectionSpec;
 use skerry_api::cli::{Output, patiently, plain};
 use skerry_api::client::{self, Client};
+use skerry_model::document::{self, View};
+use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::{Address, Conditions, Consistency, Listed, Match, Moment};
-use skerry_model::{CollectionName, DocumentKey, document};
+use skerry_model::request::{Address, Conditions, Consistency, ETag, Listed, Match, Moment};
+use skerry_model::{CollectionName, DocumentKey, Nonce};
 
 /// Documents that are written at once.
 const IN_FLIGHT_MAX: usize = 64;
@@ -34,6 +39,11 @@ pub(in crate::cli) enum Error {
     NoWayBack { policy: Policy },
     #[error("collection {name} has policy {policy}, but it had {old}: restore it with --into a new collection")]
     OtherPolicy { name: CollectionName, policy: String, old: String },
+    #[error(
+        "{reason}. Collection {name} may be restored in part, and refuse transactions: run this command again, or keep \
+         the documents as they are with skerry restore --collection {name} --abandon"
+    )]
+    Unfinished { name: CollectionName, reason: Box<Error> },
     #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
 }
@@ -80,6 +90,22 @@ enum Difference {
     Added(Listed),
 }
 
+impl Difference {
+    fn key(&self) -> &DocumentKey {
+        let (Self::Changed { old: listed, .. } | Self::Missing(listed) | Self::Added(listed)) = self;
+        &listed.key
+    }
+}
+
+/// What became of a [`Difference`].
+enum Undone {
+    AsCompared,
+    /// Somebody had written the document since the comparison.
+    Overwritten,
+    /// Somebody had created the document in the other collection since the comparison.
+    LeftAlone,
+}
+
 /// The documents that a restore changes, or would change.
 #[derive(Debug, Default, Serialize)]
 struct Report {
@@ -89,7 +115,9 @@ struct Report {
     returned: Documents,
     /// Documents that are deleted.
     deleted: Documents,
-    /// Documents that somebody wrote to during the restore, or that the other collection has already.
+    /// Those of the documents above that somebody wrote to during the restore. That write is undone too.
+    overwritten: Documents,
+    /// Documents that the other collection has already.
     left_alone: Documents,
 }
 
@@ -114,8 +142,7 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
     let old_spec = past.spec(name).await?;
     let target = into.as_ref().unwrap_or(name);
     let known = client.collection(target).await;
-    let is_missing =
-        known.as_ref().is_err_and(|error| error.problem().is_some_and(|it| it.kind == ProblemKind::CollectionNotFound));
+    let is_missing = known.as_ref().is_err_and(|error| has_kind(error, ProblemKind::CollectionNotFound));
     let spec = if is_missing { old_spec.clone() } else { known?.spec };
     let (policy, has_template) = (spec.policy, spec.template.is_some());
     check_policy(client, target, &policy, &old_spec.policy).await?;
@@ -129,15 +156,23 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
         let inbox = old_spec.inbox.clone().filter(|_| into.is_none());
         client.put_collection(target, &CollectionSpec { inbox, ..old_spec }).await?;
     }
-    // Both lists show one moment. So a document that somebody writes to from now on has another version than in the list, and
-    // is left alone.
+    let unfinished = |reason| Error::Unfinished { name: name.clone(), reason: Box::new(reason) };
+    // A restore into another collection undoes nothing, so it needs no fence.
+    let fence = (into.is_none() && !is_preview).then(|| Nonce::from_bytes(SystemRandom.id()));
+    if let Some(id) = fence {
+        patiently("waiting for transactions", client.begin_restore(name, id)).await?;
+    }
     let new = match is_missing && *is_preview {
         true => stream::empty().left_stream(),
         false => client.scan_all(target, "", Consistency::AsOf(Moment("now".to_owned()))).right_stream(),
     };
     let (new, doing) = (pin!(new.peekable()), if *is_preview { "comparing" } else { "restoring" });
     let writer = Writer { client, target, policy, has_template, only_missing: into.is_some(), is_preview: *is_preview };
-    let report = patiently(doing, writer.compare(old, new)).await?;
+    let report = patiently(doing, writer.compare(old, new)).await;
+    let report = report.map_err(|error| if fence.is_some() { unfinished(error) } else { error })?;
+    if fence.is_some() {
+        client.end_restore(name, fence).await.map_err(|error| unfinished(error.into()))?;
+    }
     Ok(output.show(&report, |report| text(report, wanted))?)
 }
 
@@ -217,37 +252,70 @@ impl Writer<'_> {
         Ok(report)
     }
 
-    /// Writes the old value of a document, unless the document has changed since it was compared.
-    async fn undo(&self, difference: &Difference) -> Result<(), Error> {
+    /// Gives a document its old value.
+    async fn undo(&self, difference: &Difference) -> Result<Undone, Error> {
         let (old, new) = match difference {
             Difference::Changed { old, new } => (Some(old), Some(new)),
             Difference::Missing(old) => (Some(old), None),
             Difference::Added(new) => (None, Some(new)),
         };
-        let Some(key) = old.or(new).map(|listed| listed.key.clone()) else { return Ok(()) };
-        let at = Address { collection: self.target.clone(), key };
-        let unchanged = |etag| Conditions { if_match: Some(Match::Tags(vec![etag])), if_none_match: None };
+        let at = Address { collection: self.target.clone(), key: difference.key().clone() };
         let missing = || Conditions { if_match: None, if_none_match: Some(Match::Any) };
-        let mut conditions = new.map_or_else(missing, |new| unchanged(new.etag.clone()));
-        let value = |listed: Option<&Listed>| listed.map(|listed| listed.view.object()).transpose();
+        let conditions = new.map_or_else(missing, |new| unchanged(new.etag.clone()));
+        let old = old.map(|old| &old.view);
+        match self.write(&at, old, new.map(|new| &new.view), conditions).await {
+            Err(Error::Client(error)) if has_kind(&error, ProblemKind::PreconditionFailed) => {}
+            written => return written.map(|()| Undone::AsCompared),
+        }
+        if self.only_missing {
+            return Ok(Undone::LeftAlone);
+        }
+        let new = match self.client.get(&at, Consistency::Linearizable).await {
+            Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => None,
+            read => Some(read?.view),
+        };
+        if old != new.as_ref() {
+            // Without a condition, which a busy document could fail for ever.
+            self.write(&at, old, new.as_ref(), Conditions::default()).await?;
+        }
+        Ok(Undone::Overwritten)
+    }
+
+    /// Takes a document from the value `new` back to `old`.
+    async fn write(
+        &self,
+        at: &Address,
+        old: Option<&View>,
+        new: Option<&View>,
+        mut conditions: Conditions,
+    ) -> Result<(), Error> {
+        let value = |view: Option<&View>| view.map(View::object).transpose();
         for step in steps(&self.policy, value(old)?, value(new)?) {
             match step {
                 Step::Put(value) => {
-                    let written = self.client.put(&at, &value, &conditions).await?;
+                    let written = self.client.put(at, &value, &conditions).await?;
                     // A new document gets all fields of the template. A second write removes those that the old value lacks.
                     match written.stamp.as_ref().filter(|_| new.is_none() && self.has_template) {
-                        Some(stamp) => self.client.put(&at, &value, &unchanged(stamp.etag.clone())).await?,
+                        Some(stamp) => self.client.put(at, &value, &unchanged(stamp.etag.clone())).await?,
                         None => written,
                     }
                 }
-                Step::Operate(operation) => self.client.operate(&at, &operation, &conditions).await?,
-                Step::Delete => self.client.delete(&at, &conditions).await?,
+                Step::Operate(operation) => self.client.operate(at, &operation, &conditions).await?,
+                Step::Delete => self.client.delete(at, &conditions).await?,
             };
             // Only a set has several steps, and other writes between them do no harm.
             conditions = Conditions::default();
         }
         Ok(())
     }
+}
+
+fn unchanged(etag: ETag) -> Conditions {
+    Conditions { if_match: Some(Match::Tags(vec![etag])), if_none_match: None }
+}
+
+fn has_kind(error: &client::Error, kind: ProblemKind) -> bool {
+    error.problem().is_some_and(|problem| problem.kind == kind)
 }
 
 /// A write to a document.
@@ -296,34 +364,28 @@ impl Report {
         }
     }
 
-    fn note(&mut self, (difference, done): (Difference, Result<(), Error>)) -> Result<(), Error> {
-        match done {
-            Ok(()) => self.take(difference),
-            Err(Error::Client(error))
-                if error.problem().is_some_and(|it| it.kind == ProblemKind::PreconditionFailed) =>
-            {
-                let (Difference::Changed { old: listed, .. } | Difference::Missing(listed) | Difference::Added(listed)) =
-                    difference;
-                self.left_alone.add(listed.key);
+    fn note(&mut self, (difference, done): (Difference, Result<Undone, Error>)) -> Result<(), Error> {
+        match done? {
+            Undone::AsCompared => self.take(difference),
+            Undone::Overwritten => {
+                self.overwritten.add(difference.key().clone());
+                self.take(difference);
             }
-            Err(error) => return Err(error),
+            Undone::LeftAlone => self.left_alone.add(difference.key().clone()),
         }
         Ok(())
     }
 }
 
 fn text(report: &Report, Wanted { name, into, is_preview }: &Wanted) -> String {
-    let Report { changed, returned, deleted, left_alone } = report;
+    let Report { changed, returned, deleted, overwritten, left_alone } = report;
     let would = if *is_preview { "would be " } else { "" };
-    let why_left = match into {
-        Some(into) => format!("have another value in {into}, and were left alone"),
-        None => "written meanwhile, and left alone".to_owned(),
-    };
     let parts = [
         (changed, format!("{would}changed back")),
         (returned, format!("{would}restored")),
         (deleted, format!("{would}deleted")),
-        (left_alone, why_left),
+        (overwritten, "of these, written meanwhile".to_owned()),
+        (left_alone, format!("have another value in {}, and were left alone", into.as_ref().unwrap_or(name))),
     ];
     let lines: Vec<String> = parts.into_iter().filter(|(documents, _)| documents.count > 0).map(line).collect();
     match (lines.is_empty(), into) {

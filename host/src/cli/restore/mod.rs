@@ -43,7 +43,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Restore {
     /// The moment: a time such as 14:03 or "2026-03-29 14:03" (in your time zone), "2h ago", an SCN, the name of a restore
     /// point, or end for everything that is archived
-    #[arg(long, value_name = "MOMENT", required_unless_present = "before")]
+    #[arg(long, value_name = "MOMENT", required_unless_present_any = ["before", "abandon"])]
     at: Option<String>,
     /// The moment just before this version was written
     #[arg(long, value_name = "ETAG", conflicts_with = "at")]
@@ -57,6 +57,9 @@ pub(super) struct Restore {
     /// Only show what would change
     #[arg(long, requires = "collection")]
     preview: bool,
+    /// End an interrupted restore of the collection: its documents stay as they are, and transactions work again
+    #[arg(long, conflicts_with_all = ["at", "before", "into", "preview", "data"])]
+    abandon: bool,
     /// Restore the whole cluster into this new or empty data folder
     #[arg(long, value_name = "FOLDER", requires = "from")]
     data: Option<PathBuf>,
@@ -179,6 +182,11 @@ fn sentence(error: &restore::Error) -> String {
 
 impl Restore {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+        if let Some(name) = self.collection.as_ref().filter(|_| self.abandon) {
+            client.end_restore(name, None).await?;
+            let abandoned = serde_json::json!({ "abandoned": name });
+            return Ok(output.show(&abandoned, |_| format!("{name} takes transactions again"))?);
+        }
         let moment = match &self.before {
             Some(etag) => before(etag).ok_or_else(|| Error::ETag(etag.clone()))?,
             None => parse_moment(self.at.as_deref())?,

@@ -11,13 +11,14 @@ use serde_json::{Map, Value};
 use skerry_model::problem::{Outcome, ProblemKind};
 use skerry_model::request::{Address, Conditions};
 use skerry_model::transaction::{IdempotencyKey, TransactionId};
+use skerry_model::{CollectionName, Nonce};
 use tokio::time::Instant;
 
 use super::exchange::Request;
-use super::{Client, Error, document_path};
+use super::{Client, Error, collection_path, document_path};
 use crate::limits::{
-    LOCKED_AT_ONCE_MAX, RETRY_DELAY_MAX, RETRY_DELAY_MIN, TRANSACTION_PAUSES_MAX, TRANSACTION_REPEATS_MAX,
-    TRANSACTION_RESTART_TIME,
+    CATALOG_TIMEOUT, LOCKED_AT_ONCE_MAX, RETRY_DELAY_MAX, RETRY_DELAY_MIN, TRANSACTION_PAUSES_MAX,
+    TRANSACTION_REPEATS_MAX, TRANSACTION_RESTART_TIME,
 };
 use crate::transactions::routes::{BEGIN, RUN};
 use crate::transactions::{BeginBody, BegunBody, CommittedBody, TransactionBody};
@@ -149,6 +150,25 @@ impl Client {
         let answer = self.send(Request::new(Method::POST, BEGIN.to_owned()).json(options).without_effect()).await?;
         let id = answer.json::<BegunBody>()?.transaction.parse().map_err(|error| answer.not_understood(error))?;
         Ok(OpenTransaction { client: self.clone(), id, used: Arc::default() })
+    }
+
+    /// Keeps transactions from committing on a collection, until [`Self::end_restore`]. `id` is a random number.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn begin_restore(&self, name: &CollectionName, id: Nonce) -> Result<(), Error> {
+        let path = format!("{}/restore?id={id}", collection_path(name));
+        self.send(Request::new(Method::PUT, path).timeout(CATALOG_TIMEOUT)).await.map(drop)
+    }
+
+    /// Ends the restore with this id, or without an id any restore of the collection.
+    ///
+    /// # Errors
+    /// [`Error`]; a problem of kind `refused` if this restore was ended before, or another one has begun.
+    pub async fn end_restore(&self, name: &CollectionName, id: Option<Nonce>) -> Result<(), Error> {
+        let query = id.map(|id| format!("?id={id}")).unwrap_or_default();
+        let path = format!("{}/restore{query}", collection_path(name));
+        self.send(Request::new(Method::DELETE, path).timeout(CATALOG_TIMEOUT)).await.map(drop)
     }
 
     /// Sends a request that can safely be repeated, until the answer is certain.

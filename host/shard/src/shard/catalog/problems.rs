@@ -20,6 +20,7 @@ impl From<Error> for Problem {
             | Error::NoSettling { .. }
             | Error::NoInbox { .. }
             | Error::InboxTaken { .. }
+            | Error::RestoreSuperseded(_)
             | Error::IdUsed(_)
             | Error::OtherAddress { .. }
             | Error::NoNode(_) => ProblemKind::Refused,

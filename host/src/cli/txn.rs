@@ -52,11 +52,14 @@ impl Txn {
         let (transaction, client) = (self.read()?, self.wait.apply(client));
         // With a key of its own, the command can send the transaction again if an answer is lost.
         let key = self.key.clone().unwrap_or_else(|| Nonce::from_bytes(SystemRandom.id()).into());
-        let committed = match patiently("committing", client.run(&transaction, Some(&key))).await {
+        let committed = match patiently("committing", client.run_marked(&transaction, Some(&key))).await {
             Err(source @ skerry_api::client::Error::Uncertain { .. }) => return Err(Error::Uncertain { source, key }),
             committed => committed.map_err(skerry_api::cli::Error::from)?,
         };
-        Ok(output.show(&committed, table).map_err(skerry_api::cli::Error::from)?)
+        if committed.is_repeated && self.key.is_some() {
+            output.warn("repeated: an earlier request with this key has committed, and this is its answer");
+        }
+        Ok(output.show(&committed.result, table).map_err(skerry_api::cli::Error::from)?)
     }
 
     fn read(&self) -> Result<TransactionBody, Error> {

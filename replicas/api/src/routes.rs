@@ -34,8 +34,8 @@ use crate::memory::{ANSWERS, Reserved};
 use crate::openapi::{OpenApi, Operation};
 use crate::problem::ProblemResponse;
 use crate::transactions::bodies::base_version;
-use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, idempotency_key};
-use crate::transactions::{self, MaybeTransactions, Transactions};
+use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, REPLAYED, idempotency_key};
+use crate::transactions::{self, Marked, MaybeTransactions, Transactions};
 use crate::wait::{LinkedClusters, MaybeClusters, Wait, WaitParameters};
 use crate::wire::{PageBody, WrittenBody, headers, media};
 use crate::{conditions, respond};
@@ -90,6 +90,7 @@ pub fn describe_routes(api: &mut OpenApi) {
     };
     let repeatable = |mut operation: Operation<'_>| {
         operation.query::<WriteParameters>().header("Idempotency-Key", KEY).problems(&[ProblemKind::KeyReused]);
+        operation.answers_headers(200, &[REPLAYED]).answers_headers(201, &[REPLAYED]);
         written(operation);
     };
     let mut listed = api.get("/v1/collections/{collection}/documents", "Lists documents in the order of their keys");
@@ -363,20 +364,27 @@ async fn write<D: Documents>(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
-    let written = match (parameters.transaction, idempotency_key(headers)?) {
-        (None, None) => documents.write(at, request).await?,
+    let Marked { result, is_repeated } = match (parameters.transaction, idempotency_key(headers)?) {
+        (None, None) => Marked::first(documents.write(at, request).await),
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
-            only_write(transactions.at_core()?.run(&known(sender)?, transaction, key).await?)
+            let done = transactions.at_core()?.run_marked(&known(sender)?, transaction, key).await;
+            done.map(|result| result.map(only_write))
         }
-        (Some(id), None) => transactions.at_core()?.write(&known(sender)?, id.parse()?, at, request).await?,
+        (Some(id), None) => {
+            Marked::first(transactions.at_core()?.write(&known(sender)?, id.parse()?, at, request).await)
+        }
         (Some(_), Some(_)) => {
             let detail = "a write in a transaction takes no Idempotency-Key: the commit can be repeated without one";
             return Err(Problem::new(ProblemKind::Malformed, detail).into());
         }
     };
-    waiter.wait().await?;
-    respond::written(&written, Format::wanted(headers, DOCUMENT_FORMATS))
+    let response = async {
+        let written = result?;
+        waiter.wait().await?;
+        respond::written(&written, Format::wanted(headers, DOCUMENT_FORMATS))
+    };
+    Ok(Marked { result: response.await, is_repeated }.into_response())
 }
 
 /// The answer to a write that ran as a transaction of its own.

@@ -16,6 +16,8 @@ pub mod headers {
 
     /// A client's name for its request.
     pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+    /// `true` if the response is the stored one of an earlier request.
+    pub(crate) const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
     /// The version as `TIMELINE.SCN`. In a request: the oldest state that the answer may show.
     pub const SCN: HeaderName = HeaderName::from_static("skerry-scn");
     /// The policy, with the digest of its plugin.

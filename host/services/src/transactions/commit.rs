@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use skerry_api::transactions::Marked;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Nonce, Scn};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::keys::{self, Repeatable};
+use super::keys::{self, MarkedAnswer, Repeatable};
 use super::locks::HeldLocks;
 use super::plan::{PartPlan, Plan};
 use super::{TransactionService, unexpected_reply};
@@ -54,7 +55,7 @@ impl TransactionService {
         plan: &Plan,
         repeatable: Option<Repeatable>,
         mut locks: Option<HeldLocks>,
-    ) -> Result<Answer, Problem> {
+    ) -> MarkedAnswer {
         let give_up = Instant::now() + TRANSACTION_PATIENCE;
         let key = repeatable.map(|repeatable| repeatable.key);
         // The deadline must also be ahead of the shard with the highest SCN.
@@ -64,11 +65,13 @@ impl TransactionService {
         let problem = loop {
             let options = AttemptOptions { key, locks: locks.as_ref().map(HeldLocks::owner), after };
             match (self.attempt(plan, options).await, key) {
-                (Attempted::Committed(answer), _) => return Ok(answer),
-                (Attempted::Unknown(problem), None) => return Err(problem),
+                (Attempted::Committed(answer), _) => return Marked::first(Ok(answer)),
+                (Attempted::Unknown(problem), None) => return Marked::first(Err(problem)),
                 (Attempted::Unknown(problem), Some(_)) => doubt = Some(problem),
-                (Attempted::Aborted(AbortReason::Answered(stored)), Some(key)) => return keys::repeat(&key, stored),
-                (Attempted::Aborted(AbortReason::Answered(_)), None) => return Err(unexpected_reply()),
+                (Attempted::Aborted(AbortReason::Answered(stored)), Some(key)) => {
+                    return keys::repeat(&key, stored, doubt.is_some());
+                }
+                (Attempted::Aborted(AbortReason::Answered(_)), None) => break unexpected_reply(),
                 (Attempted::Aborted(AbortReason::Failed(problem)), _) => break problem,
                 (Attempted::Aborted(AbortReason::Late(reached)), _) => after = after.max(reached),
                 (Attempted::Aborted(AbortReason::Locked), _) => {
@@ -91,7 +94,7 @@ impl TransactionService {
         drop(locks);
         match repeatable {
             Some(repeatable) => self.refuse(&plan.coordinator_and_others().0.shard, repeatable, problem, doubt).await,
-            None => Err(problem),
+            None => Marked::first(Err(problem)),
         }
     }
 

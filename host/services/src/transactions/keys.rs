@@ -1,9 +1,13 @@
 //! Repeatable requests. The record that commits a request also stores its answer under its key, in the coordinator. A
 //! refusal is stored too, because otherwise a late first attempt could still commit.
 //!
+//! Different requests under one key may have different coordinators. So with several shards, a request first *claims* its
+//! key, in a shard that depends on the key alone. The claim is a stored refusal for all other requests.
+//!
 //! The id of a transaction in several requests is the key of its commit.
 
 use serde::Serialize;
+use skerry_api::transactions::Marked;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::transaction::{IdempotencyKey, Transaction, TransactionId};
 use skerry_model::{Nonce, Scn};
@@ -21,6 +25,8 @@ use crate::shard::read;
 use crate::shard::record::Effect;
 use crate::shard::transaction::{Answer, RequestKey, ShardChange, earlier};
 use crate::transactions::limits::ANSWER_KEPT;
+
+pub(super) type MarkedAnswer = Marked<Result<Answer, Problem>>;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Repeatable {
@@ -52,13 +58,17 @@ fn hash(value: &impl Serialize) -> Nonce {
     Nonce::from_bytes(bytes)
 }
 
-/// The answer to a request whose key has an answer already.
-pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer) -> Result<Answer, Problem> {
+/// The answer to a request whose key has an answer already. `may_be_own` if this very request may have stored it.
+pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer, may_be_own: bool) -> MarkedAnswer {
     if stored.request == key.request {
-        return stored.result;
+        return Marked { result: stored.result, is_repeated: !may_be_own };
     }
+    Marked::first(Err(reused()))
+}
+
+fn reused() -> Problem {
     let detail = "this Idempotency-Key was used for another request within the last 24 hours: use a new key";
-    Err(Problem::new(ProblemKind::KeyReused, detail))
+    Problem::new(ProblemKind::KeyReused, detail)
 }
 
 /// Whether the same request may succeed later. Such a problem is never stored.
@@ -79,13 +89,34 @@ impl TransactionService {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// The earlier answer to a request with a key. With one shard this looks for nothing, because the commit finds it.
-    pub(super) async fn earlier_answer(&self, key: &RequestKey) -> Result<Option<Answer>, Problem> {
-        if self.0.node.shards().len() == 1 {
+    /// The earlier answer under a key. If there is none, claims the key for this request. With one shard this does nothing,
+    /// because the commit does both.
+    pub(super) async fn answer_or_claim(
+        &self,
+        coordinator: &Shard,
+        key: &RequestKey,
+    ) -> Result<Option<StoredAnswer>, Problem> {
+        let shards = self.0.node.shards();
+        if shards.len() == 1 {
             return Ok(None);
         }
+        // An answer can outlive its claim, and those of earlier releases have none.
         let stored = self.stored_anywhere(key).await?.into_iter().max_by_key(|stored| stored.request == key.request);
-        stored.map(|stored| repeat(key, stored)).transpose()
+        if stored.is_some() {
+            return Ok(stored);
+        }
+        // Claims are not counted, so none is made if its answer would exceed the limit.
+        self.stored_or_room(coordinator, key)?;
+        let claim = RequestKey { name: hash(&("claim", key.name)), request: key.request, is_counted: false };
+        let home = &shards[usize::from(claim.name.as_bytes()[0]) % shards.len()];
+        match self.store_refusal(home, claim, reused()).await {
+            Ok(claimed) => Ok((claimed.request != key.request).then_some(claimed)),
+            Err(Problem { outcome: Some(Outcome::Unknown), .. }) => {
+                let detail = "the Idempotency-Key was not stored in time: send the same request again";
+                Err(Problem::unavailable(Outcome::NotProposed, detail))
+            }
+            Err(problem) => Err(problem),
+        }
     }
 
     /// Ends a repeatable request that has failed with `problem`. `doubt` is set if an earlier attempt may commit.
@@ -95,13 +126,16 @@ impl TransactionService {
         Repeatable { key, is_shared }: Repeatable,
         problem: Problem,
         doubt: Option<Problem>,
-    ) -> Result<Answer, Problem> {
+    ) -> MarkedAnswer {
         if is_temporary(&problem) || (!is_shared && doubt.is_none()) {
-            return Err(doubt.unwrap_or(problem));
+            return Marked::first(Err(doubt.unwrap_or(problem)));
         }
-        match self.store_refusal(coordinator, key, problem).await {
-            Ok(stored) => repeat(&key, stored),
-            Err(problem) => Err(doubt.unwrap_or(problem)),
+        match self.store_refusal(coordinator, key, problem.clone()).await {
+            Ok(stored) => {
+                let may_be_own = doubt.is_some() || stored.result == Err(problem);
+                repeat(&key, stored, may_be_own)
+            }
+            Err(problem) => Marked::first(Err(doubt.unwrap_or(problem))),
         }
     }
 

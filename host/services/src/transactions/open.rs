@@ -248,7 +248,7 @@ impl OpenTransaction {
         let answer =
             service.commit_plan(&plan, Some(Repeatable::of_commit(&self.sender, self.id)), self.locks.take()).await;
         // `locked` would ask the client to commit again, but the transaction ends here.
-        let answer = answer.map_err(|problem| {
+        let answer = answer.result.map_err(|problem| {
             if problem.kind != ProblemKind::Locked {
                 return problem;
             }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use skerry_api::access::{Principal, Proof};
-use skerry_api::transactions::{Locking, Transactions};
+use skerry_api::transactions::{Locking, Marked, Transactions};
 use skerry_channel::rights::Right;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, Read, Stamp, VersionState, WriteRequest, Written};
 use skerry_model::transaction::{Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
 use skerry_model::{ShardId, VersionId};
 
-use super::keys::Repeatable;
+use super::keys::{MarkedAnswer, Repeatable, repeat};
 use super::open::not_found;
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
@@ -31,23 +31,23 @@ impl Transactions for TransactionService {
         transaction: Transaction,
         key: Option<IdempotencyKey>,
     ) -> Result<Committed, Problem> {
-        self.await_format().await?;
+        self.run_marked(sender, transaction, key).await.result
+    }
+
+    async fn run_marked(
+        &self,
+        sender: &Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+    ) -> Marked<Result<Committed, Problem>> {
+        if let Err(problem) = self.await_format().await {
+            return Marked::first(Err(problem));
+        }
         let repeatable = key.map(|key| Repeatable::of_request(&name_of(sender), &key, &transaction));
         let plan = Plan::of_request(&self.0.node, transaction);
-        let answer = async {
-            if !plan.has_writes() {
-                return self.read_only(&plan).await;
-            }
-            if let Some(Repeatable { key, .. }) = &repeatable
-                && let Some(answer) = self.earlier_answer(key).await?
-            {
-                return Ok(answer);
-            }
-            self.commit_plan(&plan, repeatable, None).await
-        };
-        let answer = answer.await;
-        self.count_result(&answer, plan.parts().len());
-        Ok(self.committed(answer?))
+        let answer = self.run_plan(&plan, repeatable).await;
+        self.count_result(&answer.result, plan.parts().len());
+        answer.map(|result| result.map(|answer| self.committed(answer)))
     }
 
     async fn begin(&self, sender: &Principal, mut locking: Option<Locking>) -> Result<TransactionId, Problem> {
@@ -83,7 +83,15 @@ impl Transactions for TransactionService {
     }
 
     async fn commit(&self, sender: &Principal, id: TransactionId) -> Result<Committed, Problem> {
-        let answer = match self.ask_keeper(sender, id, OpenRequest::Commit).await {
+        Ok(self.commit_marked(sender, id).await?.result)
+    }
+
+    async fn commit_marked(&self, sender: &Principal, id: TransactionId) -> Result<Marked<Committed>, Problem> {
+        let reply = self.ask_keeper(sender, id, OpenRequest::Commit).await;
+        // In these cases this request has committed nothing, so an answer in the logs is that of an earlier one.
+        let is_repeated =
+            matches!(reply, Ok(OpenReply::NotOpen) | Err(Problem { outcome: Some(Outcome::NotProposed), .. }));
+        let answer = match reply {
             Ok(OpenReply::Committed(answer)) => answer,
             // The node is lost, or does not know the outcome itself.
             Ok(_) | Err(Problem { kind: ProblemKind::Unavailable, .. }) if sender.rights.allow_some_writes() => {
@@ -92,7 +100,7 @@ impl Transactions for TransactionService {
             Ok(_) => return Err(not_found(id)),
             Err(problem) => return Err(problem),
         };
-        Ok(self.committed(answer))
+        Ok(Marked { result: self.committed(answer), is_repeated })
     }
 
     async fn abort(&self, sender: &Principal, id: TransactionId) -> Result<(), Problem> {
@@ -122,6 +130,20 @@ fn not_open(id: TransactionId) -> Problem {
 }
 
 impl TransactionService {
+    async fn run_plan(&self, plan: &Plan, repeatable: Option<Repeatable>) -> MarkedAnswer {
+        if !plan.has_writes() {
+            return Marked::first(self.read_only(plan).await);
+        }
+        if let Some(Repeatable { key, .. }) = &repeatable {
+            match self.answer_or_claim(&plan.coordinator_and_others().0.shard, key).await {
+                Ok(None) => {}
+                Ok(Some(stored)) => return repeat(key, stored, false),
+                Err(problem) => return Marked::first(Err(problem)),
+            }
+        }
+        self.commit_plan(plan, repeatable, None).await
+    }
+
     /// Has the node that keeps a transaction answer a request in it.
     async fn ask_keeper(
         &self,

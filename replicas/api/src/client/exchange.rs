@@ -129,7 +129,7 @@ impl Answer {
         Error::NotUnderstood { url: self.node.clone(), reason: reason.to_string() }
     }
 
-    fn text(&self, name: &HeaderName) -> Result<Option<&str>, Error> {
+    pub(super) fn text(&self, name: &HeaderName) -> Result<Option<&str>, Error> {
         let text = self.headers.get(name).map(HeaderValue::to_str).transpose();
         text.map_err(|_| self.not_understood(format!("the header {name} is not text")))
     }

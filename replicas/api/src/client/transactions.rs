@@ -21,7 +21,7 @@ use crate::limits::{
     TRANSACTION_REPEATS_MAX, TRANSACTION_RESTART_TIME,
 };
 use crate::transactions::routes::{BEGIN, RUN};
-use crate::transactions::{BeginBody, BegunBody, CommittedBody, TransactionBody};
+use crate::transactions::{BeginBody, BegunBody, CommittedBody, Marked, TransactionBody};
 use crate::wire::{headers, media};
 
 /// A transaction in several requests. It sees its own writes, and the documents of others as of one moment.
@@ -50,9 +50,21 @@ impl Client {
         transaction: &TransactionBody,
         key: Option<&IdempotencyKey>,
     ) -> Result<CommittedBody, Error> {
+        Ok(self.run_marked(transaction, key).await?.result)
+    }
+
+    /// Like [`Self::run`], and says whether an earlier request with this key has committed the transaction.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub async fn run_marked(
+        &self,
+        transaction: &TransactionBody,
+        key: Option<&IdempotencyKey>,
+    ) -> Result<Marked<CommittedBody>, Error> {
         let request = Request::new(Method::POST, self.waiting(RUN.to_owned())).json(transaction);
         let request = if transaction.write.is_empty() { request.without_effect() } else { request };
-        let Some(key) = key else { return self.send(request).await?.json() };
+        let Some(key) = key else { return self.send(request).await?.json().map(Marked::first) };
         let key = HeaderValue::from_str(key.as_str()).expect("a key has only printable ASCII characters");
         self.commit_patiently(&request.header(headers::IDEMPOTENCY_KEY, key)).await
     }
@@ -172,7 +184,7 @@ impl Client {
     }
 
     /// Sends a request that can safely be repeated, until the answer is certain.
-    async fn commit_patiently(&self, request: &Request) -> Result<CommittedBody, Error> {
+    async fn commit_patiently(&self, request: &Request) -> Result<Marked<CommittedBody>, Error> {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let has_time = || deadline.is_none_or(|deadline| Instant::now() < deadline);
         // A later error may say that its own request had no effect, although an earlier request had one.
@@ -186,7 +198,10 @@ impl Client {
         });
         match (sent.await, uncertain) {
             (Err(error), Some(reason)) if is_temporary(&error) => Err(Error::Uncertain { reason }),
-            (answer, _) => answer?.json(),
+            (Err(error), _) => Err(error),
+            (Ok(answer), _) => {
+                Ok(Marked { result: answer.json()?, is_repeated: answer.text(&headers::REPLAYED)?.is_some() })
+            }
         }
     }
 }
@@ -248,7 +263,7 @@ impl OpenTransaction {
     /// [`Error`]. After a problem of kind `changed` or `transaction-not-found`, the transaction has had no effect.
     pub async fn commit(&self) -> Result<CommittedBody, Error> {
         let path = self.client.waiting(format!("{RUN}/{}/commit", self.id));
-        self.client.commit_patiently(&Request::new(Method::POST, path)).await
+        Ok(self.client.commit_patiently(&Request::new(Method::POST, path)).await?.result)
     }
 
     /// Ends the transaction without its writes.

@@ -11,7 +11,7 @@ use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::transaction::{Action, Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
 
-use super::{BeginBody, BegunBody, CommittedBody, MaybeTransactions, TransactionBody};
+use super::{BeginBody, BegunBody, CommittedBody, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
 use crate::limits::LARGE_REQUEST_BYTES_MIN;
@@ -30,6 +30,9 @@ const ABORT: &str = "/v1/transactions/{transaction}";
 
 /// The regular expression for the value of `Idempotency-Key`.
 pub(crate) const KEY: &str = "^[!-~]([ -~]{0,126}[!-~])?$";
+/// Describes the header that marks a stored response.
+pub(crate) const REPLAYED: (&str, &str) =
+    ("Idempotent-Replayed", "true if this is the stored response to an earlier request");
 /// Problems that a write can be answered with, alone or in a commit.
 pub(crate) const OF_WRITES: &[ProblemKind] = &[
     ProblemKind::CollectionNotFound,
@@ -54,7 +57,7 @@ pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters) -
 }
 
 pub(crate) fn describe_routes(api: &mut OpenApi) {
-    const SCN: &[(&str, &str)] = &[("Skerry-Scn", "The same as the field scn")];
+    const SCN: &[(&str, &str)] = &[("Skerry-Scn", "The same as the field scn"), REPLAYED];
     let mut run = api.post(RUN, "Reads and writes several documents together, at a core node");
     run.query::<WaitParameters>().header("Idempotency-Key", KEY).takes::<TransactionBody>().takes_as(media::CBOR);
     run.problems(OF_WRITES).problems(&[ProblemKind::Locked, ProblemKind::KeyReused]);
@@ -93,9 +96,13 @@ async fn run(
     check_rights(&sender, &transaction)?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
-    let done = transactions.run(&sender, transaction, key).await?;
-    waiter.wait().await?;
-    committed(&done).await
+    let Marked { result, is_repeated } = transactions.run_marked(&sender, transaction, key).await;
+    let response = async {
+        let done = result?;
+        waiter.wait().await?;
+        committed(&done).await
+    };
+    Ok(Marked { result: response.await, is_repeated }.into_response())
 }
 
 fn check_rights(sender: &Principal, transaction: &Transaction) -> Result<(), Problem> {
@@ -125,11 +132,11 @@ async fn commit(
     OptionalJsonBody(NoParameters {}): OptionalJsonBody<NoParameters>,
 ) -> Result<Response, ProblemResponse> {
     let waiter = clusters.prepare(wait, []).await?;
-    let done = transactions.at_core()?.commit(&sender, id).await?;
+    let Marked { result: done, is_repeated } = transactions.at_core()?.commit_marked(&sender, id).await?;
     let written = done.documents.iter().filter(|(_, document)| document.change.is_some()).map(|(at, _)| at);
     let waiter = waiter.with(written);
     waiter.wait().await?;
-    committed(&done).await
+    Ok(Marked { result: committed(&done).await, is_repeated }.into_response())
 }
 
 async fn abort(

@@ -360,3 +360,40 @@ fn an_edge_that_copies_while_transactions_run_misses_none() {
     assert!(at_core >= 3 * 20 * 4);
     until("the edge to have every document", || (count(&edge.url()) == at_core).then_some(()));
 }
+
+#[test]
+fn a_body_that_would_lose_a_write_or_a_condition_is_refused() {
+    let (cluster, runtime) = (Cluster::start(BINARIES, 1, 1), Runtime::new().unwrap());
+    let (url, file) = (cluster.url(0), cluster.folder().join("transaction.json"));
+    create(&url, "accounts", "strict");
+    let command = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        cluster.cli(&["txn", file.to_str().unwrap()])
+    };
+    let put = |more: &str| format!(r#"{{"write": [{{"put": "accounts/a", "value": {{"n": 1, "n": 2}}{more}}}]}}"#);
+    for (text, words) in [
+        (put(r#", "if_match": null"#), "write[0]: if_match is null"),
+        (put(r#", "if_none_match": null"#), "if_none_match is null"),
+        (put(r#", "base": null"#), "base is null"),
+        (put(r#", "if_none_match": """#), "one ETag"),
+        (put(r#", "if_none_match": "a, b""#), "one ETag"),
+        (put(r#", "if_none_match": "\"*\"""#), "one ETag"),
+        (put(r#", "p\u0075t": "accounts/b""#), r#""put" is repeated at line 1"#),
+        (put(r#", "value": {}"#), r#""value" is repeated"#),
+        (put(r#", "if_match": "a", "if_match": "*""#), r#""if_match" is repeated"#),
+        (put(r#"}], "write": [{"put": "accounts/b", "value": {}"#), r#""write" is repeated"#),
+        (r#"{"read": ["accounts/a"], "read": ["accounts/b"]}"#.to_owned(), r#""read" is repeated"#),
+        (r#"[{"put": "accounts/a", "value": {}}]"#.to_owned(), r#"{"write": […]}"#),
+        (r#"{"write": [["accounts/a", null, null, null, null, {}, null, null, null]]}"#.to_owned(), "an object"),
+    ] {
+        let said = command(&text).unwrap_err();
+        assert!(said.contains(words), "{said}");
+        let request = http_client().build().unwrap().post(format!("{url}/v1/transactions")).body(text);
+        let body = runtime.block_on(async { request.send().await.unwrap().bytes().await.unwrap() });
+        let problem: Value = serde_json::from_slice(&body).unwrap();
+        assert!(problem["status"] == 400 && problem["detail"].as_str().unwrap().contains(words), "{problem}");
+    }
+    assert_eq!(["a", "b"].map(|key| read(&url, "accounts", key)), [None, None]);
+    command(&put("")).unwrap();
+    assert_eq!(read(&url, "accounts", "a"), Some(json!({ "n": 2 })));
+}

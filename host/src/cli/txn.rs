@@ -6,12 +6,12 @@ use clap::Args;
 use skerry_api::cli::{Output, Source, Table, Wait, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::transactions::{CommittedBody, TransactionBody};
+use skerry_model::Nonce;
 use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::Problem;
 use skerry_model::request::DocumentChange;
 use skerry_model::transaction::IdempotencyKey;
-use skerry_model::{Nonce, document};
 
 /// Read and write several documents together: all writes take effect, or none
 ///
@@ -67,9 +67,8 @@ impl Txn {
             Some("-") => (Source::Stdin, "standard input".to_owned()),
             _ => (Source::File(self.file.clone()), self.file.display().to_string()),
         };
-        let value = document::parse_value(&source.read(TRANSACTION_BYTES_MAX)?).map_err(|error| error.to_string());
-        let parsed = value.and_then(|value| serde_json::from_value(value).map_err(|error| error.to_string()));
-        parsed.map_err(|reason| Error::Malformed { file, reason })
+        let parsed = TransactionBody::from_json(&source.read(TRANSACTION_BYTES_MAX)?);
+        parsed.map_err(|problem| Error::Malformed { file, reason: problem.detail })
     }
 }
 

@@ -148,7 +148,11 @@ fn thousandths(quality: &str) -> u16 {
 pub(crate) struct Body {
     bytes: Bytes,
     media_type: Option<HeaderValue>,
+    check_json: JsonCheck,
 }
+
+/// A further check of a body that is valid JSON.
+type JsonCheck = fn(&[u8]) -> Result<(), Problem>;
 
 impl<S: Send + Sync> FromRequest<S> for Body {
     type Rejection = ProblemResponse;
@@ -178,7 +182,11 @@ impl Body {
             }
             Unread::Problem(problem) => problem,
         })?;
-        Ok(Self { bytes, media_type })
+        Ok(Self { bytes, media_type, check_json: |_| Ok(()) })
+    }
+
+    pub(crate) fn checking_json(self, check_json: JsonCheck) -> Self {
+        Self { check_json, ..self }
     }
 
     /// Parses the body as CBOR, or as JSON when its Content-Type is one of `json_types` or missing. A large body is
@@ -212,10 +220,12 @@ impl Body {
             let detail = format!("the Content-Type is {named:?}, this route accepts {taken} and {}", media::CBOR);
             return Err(Problem::new(ProblemKind::UnsupportedMediaType, detail));
         }
-        document::parse_value(&self.bytes).map_err(|error| match error {
+        let value = document::parse_value(&self.bytes).map_err(|error| match error {
             document::Error::Syntax(error) => malformed_json(&error),
             error => error.into(),
-        })
+        })?;
+        (self.check_json)(&self.bytes)?;
+        Ok(value)
     }
 }
 
@@ -256,7 +266,11 @@ mod tests {
     #[tokio::test]
     async fn a_short_body_of_many_objects_reserves_memory() {
         let reserves = async |item: &str| {
-            let body = Body { bytes: format!("[{}]", [item; 5_000].join(",")).into(), media_type: None };
+            let body = Body {
+                bytes: format!("[{}]", [item; 5_000].join(",")).into(),
+                media_type: None,
+                check_json: |_| Ok(()),
+            };
             body.value(&[media::JSON]).await.unwrap().memory.is_some()
         };
         assert!(reserves(r#"{"":0}"#).await);

@@ -50,13 +50,16 @@ pub struct WriteBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<Value>,
     /// The ETag that the document must have, or `*` if it only must exist.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub if_match: Option<String>,
     /// An ETag that the document must not have, or `*` if it must not exist.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub if_none_match: Option<String>,
     /// The ETag of the version that the writer saw. The write is merged with all changes since that version.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     pub base: Option<String>,
 }
 
@@ -82,6 +85,7 @@ fn addresses(field: &str, names: Vec<String>) -> impl Iterator<Item = Result<Add
 impl WriteBody {
     fn action(self) -> Result<(Address, Action), Problem> {
         let Self { put, patch, delete, operate, check, value, if_match, if_none_match, base } = self;
+        if_none_match.as_deref().map(check_excluded).transpose()?;
         let conditions = Conditions { if_match: if_match.map(versions), if_none_match: if_none_match.map(versions) };
         let (name, write) = match ((put, patch, delete, operate, check), value) {
             ((Some(name), None, None, None, None), Some(value)) => (name, Write::Put(document::check(value)?)),
@@ -113,6 +117,15 @@ impl WriteBody {
         let base = base.as_deref().map(base_version).transpose()?;
         Ok((name.parse()?, Action::Write(WriteRequest { write, base, conditions })))
     }
+}
+
+/// Refuses an `if_none_match` that would always hold, such as an empty text or a list.
+fn check_excluded(text: &str) -> Result<(), Problem> {
+    let tag = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
+    if text == "*" || !(tag.is_empty() || tag.contains(['"', ',', '*']) || tag.contains(char::is_whitespace)) {
+        return Ok(());
+    }
+    Err(Problem::new(ProblemKind::Malformed, "if_none_match must be one ETag, or * alone"))
 }
 
 fn versions(text: String) -> Match {

@@ -11,6 +11,7 @@ use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::transaction::{Action, Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
 
+use super::parse::check_fields;
 use super::{BeginBody, BegunBody, CommittedBody, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
@@ -84,15 +85,9 @@ async fn run(
         let detail = "a transaction takes no If-Match or If-None-Match: give if_match or if_none_match to its writes";
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let body = Body::read(request, TRANSACTION_BYTES_MAX, "a transaction").await?;
+    let body = Body::read(request, TRANSACTION_BYTES_MAX, "a transaction").await?.checking_json(check_fields);
     let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
-    let malformed = |error| {
-        Problem::new(
-            ProblemKind::Malformed,
-            format!("the body must be {{\"read\": […], \"write\": […]}}, but: {error}"),
-        )
-    };
-    let transaction = Transaction::try_from(serde_json::from_value::<TransactionBody>(value).map_err(malformed)?)?;
+    let transaction = Transaction::try_from(TransactionBody::from_value(value)?)?;
     check_rights(&sender, &transaction)?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;

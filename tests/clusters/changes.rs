@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skerry_host::shard::limits::FEED_STEP;
 use skerry_tests::processes::{Cluster, http, http_client, until};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout_at};
@@ -145,10 +146,44 @@ fn a_deleted_collection_keeps_its_changes_history_and_settings() {
 
     cluster.cli(&["collection", "delete", "items", "--yes"]).unwrap();
     assert_eq!(history(&then), (200, versions));
-    let mut copy = Copy { cursor, ..Copy::default() };
-    until("the feed to be read", || {
-        copy.follow(&url, 200);
-        (copy.resolved > 0).then_some(())
+    let feed = format!("{url}/v1/changes?since={}&collection=items", cursor.unwrap());
+    let changes: [Value; 2] = until("the write and the delete", || {
+        let all = lines(&feed, 10).into_iter().map(|line| serde_json::from_str::<Value>(&line).unwrap());
+        all.filter(|line| line["key"] == "late").collect::<Vec<_>>().try_into().ok()
     });
-    assert_eq!(copy.documents.get("late"), Some(&json!({ "n": 1 })));
+    let changes = changes.map(|change| json!([change["value"], change["collection_deleted"]]));
+    assert_eq!(changes, [json!([{ "n": 1 }, null]), json!([null, true])]);
+}
+
+/// Each shard has more deletes than one batch takes, and the consumer reconnects between the batches.
+#[test]
+fn a_copy_follows_a_collection_that_is_deleted_and_created_again() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let url = cluster.url(0);
+    let fill = |collection: &str, count: usize| {
+        create(&url, collection, "strict");
+        let put = |key| json!({ "put": format!("{collection}/{key}"), "value": { "of": count } });
+        for writes in (0..count).map(put).collect::<Vec<_>>().chunks(200) {
+            let body = json!({ "write": writes });
+            assert_eq!(http(&format!("{url}/v1/transactions"), "POST", Some(&body)).unwrap().0, 200);
+        }
+    };
+    let delete = |collection| cluster.cli(&["collection", "delete", collection, "--yes"]).unwrap();
+    let mut copy = Copy::default();
+    let mut follow_to = |count: usize| {
+        let expected: BTreeMap<_, _> = (0..count).map(|key| (key.to_string(), json!({ "of": count }))).collect();
+        until("an equal copy", || {
+            copy.follow(&url, 2 * FEED_STEP + 1);
+            (copy.documents == expected).then_some(())
+        });
+    };
+    fill("items", 3 * FEED_STEP);
+    follow_to(3 * FEED_STEP);
+    for count in [20, 10] {
+        delete("items");
+        fill("items", count);
+    }
+    fill("others", 5);
+    delete("others");
+    follow_to(10);
 }

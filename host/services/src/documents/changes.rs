@@ -1,7 +1,9 @@
 //! The change feed for clients: every version of every document, in the order of its shard. It can begin with a copy of
 //! all documents at one SCN.
 
-use std::sync::Arc;
+mod reader;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -11,18 +13,17 @@ use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::{ANSWERS, Reserved};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
-use skerry_model::{CollectionName, DocumentKey, Origin, Scn, Timeline, VersionId};
-use skerry_store::{Direction, Limit, ShardStore};
+use skerry_model::{CollectionName, DocumentKey, Origin, Scn, ShardId, Timeline, VersionId};
+use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
 
+use self::reader::Reader;
 use super::DocumentService;
 use crate::env::executor::compute;
-use crate::evaluate::{etag, storage_problem};
-use crate::node::Shard;
-use crate::shard::catalog::Catalog;
-use crate::shard::keys::{catalog, feed, horizon};
-use crate::shard::limits::FEED_STEP;
-use crate::shard::read::{self, Error};
+use crate::evaluate::storage_problem;
+use crate::shard::DocumentId;
+use crate::shard::keys::horizon;
+use crate::shard::read::Error;
 
 /// The documents whose changes a client wants.
 #[derive(Debug, Clone, Default)]
@@ -34,8 +35,8 @@ pub struct Filter {
 }
 
 impl Filter {
-    fn covers(&self, collection: &CollectionName, key: &DocumentKey) -> bool {
-        self.collection.as_ref().is_none_or(|wanted| wanted == collection) && key.as_str().starts_with(&self.prefix)
+    fn covers(&self, collection: &CollectionName) -> bool {
+        self.collection.as_ref().is_none_or(|wanted| wanted == collection)
     }
 }
 
@@ -68,6 +69,9 @@ pub struct Change {
     time: Option<i64>,
     /// `null` if the version deleted the document.
     value: Option<Map<String, Value>>,
+    /// Whether the document was deleted with its collection.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    collection_deleted: bool,
 }
 
 /// Where a client continues. In answers it is hexadecimal CBOR.
@@ -75,7 +79,12 @@ pub struct Change {
 struct Cursor {
     timeline: Timeline,
     place: Place,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    deleting: Deleting,
 }
+
+/// For each shard that is in the middle of a deleted collection, the last document that was read.
+type Deleting = BTreeMap<ShardId, DocumentId>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 enum Place {
@@ -94,6 +103,7 @@ pub struct Changes {
     documents: DocumentService,
     filter: Filter,
     place: Place,
+    deleting: Deleting,
     resolve: Option<Resolve>,
     /// The client gets a position at this time, if it hears nothing else before.
     speak_at: Instant,
@@ -118,8 +128,6 @@ pub struct Batch {
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The pause between two looks for changes.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// About how many bytes a line has besides its document.
-const LINE_BYTES: usize = 256;
 
 impl DocumentService {
     /// Opens the feed. `since` is `start`, a cursor, or `None` for the present moment.
@@ -135,12 +143,12 @@ impl DocumentService {
             crate::node::steps::known(&*self.node.newest_catalog().await?, name)?;
         }
         let now = || Scn::at_millis(self.node.clock().now_ms());
-        let place = match since {
-            Some("start") => Place::Copy { scn: now(), at: None },
+        let (place, deleting) = match since {
+            Some("start") => (Place::Copy { scn: now(), at: None }, Deleting::new()),
             Some(cursor) => self.parse(cursor)?,
             None => {
                 let last = self.node.shards().iter().map(|shard| VersionId::last_of(shard.state.progress().resolved));
-                Place::Feed(last.collect())
+                (Place::Feed(last.collect()), Deleting::new())
             }
         };
         if let Place::Copy { scn, .. } = &place {
@@ -156,23 +164,23 @@ impl DocumentService {
         let now = Instant::now();
         let resolve = resolved_every.map(|every| Resolve { every, next: now + every, passed: None });
         // The client gets a cursor at once. Without one, it would miss the changes that happen while it reconnects.
-        Ok(Changes { documents: self.clone(), filter, place, resolve, speak_at: now })
+        Ok(Changes { documents: self.clone(), filter, place, deleting, resolve, speak_at: now })
     }
 
-    fn parse(&self, cursor: &str) -> Result<Place, Problem> {
+    fn parse(&self, cursor: &str) -> Result<(Place, Deleting), Problem> {
         let malformed = || {
             let detail = "since must be a cursor of this feed, or `start` for a copy of all documents first";
             Problem::new(ProblemKind::Malformed, detail)
         };
         let bytes = hex::decode(cursor).map_err(|_| malformed())?;
-        let Cursor { timeline, place } = ciborium::from_reader(&*bytes).map_err(|_| malformed())?;
+        let Cursor { timeline, place, deleting } = ciborium::from_reader(&*bytes).map_err(|_| malformed())?;
         if timeline != self.node.timeline() {
             let detail = "the cluster was restored or recovered since then: begin again with since=start";
             return Err(Problem::new(ProblemKind::CursorGone, detail));
         }
         match &place {
             Place::Feed(after) if after.len() != self.node.shards().len() => Err(malformed()),
-            _ => Ok(place),
+            _ => Ok((place, deleting)),
         }
     }
 }
@@ -212,7 +220,11 @@ impl Changes {
     }
 
     fn cursor(&self) -> String {
-        let cursor = Cursor { timeline: self.documents.node.timeline(), place: self.place.clone() };
+        let cursor = Cursor {
+            timeline: self.documents.node.timeline(),
+            place: self.place.clone(),
+            deleting: self.deleting.clone(),
+        };
         let mut bytes = Vec::new();
         ciborium::into_writer(&cursor, &mut bytes).expect("a vector takes every byte");
         hex::encode(bytes)
@@ -229,8 +241,7 @@ impl Changes {
             resolve.passed = Some(now);
             resolve.next = Instant::now() + resolve.every;
         }
-        let sent = after.iter().map(|after| after.scn).min();
-        Ok(resolve.passed.take_if(|passed| sent.is_some_and(|sent| sent >= *passed)))
+        Ok(resolve.passed.take_if(|passed| after.iter().all(|sent| *sent >= VersionId::last_of(*passed))))
     }
 
     /// Waits until a shard has applied more records, or the client must hear a position.
@@ -239,7 +250,7 @@ impl Changes {
         let Place::Feed(after) = &self.place else { return };
         let mut progress: Vec<_> = self.documents.node.shards().iter().map(|shard| shard.state.watch()).collect();
         let mut both = progress.iter_mut().zip(after);
-        if both.any(|(progress, after)| progress.borrow_and_update().resolved > after.scn) {
+        if both.any(|(progress, after)| VersionId::last_of(progress.borrow_and_update().resolved) > *after) {
             return;
         }
         let until = self.resolve.as_ref().map_or(self.speak_at, |resolve| resolve.next.min(self.speak_at));
@@ -251,7 +262,7 @@ impl Changes {
     /// The next page of the copy.
     async fn copy(&mut self, scn: Scn, at: Option<(CollectionName, Option<String>)>) -> Result<Vec<Line>, Problem> {
         let catalog = self.documents.node.catalog_shard().state.catalog();
-        let wanted = |name: &&CollectionName| self.filter.collection.as_ref().is_none_or(|wanted| wanted == *name);
+        let wanted = |name: &&CollectionName| self.filter.covers(name);
         let names = || catalog.collections().map(|(name, _)| name).filter(wanted);
         let after = |known: &CollectionName| names().find(|name| *name > known).cloned();
         let (name, cursor) = match at {
@@ -283,7 +294,16 @@ impl Changes {
         };
         let line = |Listed { key, etag, view, .. }| {
             let (collection, value) = (name.clone(), view.object().ok());
-            Line::Change(Box::new(Change { collection, key, etag, scn: None, origin: None, time: None, value }))
+            Line::Change(Box::new(Change {
+                collection,
+                key,
+                etag,
+                scn: None,
+                origin: None,
+                time: None,
+                value,
+                collection_deleted: false,
+            }))
         };
         let lines = documents.into_iter().map(line).collect();
         match next {
@@ -307,7 +327,8 @@ impl Changes {
             if bytes >= SCAN_BYTES_TARGET {
                 break;
             }
-            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), *after);
+            let deleting = self.deleting.remove(&shard.id);
+            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), *after, deleting);
             let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the changes could not be read; the log has the details");
@@ -317,74 +338,9 @@ impl Changes {
             let found = found.map_err(|error| storage_problem(&error))?;
             (*after, bytes) = (found.to, bytes + found.bytes);
             lines.extend(found.lines);
+            self.deleting.extend(found.deleting.map(|last| (shard.id, last)));
         }
         self.place = Place::Feed(after);
         Ok(lines)
-    }
-}
-
-/// Reads changes of one shard.
-struct Reader {
-    rows: ShardStore,
-    catalog: Arc<Catalog>,
-    timeline: Timeline,
-    filter: Filter,
-    after: VersionId,
-    /// The SCN up to which the shard had all its versions before reading began.
-    reached: Scn,
-}
-
-struct Found {
-    lines: Vec<Line>,
-    bytes: usize,
-    /// The last version that was read.
-    to: VersionId,
-}
-
-impl Reader {
-    fn new(shard: &Shard, timeline: Timeline, filter: Filter, after: VersionId) -> Self {
-        let reached = shard.state.progress().resolved;
-        Self { rows: shard.state.store(), catalog: shard.state.catalog(), timeline, filter, after, reached }
-    }
-
-    /// Reads until the documents have this size together, or [`FEED_STEP`] versions.
-    fn read(self, bytes_target: usize) -> Result<Found, Error> {
-        let mut found = Found { lines: Vec::new(), bytes: 0, to: self.after };
-        let entries = self.rows.scan(&feed::after(self.after), Limit::rows(FEED_STEP), Direction::Forward)?;
-        let are_all = entries.len() < FEED_STEP;
-        for (key, row) in entries {
-            if found.bytes >= bytes_target {
-                return Ok(found);
-            }
-            let id = feed::decode_key(&key)?;
-            // Earlier versions may still come, and the catalog may not know the collection of this one.
-            if id.scn > self.reached {
-                break;
-            }
-            found.to = id;
-            let feed::Entry { collection, key, .. } = feed::decode(&row)?;
-            let name = match self.catalog.collection_by_id(collection) {
-                Some((name, _)) => Some(name.clone()),
-                // The versions of a deleted collection are kept as long as all others.
-                None => catalog::name_of::<Error>(&self.rows, collection)?,
-            };
-            let Some(name) = name.filter(|name| self.filter.covers(name, &key)) else { continue };
-            let read::VersionedView { version, view, .. } = read::version(&self.rows, collection, &key, id)?;
-            found.bytes += LINE_BYTES + view.as_ref().map_or(0, |view| view.bytes().len());
-            found.lines.push(Line::Change(Box::new(Change {
-                collection: name,
-                key,
-                etag: etag(self.timeline, id, version.plugin),
-                scn: Some(id.scn.to_string()),
-                origin: Some(version.origin),
-                time: Some(version.time_ms),
-                value: view.and_then(|view| view.object().ok()),
-            })));
-        }
-        if are_all {
-            // Other records have no versions.
-            found.to = found.to.max(VersionId::last_of(self.reached));
-        }
-        Ok(found)
     }
 }

@@ -211,13 +211,49 @@ where
         range = range.behind(last.clone(), Direction::Forward);
         for (_, row) in &steps {
             let (scn, step) = decode_step(row)?;
-            let deletes =
-                matches!(step, CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }));
-            if deletes && step.collection() == creation.collection() {
+            if deletes(&step) && step.collection() == creation.collection() {
                 return Ok(Some(scn));
             }
         }
     }
+}
+
+const fn deletes(step: &CatalogStep) -> bool {
+    matches!(step, CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }))
+}
+
+/// The first deletion of a collection after one SCN and up to another. `newest` is the shard's catalog version.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn next_deletion<E>(
+    rows: &(impl OrderedStore + ?Sized),
+    newest: CatalogVersion,
+    (after, up_to): (Scn, Scn),
+) -> Result<Option<(Scn, CollectionName)>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    let step = |version| -> Result<_, E> {
+        Ok(rows.get(&step_key(CatalogVersion::new(version)))?.map(|row| decode_step(&row)).transpose()?)
+    };
+    // A binary search for the first later step. It begins with the newest one, because usually there is none.
+    let (mut first, mut end, mut probe) = (1, newest.get() + 1, newest.get());
+    while first < end {
+        if step(probe)?.is_some_and(|(scn, _)| scn > after) {
+            end = probe;
+        } else {
+            first = probe + 1;
+        }
+        probe = u64::midpoint(first, end);
+    }
+    for version in first..=newest.get() {
+        let Some((scn, step)) = step(version)?.filter(|(scn, _)| *scn <= up_to) else { break };
+        if deletes(&step) {
+            return Ok(step.collection().map(|name| (scn, name.clone())));
+        }
+    }
+    Ok(None)
 }
 
 /// Decodes a step and the SCN of its record.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
+use skerry_channel::limits::PULL_DOCUMENTS_MAX;
 use skerry_channel::message::{Manifest, Pull};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::subscription::Subscription;
@@ -83,6 +84,33 @@ fn an_edge_gets_only_different_documents_and_keeps_its_own_changes() {
     core.forget(core.scn());
     edge.settle(&mut core);
     assert_eq!(edge.received, 65);
+}
+
+/// The first batch ends between two versions of a document. The feed has lost the entry of the first one, but its row stays,
+/// because the second one is stored as a difference to it.
+#[test]
+fn an_edge_that_returns_after_the_history_window_gets_each_document_once() {
+    let long = "a long text ".repeat(50);
+    for (document, writes) in [
+        (at("long"), [json!({"text": long}), json!({"n": 1}), json!({"n": 2})].map(Write::Patch)),
+        (tags("long"), [json!({"add": long}), json!({"add": "b"}), json!({"add": "c"})].map(Write::Operation)),
+    ] {
+        let [known, missed, last] = writes;
+        let mut core = core(1, 0);
+        core.write(&document, known).unwrap();
+        let mut edge = Edge::new("shop", 1, core.now_ms, bundled());
+        edge.settle(&mut core);
+        core.write(&document, missed).unwrap();
+        (0..PULL_DOCUMENTS_MAX).for_each(|key| put(&mut core, &key.to_string(), &json!({})));
+        core.write(&document, last).unwrap();
+        core.forget_versions();
+        edge.settle(&mut core);
+        assert_eq!(edge.view(&document), core.view(&document));
+        assert_eq!(edge.received, 1 + PULL_DOCUMENTS_MAX + 1);
+        edge.write(&document, Write::Delete).unwrap();
+        edge.settle(&mut core);
+        assert_eq!(core.view(&document), None, "the edge has seen all changes");
+    }
 }
 
 /// An edge must not bring back what others deleted while it was away for longer than the rejoin window.

@@ -85,6 +85,14 @@ impl Core {
         }
     }
 
+    /// Deletes all replaced versions, as happens after the history window. Edges can still catch up from the feed.
+    pub fn forget_versions(&mut self) {
+        for shard in &mut self.shards {
+            let up_to = shard.header.scn;
+            shard.propose(self.now_ms, Effect::Forget(Horizon { readable: up_to, deleted: up_to }));
+        }
+    }
+
     /// A write of a client.
     ///
     /// # Errors

@@ -277,8 +277,8 @@ impl Feed<'_> {
     }
 
     /// The version of a document from which a receiver at `after` can continue. [`VersionId::ZERO`] if the document was
-    /// deleted at that point, since a first copy leaves out deleted documents, if it was in another epoch, or if that version
-    /// is no longer stored.
+    /// deleted at that point, since a first copy leaves out deleted documents, if it was in another epoch, or if the receiver
+    /// may have missed that version.
     fn base(
         &self,
         collection: CollectionId,
@@ -289,10 +289,8 @@ impl Feed<'_> {
         if after == VersionId::ZERO {
             return Ok(after);
         }
-        let known = version::from(collection, key, after);
-        let known = self.rows.scan(&known, Limit::rows(1), Direction::Forward)?;
-        match known.first().map(|(_, row)| version::decode(row)).transpose()? {
-            Some(known) if known.body != version::StoredView::Deleted && known.epoch == head.epoch => Ok(after),
+        match read::delivered(self.rows, collection, key, after)? {
+            Some((_, known)) if known.body != version::StoredView::Deleted && known.epoch == head.epoch => Ok(after),
             _ => Ok(VersionId::ZERO),
         }
     }

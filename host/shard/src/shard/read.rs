@@ -507,10 +507,8 @@ pub fn patches_since(
     head: &Head,
     after: VersionId,
 ) -> Result<Option<Vec<StatePatch>>, Error> {
-    let known = rows.scan(&version::from(collection, key, after), Limit::rows(1), Direction::Forward)?;
-    let Some((known_key, known)) = known.first() else { return Ok(None) };
-    let mut base = version::decode_key(known_key)?;
-    if version::decode(known)?.epoch != head.epoch || base >= head.version {
+    let Some((mut base, known)) = delivered(rows, collection, key, after)? else { return Ok(None) };
+    if known.epoch != head.epoch || base >= head.version {
         return Ok(None);
     }
     let limit = Limit { rows: PATCHES_MAX, bytes: head.state.bytes as usize / 2 };
@@ -526,6 +524,23 @@ pub fn patches_since(
         base = version::decode_key(&key)?;
     }
     Ok(Some(patches))
+}
+
+/// The version of a document that a reader of the feed has got up to `after`. `None` if that is uncertain: a version stays
+/// while later ones are stored as differences to it, but a reader may have passed after its feed entry was deleted.
+///
+/// # Errors
+/// [`Error`].
+pub fn delivered(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+    after: VersionId,
+) -> Result<Option<(VersionId, version::Version)>, Error> {
+    let newest = rows.scan(&version::from(collection, key, after), Limit::rows(1), Direction::Forward)?;
+    let Some((row_key, row)) = newest.first() else { return Ok(None) };
+    let id = version::decode_key(row_key)?;
+    rows.get(&feed::key(id))?.map(|_| Ok((id, version::decode(row)?))).transpose()
 }
 
 /// Whether all chunks of a plugin's component are stored here.

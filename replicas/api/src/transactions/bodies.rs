@@ -85,8 +85,8 @@ fn addresses(field: &str, names: Vec<String>) -> impl Iterator<Item = Result<Add
 impl WriteBody {
     fn action(self) -> Result<(Address, Action), Problem> {
         let Self { put, patch, delete, operate, check, value, if_match, if_none_match, base } = self;
-        if_none_match.as_deref().map(check_excluded).transpose()?;
-        let conditions = Conditions { if_match: if_match.map(versions), if_none_match: if_none_match.map(versions) };
+        let if_none_match = if_none_match.as_deref().map(excluded).transpose()?;
+        let conditions = Conditions { if_match: if_match.map(versions), if_none_match };
         let (name, write) = match ((put, patch, delete, operate, check), value) {
             ((Some(name), None, None, None, None), Some(value)) => (name, Write::Put(document::check(value)?)),
             ((None, Some(name), None, None, None), Some(value)) => {
@@ -119,11 +119,11 @@ impl WriteBody {
     }
 }
 
-/// Refuses an `if_none_match` that would always hold, such as an empty text or a list.
-fn check_excluded(text: &str) -> Result<(), Problem> {
+/// Parses `if_none_match`, which compares weakly as in HTTP. Refuses one that would always hold, such as a list.
+fn excluded(text: &str) -> Result<Match, Problem> {
     let tag = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
     if text == "*" || !(tag.is_empty() || tag.contains(['"', ',', '*']) || tag.contains(char::is_whitespace)) {
-        return Ok(());
+        return Ok(versions(tag.to_owned()));
     }
     Err(Problem::new(ProblemKind::Malformed, "if_none_match must be one ETag, or * alone"))
 }

@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
+use skerry_model::document;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{document, ids};
 
 use super::TransactionBody;
 
@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for UniqueFields {
         let mut seen = BTreeSet::new();
         while let Some(name) = fields.next_key::<String>()? {
             if seen.contains(&name) {
-                return Err(de::Error::custom(format!("the field {:?} is repeated", ids::shorten(&name))));
+                return Err(de::Error::custom(format!("the field \"{name:.64}\" is repeated")));
             }
             if name == "write" {
                 fields.next_value::<Vec<Self>>()?;

@@ -148,6 +148,8 @@ struct DiskGauges {
 
 #[derive(Default)]
 struct LogGauges {
+    syncs: Gauge,
+    sync_micros: Gauge,
     rows: Gauge,
     bytes: Gauge,
 }
@@ -289,6 +291,11 @@ impl Metrics {
         registry.register("replica_unsent", unsent, edges.unsent.clone());
         let stranded = "Refused changes that waited for a decision at an edge at its last contact, for the edges with most of them";
         registry.register("replica_stranded", stranded, edges.stranded.clone());
+        let deprecated = |successor| format!("Deprecated: use skerry_{successor}");
+        registry.register("effect_divergences", deprecated("differing_nodes"), shard.differing.clone());
+        registry.register("log_syncs", deprecated("log_sync_seconds_count"), log.syncs.clone());
+        registry.register("log_sync_micros", deprecated("log_sync_seconds_sum"), log.sync_micros.clone());
+        registry.register("replica_lag_seconds", deprecated("replica_behind_seconds"), edges.lag.clone());
         let links = LinkMetrics::new(&mut registry);
         let census = Census::new(&mut registry);
         let registry = Mutex::new(registry);
@@ -399,6 +406,8 @@ impl Metrics {
             self.0.archive.waiting.get_or_create(&labels).set(number(lag.bytes));
         }
         let (log, gauges) = (node.log_counters(), &self.0.log);
+        gauges.syncs.set(number(log.syncs.load(Ordering::Relaxed)));
+        gauges.sync_micros.set(number(log.sync_nanos_sum.load(Ordering::Relaxed) / 1_000));
         gauges.rows.set(number(log.entries.load(Ordering::Relaxed)));
         gauges.bytes.set(number(log.bytes.load(Ordering::Relaxed)));
         for (reason, count) in node.refusals().counts() {

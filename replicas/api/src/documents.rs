@@ -4,7 +4,20 @@ use std::future::Future;
 
 use skerry_model::CollectionName;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
+// Programs for release 0.1.0 import these from here.
+#[doc(hidden)]
+pub use skerry_model::request::{
+    Address, Conditions, Conflicts, Consistency, ETag, Listed, Match, OpenConflict, Page, Read, SCAN_BYTES_TARGET,
+    SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX, Scan, Stamp, WriteRequest, Written,
+};
+
+/// The earlier name of [`skerry_model::request::VersionState`].
+#[deprecated(note = "use `skerry_model::request::VersionState`")]
+pub type State = skerry_model::request::VersionState;
+
+/// The earlier name of [`skerry_model::request::DocumentChange`].
+#[deprecated(note = "use `skerry_model::request::DocumentChange`")]
+pub type Change = skerry_model::request::DocumentChange;
 
 /// Reads single documents. Everything that implements [`Documents`] does so.
 pub trait DocumentReader: Send + Sync + 'static {

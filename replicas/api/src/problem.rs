@@ -3,10 +3,17 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::ProblemKind;
+// Programs for release 0.1.0 import these from here.
+#[doc(hidden)]
+pub use skerry_model::problem::{Outcome, Problem};
 
 use crate::limits::RETRY_AFTER_SECONDS;
 use crate::wire::{ProblemBody, media};
+
+/// The earlier name of [`ProblemKind`].
+#[deprecated(note = "use `ProblemKind`")]
+pub type Kind = ProblemKind;
 
 /// A [`Problem`] as the response to a request. Middleware finds the problem in the extensions of the response.
 #[derive(Debug)]

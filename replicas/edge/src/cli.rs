@@ -1,8 +1,12 @@
 //! The command line of `skerry-edge`.
 
+mod deprecated;
 mod stranded;
 mod subscription;
 mod token;
+
+#[expect(deprecated, reason = "kept for programs that use them")]
+pub use self::deprecated::{Cli, run};
 
 use std::io;
 use std::path::PathBuf;
@@ -52,7 +56,7 @@ const LOGS_DEFAULT: &str = "info,fjall=warn,lsm_tree=warn";
 /// An edge replica of Skerry: reads and writes documents offline, and syncs them with its core.
 #[derive(Debug, Parser)]
 #[command(name = "skerry-edge", version)]
-struct Cli {
+struct Arguments {
     #[command(flatten)]
     remote: Remote,
     #[command(subcommand)]
@@ -255,7 +259,7 @@ fn command_line() -> clap::Command {
         let help = command.get_after_help().map(|help| help.to_string().replace("skerry ", "skerry-edge "));
         command.after_help(help.unwrap_or_default())
     };
-    let all = Cli::command().mut_arg("url", |url| url.env(URL_VARIABLE));
+    let all = Arguments::command().mut_arg("url", |url| url.env(URL_VARIABLE));
     let all = all.mut_subcommand("serve", |serve| serve.mut_arg("http", |http| http.default_value(HTTP_DEFAULT)));
     let mut all = all.mut_subcommand("conflicts", |conflicts| conflicts.mut_subcommands(with_own_name));
     all.build();
@@ -274,16 +278,16 @@ fn command_line() -> clap::Command {
 pub fn main() -> ExitCode {
     complete::answer_shell(command_line, URL_VARIABLE, &DEFAULT_URLS);
     let settings = config::parse(command_line(), "SKERRY_EDGE_");
-    match Cli::from_arg_matches(&settings.matches) {
-        Ok(cli) => run(&cli, &settings),
+    match Arguments::from_arg_matches(&settings.matches) {
+        Ok(cli) => execute(&cli, Some(&settings)),
         Err(error) => error.exit(),
     }
 }
 
-fn run(cli: &Cli, settings: &Parsed) -> ExitCode {
+fn execute(cli: &Arguments, settings: Option<&Parsed>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let outcome = match &cli.command {
-        Command::Serve(serve) if serve.check => serve.check(settings, &cli.remote),
+    let outcome = match (&cli.command, settings) {
+        (Command::Serve(serve), Some(settings)) if serve.check => serve.check(settings, &cli.remote),
         _ => runtime.map_err(Error::Runtime).and_then(|runtime| runtime.block_on(run_command(cli))),
     };
     match outcome {
@@ -299,7 +303,7 @@ fn run(cli: &Cli, settings: &Parsed) -> ExitCode {
     }
 }
 
-async fn run_command(cli: &Cli) -> Result<(), Error> {
+async fn run_command(cli: &Arguments) -> Result<(), Error> {
     let output = cli.remote.output();
     let client = || cli.remote.client(&DEFAULT_URLS);
     match &cli.command {

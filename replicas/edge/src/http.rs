@@ -31,10 +31,13 @@ use crate::edge::Edge;
 use crate::limits;
 use crate::sync;
 
+mod deprecated;
 mod metrics;
 mod stranded;
 mod tokens;
 
+#[expect(deprecated, reason = "kept for programs that use them")]
+pub use self::deprecated::{Error, bind};
 pub use self::tokens::TokenStore;
 
 /// Serves until `shutdown` is done, then finishes the requests in progress.

@@ -81,3 +81,11 @@ pub use skerry_model::request::{
     VersionState, WriteRequest, Written,
 };
 pub use skerry_model::{CollectionName, DocumentKey, Origin};
+
+/// The earlier name of [`ChangeEvent`].
+#[deprecated(note = "use `ChangeEvent`")]
+pub type Heard = ChangeEvent;
+
+/// The earlier name of [`RunsOn`].
+#[deprecated(note = "use `RunsOn`")]
+pub type Runs = RunsOn;

@@ -133,6 +133,10 @@ pub use stranded::{BadId, Retried, StrandedChange, StrandedId};
 use subscribe::UnwantedDocuments;
 use time::LatestTime;
 
+/// The earlier name of [`PushOutcome`].
+#[deprecated(note = "use `PushOutcome`")]
+pub type Settled = PushOutcome;
+
 /// Why an edge must stop or cannot open its folder.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

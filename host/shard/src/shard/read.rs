@@ -536,7 +536,7 @@ pub fn delivered(
     collection: CollectionId,
     key: &DocumentKey,
     after: VersionId,
-) -> Result<Option<(VersionId, version::Version)>, Error> {
+) -> Result<Option<(VersionId, Version)>, Error> {
     let newest = rows.scan(&version::from(collection, key, after), Limit::rows(1), Direction::Forward)?;
     let Some((row_key, row)) = newest.first() else { return Ok(None) };
     let id = version::decode_key(row_key)?;

@@ -31,7 +31,7 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
 }
 
 /// Unpacks each file whose name begins with one of the prefixes.
-fn unpacked(prefixes: &[&str]) -> Vec<TempDir> {
+pub(super) fn unpacked(prefixes: &[&str]) -> Vec<TempDir> {
     let mut folders = Vec::new();
     for entry in archives().read_dir().unwrap().map(Result::unwrap) {
         let name = entry.file_name().into_string().unwrap();
@@ -104,6 +104,15 @@ fn check(folder: TempDir) {
 #[test]
 fn folders_of_earlier_releases_open() {
     unpacked(&["format-", "release-"]).into_iter().for_each(check);
+}
+
+#[test]
+fn each_format_has_its_folders() {
+    let number = |format: Format| format.to_string().parse::<u16>().unwrap();
+    for format in number(Format::OLDEST)..=number(Format::newest()) {
+        let exists = |ending| archives().join(format!("format-{format}.tar.{ending}")).exists();
+        assert!(exists("gz") || exists("zst"), "format {format} has no folders: see CONTRIBUTING.md");
+    }
 }
 
 /// Makes the files for this release, or for the one that `SKERRY_BINARY` and `SKERRY_STOCK` name.

@@ -25,6 +25,8 @@ mod nginx;
 #[cfg(test)]
 mod openapi;
 #[cfg(test)]
+mod released;
+#[cfg(test)]
 mod revocation;
 #[cfg(test)]
 mod rights;

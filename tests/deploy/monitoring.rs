@@ -13,7 +13,7 @@ const DASHBOARD: &str = include_str!("../../deploy/dashboard.json");
 
 /// A cluster and an edge with TLS. Some metrics exist only once they count something. So there are a conflict, a stranded
 /// change, a resolver, a refused request and a linked cluster.
-fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge, Cluster) {
+pub(super) fn in_use(certificates: &Certificates, nodes: usize) -> (Guarded, GuardedEdge, Cluster) {
     let core = Guarded::secured(certificates, nodes, 1);
     core.operator(&["collection", "create", "notes", "--policy", "json"]).unwrap();
     let stock = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/prebuilt/stock.wasm");

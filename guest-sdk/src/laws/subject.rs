@@ -90,7 +90,9 @@ pub trait PolicySubject {
     ///
     /// # Errors
     /// [`Failed`].
-    fn delta(&self, before: &[u8], after: &[u8]) -> Result<Option<Vec<u8>>, Failed>;
+    fn delta(&self, _before: &[u8], _after: &[u8]) -> Result<Option<Vec<u8>>, Failed> {
+        Ok(None)
+    }
 
     /// Operations that `apply` accepts one after another.
     ///

@@ -1,0 +1,5 @@
+//! Programs that were written for a release work with every later one.
+
+mod components;
+mod interface;
+mod programs;

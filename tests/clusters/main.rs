@@ -41,6 +41,8 @@ mod heavy;
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]
+mod keys;
+#[cfg(test)]
 mod lines;
 #[cfg(test)]
 mod link_frames;
@@ -68,6 +70,8 @@ mod resets;
 mod resolvers;
 #[cfg(test)]
 mod restore;
+#[cfg(test)]
+mod restore_fence;
 #[cfg(test)]
 mod shares;
 #[cfg(test)]

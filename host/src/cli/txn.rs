@@ -6,12 +6,12 @@ use clap::Args;
 use skerry_api::cli::{Output, Source, Table, Wait, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::transactions::{CommittedBody, TransactionBody};
+use skerry_model::Nonce;
 use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::Problem;
 use skerry_model::request::DocumentChange;
 use skerry_model::transaction::IdempotencyKey;
-use skerry_model::{Nonce, document};
 
 /// Read and write several documents together: all writes take effect, or none
 ///
@@ -52,11 +52,14 @@ impl Txn {
         let (transaction, client) = (self.read()?, self.wait.apply(client));
         // With a key of its own, the command can send the transaction again if an answer is lost.
         let key = self.key.clone().unwrap_or_else(|| Nonce::from_bytes(SystemRandom.id()).into());
-        let committed = match patiently("committing", client.run(&transaction, Some(&key))).await {
+        let committed = match patiently("committing", client.run_marked(&transaction, Some(&key))).await {
             Err(source @ skerry_api::client::Error::Uncertain { .. }) => return Err(Error::Uncertain { source, key }),
             committed => committed.map_err(skerry_api::cli::Error::from)?,
         };
-        Ok(output.show(&committed, table).map_err(skerry_api::cli::Error::from)?)
+        if committed.is_repeated && self.key.is_some() {
+            output.warn("repeated: an earlier request with this key has committed, and this is its answer");
+        }
+        Ok(output.show(&committed.result, table).map_err(skerry_api::cli::Error::from)?)
     }
 
     fn read(&self) -> Result<TransactionBody, Error> {
@@ -64,9 +67,8 @@ impl Txn {
             Some("-") => (Source::Stdin, "standard input".to_owned()),
             _ => (Source::File(self.file.clone()), self.file.display().to_string()),
         };
-        let value = document::parse_value(&source.read(TRANSACTION_BYTES_MAX)?).map_err(|error| error.to_string());
-        let parsed = value.and_then(|value| serde_json::from_value(value).map_err(|error| error.to_string()));
-        parsed.map_err(|reason| Error::Malformed { file, reason })
+        let parsed = TransactionBody::from_json(&source.read(TRANSACTION_BYTES_MAX)?);
+        parsed.map_err(|problem| Error::Malformed { file, reason: problem.detail })
     }
 }
 

@@ -5,6 +5,7 @@
 pub mod links;
 mod migrated;
 mod problems;
+pub mod restores;
 pub mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use skerry_model::policy::{EngineKind, Policy, World};
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
 use self::links::{LinkStep, Links};
+use self::restores::{RestoreStep, Restores};
 use self::shared::{End, Sharing};
 use super::format::{Format, is_default};
 use super::raft::NodeAddress;
@@ -50,6 +52,8 @@ pub struct Catalog {
     /// The clusters that are linked with this one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub links: Links,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restores: Restores,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
     /// The version that created the last collection of release 0.1.0.
@@ -220,6 +224,8 @@ pub enum CatalogStep {
     Edge { name: Origin, command: EdgeCommand },
     /// The creation of a collection by release 0.1.0.
     Migrated(Box<Self>),
+    /// Begins or ends the restore of a collection. Needs [`Format::RESOLVERS`].
+    Restore { name: CollectionName, step: RestoreStep },
 }
 
 /// What an operator or a linked cluster can decide about the replication with an edge.
@@ -245,6 +251,7 @@ impl CatalogStep {
             Self::ActivatePlugin { .. }
             | Self::Links(_)
             | Self::Edge { .. }
+            | Self::Restore { .. }
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
@@ -311,6 +318,8 @@ pub enum Error {
     /// Only collections of the json engine have a template and text fields.
     #[error("collection {name} has policy {policy}, but template and text work only with lww, json and resolvers")]
     NoTemplate { name: CollectionName, policy: Policy },
+    #[error("this restore of {0} has been abandoned, or another one has begun meanwhile")]
+    RestoreSuperseded(CollectionName),
     #[error(transparent)]
     Link(#[from] links::Error),
 }
@@ -467,6 +476,10 @@ impl Catalog {
             CatalogStep::Links(step) => self.check_link_step(step),
             CatalogStep::Edge { .. } => Ok(true),
             CatalogStep::Migrated(creation) => self.check(creation),
+            CatalogStep::Restore { name, step } if self.collections.contains_key(name) => {
+                self.restores.check(name, *step)
+            }
+            CatalogStep::Restore { name, .. } => Err(Error::NoCollection(name.clone())),
         }
     }
 
@@ -574,6 +587,7 @@ impl Catalog {
             CatalogStep::Links(step) => next.take_link_step(step),
             CatalogStep::Edge { .. } => {}
             CatalogStep::Migrated(creation) => next = self.after_migrated(creation),
+            CatalogStep::Restore { name, step } => next.restores.take(name, *step),
         }
         next.forget_versions();
         next
@@ -585,6 +599,7 @@ impl Catalog {
     }
 
     fn delete_collection(&mut self, name: &CollectionName) {
+        self.restores.take(name, RestoreStep::Abandon);
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }

@@ -123,10 +123,15 @@ impl Editor {
 
     /// Moves an item with a unique id from the other list to this one.
     fn transfer(&mut self, fields: &mut Map<String, Value>, name: &str, path: &mut Vec<String>) -> bool {
+        let here: Vec<_> = fields[name].as_array().unwrap().iter().map(|item| item["id"].clone()).collect();
         let Some(Value::Array(from)) = fields.get_mut(if name == "done" { "items" } else { "done" }) else {
             return false;
         };
-        let Some(item) = from.iter().position(|item| item["id"] != 0).map(|at| from.remove(at)) else { return false };
+        let Some(item) =
+            from.iter().position(|item| item["id"] != 0 && !here.contains(&item["id"])).map(|at| from.remove(at))
+        else {
+            return false;
+        };
         path.push(item["name"].as_str().unwrap().to_owned());
         let to = fields[name].as_array_mut().unwrap();
         to.insert(self.below(to.len() + 1), item);

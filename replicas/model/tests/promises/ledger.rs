@@ -72,10 +72,19 @@ impl Content {
         content
     }
 
+    /// A resolver may have removed the field of a conflict.
+    fn path(&self, pointer: &str) -> Path {
+        self.paths.get(pointer).cloned().unwrap_or_else(|| {
+            let (outer, name) = pointer.rsplit_once('/').unwrap();
+            let outer = &self.paths[outer];
+            [&outer[..], &[format!("{}/{name}", place(outer))]].concat()
+        })
+    }
+
     fn candidates(&self, reading: &Reading) -> Self {
         let mut content = Self::default();
         for (pointer, values) in &reading.conflicts {
-            values.iter().for_each(|value| content.add(value, pointer.clone(), self.paths[pointer].clone()));
+            values.iter().for_each(|value| content.add(value, pointer.clone(), self.path(pointer)));
         }
         content
     }
@@ -218,8 +227,8 @@ impl Ledger {
         result.check_nothing_vanishes();
         result.check_nothing_appears();
         result.check_order();
-        result.check_removals();
-        reading.conflicts.keys().for_each(|pointer| result.check_conflict(&result.shown.paths[pointer]));
+        result.check_removals(reading);
+        reading.conflicts.keys().for_each(|pointer| result.check_conflict(&result.shown.path(pointer)));
         assert!(reading.document.is_null() || result.undeleted().next().is_some(), "promise 4: the document is back");
     }
 }
@@ -293,11 +302,23 @@ impl Outcome<'_> {
         }
     }
 
-    fn check_removals(&self) {
+    fn check_removals(&self, reading: &Reading) {
+        // The removal is a candidate of an open conflict, and the resolver has chosen another one.
+        let is_overruled = |token: &String, path: &Path| {
+            reading.decided.iter().filter(|pointer| path.starts_with(&self.shown.path(pointer))).any(|pointer| {
+                reading.conflicts[pointer].iter().any(|value| {
+                    let mut candidate = Content::default();
+                    candidate.add(value, pointer.clone(), self.shown.path(pointer));
+                    !candidate.has(token)
+                })
+            })
+        };
         for (token, path) in &self.shown.tokens {
             for removal in self.edits.iter().filter(|edit| edit.removed.contains(token)) {
                 let is_revived = self.any(|edit| !removal.saw(edit) && self.revives(edit, removal, token, path));
-                assert!(is_revived, "promise 4: {token} is back");
+                let is_rewritten =
+                    self.any(|edit| removal.saw(edit) && edit.rewritten.iter().any(|place| path.contains(place)));
+                assert!(is_revived || (is_rewritten && is_overruled(token, path)), "promise 4: {token} is back");
             }
         }
     }

@@ -41,7 +41,8 @@ impl Node {
         self.change_catalog_if(step, &Conditions::default()).await
     }
 
-    /// Like [`Self::change_catalog`], if the collection of the step meets the conditions.
+    /// Like [`Self::change_catalog`], if [the collection of the step](CatalogStep::collection) meets the conditions.
+    /// Other steps take no conditions.
     ///
     /// # Errors
     /// Also a problem of the kind `precondition-failed`.

@@ -91,7 +91,8 @@ pub struct Guard {
 }
 
 /// Checks `Host`, `Origin` and the sender's rights before every route. Handlers find the
-/// [`Principal`](crate::access::Principal) in the extensions of the request.
+/// [`Principal`](crate::access::Principal) in the extensions of the request. Also refuses conditions that a route would
+/// ignore, and adapts errors for [clients that reconnect](crate::reconnect).
 pub fn guard(router: Router, guard: Guard) -> Router {
     let uncached = SetResponseHeaderLayer::if_not_present(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     let checked = middleware::from_fn_with_state(Arc::new(guard), check);

@@ -540,9 +540,6 @@ pub fn delivered(
     let newest = rows.scan(&version::from(collection, key, after), Limit::rows(1), Direction::Forward)?;
     let Some((row_key, row)) = newest.first() else { return Ok(None) };
     let id = version::decode_key(row_key)?;
-    if std::env::var_os("OLD_BASE").is_some() {
-        return Ok(Some((id, version::decode(row)?)));
-    }
     rows.get(&feed::key(id))?.map(|_| Ok((id, version::decode(row)?))).transpose()
 }
 

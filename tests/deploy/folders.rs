@@ -127,7 +127,8 @@ fn make_folders() {
         }
         Err(_) => (BINARIES, skerry_runtime::standard::STOCK.component.to_vec()),
     };
-    let format = shops::make(binaries, &stock);
+    // The shops need linked clusters, which formats before 11 lack.
+    let format = std::env::var("SKERRY_FORMAT").unwrap_or_else(|_| shops::make(binaries, &stock));
     make(binaries, &format);
 }
 

@@ -9,7 +9,7 @@ use skerry_edge::EdgeOptions;
 use skerry_edge::blocking::Edge;
 use skerry_model::engine::Write;
 
-pub(super) fn main(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
+pub(super) fn run(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
     let core = arguments.next().unwrap();
     let data = arguments.next().unwrap();
     let options = EdgeOptions {

@@ -6,7 +6,7 @@ use serde_json::json;
 use skerry_edge::blocking::Edge;
 use skerry_edge::{Address, CoreTrust, EdgeOptions, Write};
 
-pub(super) fn main(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
+pub(super) fn run(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
     let core = arguments.next().unwrap();
     let data = arguments.next().unwrap();
     let options = EdgeOptions {

@@ -11,7 +11,7 @@ use skerry_model::engine::Write;
 const CHANGES: usize = 3;
 
 #[tokio::main]
-pub(super) async fn main(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
+pub(super) async fn run(mut arguments: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
     let core = arguments.next().unwrap();
     let data = arguments.next().unwrap();
     let options = EdgeOptions {

@@ -34,9 +34,9 @@ fn check(program: fn(std::array::IntoIter<String, 2>), field: &str, value: &str)
 
 #[test]
 fn released_examples_write_to_the_core() {
-    check(|arguments| blocking_0_1::main(arguments).unwrap(), "loaded_by", "vehicle-1");
-    check(|arguments| embedded_0_1::main(arguments).unwrap(), "sold_at", "till-1");
-    check(|arguments| blocking_0_2::main(arguments).unwrap(), "loaded_by", "vehicle-1");
+    check(|arguments| blocking_0_1::run(arguments).unwrap(), "loaded_by", "vehicle-1");
+    check(|arguments| embedded_0_1::run(arguments).unwrap(), "sold_at", "till-1");
+    check(|arguments| blocking_0_2::run(arguments).unwrap(), "loaded_by", "vehicle-1");
 }
 
 #[test]

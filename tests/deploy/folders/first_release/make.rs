@@ -46,6 +46,8 @@ fn make(binaries: Binaries, stock: &Path, nodes: usize, to: &Path) {
     // The old release goes on, to show what the new one must respond.
     (0..nodes).for_each(|node| cluster.start_node(node));
     cluster.ready();
+    // Each node compiles the plugins now. In a build without optimization, a forwarded write would time out meanwhile.
+    cluster.urls().iter().for_each(|node| drop(responses(node)));
     shop.restart_offline();
     let (stored, offline, stranded) = (responses(&core), responses(&shop.url()), stranded(&shop));
     carry_on(&core, &mut shop);

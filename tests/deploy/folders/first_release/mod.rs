@@ -202,6 +202,13 @@ fn responses(place: &str) -> Responses {
             let at = format!("{name}/{}", listed["key"].as_str().unwrap());
             let mut response = get(&document(place, &at));
             response["conflicts"] = get(&(document(place, &at) + "/conflicts"))["body"]["conflicts"].clone();
+            for conflict in response["conflicts"].as_array_mut().into_iter().flatten() {
+                // Later releases have added fields.
+                conflict
+                    .as_object_mut()
+                    .unwrap()
+                    .retain(|name, _| ["path", "ancestor", "candidates", "shown"].contains(&&**name));
+            }
             found.insert(at, response);
         }
     }

@@ -85,8 +85,7 @@ impl Handler for PeerServer {
         let (node, founding) = (self.node(), self.node().peers().founding());
         let is_meant = (cluster, timeline, hello.to) == (founding.cluster, founding.timeline, node.id());
         let has_its_folder = self.folders.lock().get(&hello.node).is_none_or(|folder| *folder == hello.folder);
-        (is_meant && std::env::var("OFF").is_err() && has_its_folder && !node.has_left(hello.node))
-            .then(|| node.peers().histories())
+        (is_meant && has_its_folder && !node.has_left(hello.node)).then(|| node.peers().histories())
     }
 
     fn may_stay(&self, caller: NodeId) -> bool {
@@ -250,7 +249,7 @@ impl PeerServer {
                 Response::Failed("this node has just started and does not vote yet".to_owned())
             }
             // A leader is part of the quorum behind its grants, but openraft lets it vote as soon as it sees a higher term.
-            Request::Vote(_) if shard.grants.are_in_force() && std::env::var("OFF").is_err() => {
+            Request::Vote(_) if shard.grants.are_in_force() => {
                 Response::Failed("this node does not vote until its grants have ended".to_owned())
             }
             Request::Vote(VoteRequest { vote, last_log_id, .. })

@@ -149,11 +149,16 @@ fn the_archive_deletes_the_chunks_of_a_backup_that_it_gives_up() {
 }
 
 #[test]
-fn a_single_backup_that_fails_deletes_only_its_own_chunks() {
+fn a_single_backup_that_fails_leaves_the_bucket_as_it_was() {
     let (s3, node) = backed_up();
     refuse_second_chunk(&s3);
-    check_error(node.cli(CREATE), "SlowDown");
-    assert_eq!(jobs(s3.bucket.lock().objects.keys()), 1);
+    node.cli("put items lantern {}").unwrap();
+    node.cli("put items rope {}").unwrap();
+    let keys = || s3.bucket.lock().objects.keys().cloned().collect::<Vec<_>>();
+    let (before, spec) = (keys(), json!({ "url": "s3://bucket/shop" }));
+    let (status, problem) = http(&format!("{}/v1/backups", node.url), "POST", Some(&spec)).unwrap();
+    assert!(status == 503 && problem.to_string().contains("SlowDown"), "{problem}");
+    assert_eq!(keys(), before);
     node.cli(VERIFY).unwrap();
 }
 

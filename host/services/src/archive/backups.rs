@@ -160,16 +160,19 @@ impl ArchiveService {
         // This node then has every write that was answered before.
         node.present_scn().await?;
         let rows = self.rows().await?;
-        // The rows of some shards are a few log entries older. These entries are stored first, because the node may purge
-        // them while it stores the rows.
+        // The rows of some shards are a few log entries older. These entries are read first, because the node may purge
+        // them while it stores the rows. They are stored last: without the rows they look like a gap after an older backup.
+        let mut segments = Vec::new();
         let moment = rows.iter().map(|rows| rows.scn).fold(Scn::ZERO, Scn::max);
         for (shard, ShardRows { index, scn, .. }) in node.shards().iter().zip(&rows) {
             node.await_scn(shard, moment).await?;
             let (since, index) = (*index, *index);
-            let mut stored = ArchivedLog { since, index, scn: *scn, chain: EntryChain::default(), bytes: 0 };
-            while stored.scn < moment {
+            let mut read = ArchivedLog { since, index, scn: *scn, chain: EntryChain::default(), bytes: 0 };
+            while read.scn < moment {
                 let purged = || Error::Cluster("the log was purged during the backup: try again".to_owned());
-                stored = self.store_own(&store, shard, stored).await?.ok_or_else(purged)?;
+                let segment = self.make_segment(shard, read).await?.ok_or_else(purged)?;
+                read = segment.to;
+                segments.push((shard, segment));
             }
         }
         // The client waits, and should learn of a failure soon.
@@ -179,6 +182,9 @@ impl ArchiveService {
             base::discard(&store, job.line, &job.name).await;
         }
         let made = made?;
+        for (shard, segment) in segments {
+            self.store_segment(&store, shard, segment).await?;
+        }
         base::store_manifest(&store, &made).await.map_err(Error::from)?;
         Ok(made)
     }

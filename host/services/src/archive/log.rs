@@ -186,12 +186,13 @@ impl ArchiveService {
     }
 
     /// Stores the segment after `from`, if this node's log has it.
-    pub(super) async fn store_own(
-        &self,
-        store: &Store,
-        shard: &Shard,
-        from: ArchivedLog,
-    ) -> Result<Option<ArchivedLog>, Error> {
+    async fn store_own(&self, store: &Store, shard: &Shard, from: ArchivedLog) -> Result<Option<ArchivedLog>, Error> {
+        let Some(segment) = self.make_segment(shard, from).await? else { return Ok(None) };
+        self.store_segment(store, shard, segment).await.map(Some)
+    }
+
+    /// The segment after `from`, if this node's log has it.
+    pub(super) async fn make_segment(&self, shard: &Shard, from: ArchivedLog) -> Result<Option<Finished>, Error> {
         let end = shard.state.progress().index + 1;
         if end <= from.index + 1 {
             return Err(Error::Cluster("this node has not applied the entries to archive yet".to_owned()));
@@ -210,10 +211,19 @@ impl ArchiveService {
             let effects = state.effects_at(writer.last());
             Ok::<_, Error>(Some(writer.finish(effects)?))
         });
-        let Some(Finished { name, to, object }) = made.await.ok_or(Error::Aborted)?? else { return Ok(None) };
+        made.await.ok_or(Error::Aborted)?
+    }
+
+    pub(super) async fn store_segment(
+        &self,
+        store: &Store,
+        shard: &Shard,
+        segment: Finished,
+    ) -> Result<ArchivedLog, Error> {
+        let (line, Finished { name, to, object }) = (self.line(), segment);
         store.check(&line.about(store.is_encrypted())).await?;
         store.put(&format!("{}/{name}", line.log(shard.id)), object).await?;
-        Ok(Some(to))
+        Ok(to)
     }
 
     /// Answers [`Request::StoreSegment`].

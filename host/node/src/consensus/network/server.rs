@@ -11,7 +11,7 @@ use futures::{StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
 use super::message::{Call, Lane, Reply, Request, Response};
@@ -107,15 +107,16 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
                 refused(reason, error, None);
             }
         })?;
+        let arrived = Instant::now();
         let mut is_known = true;
         if let Some((challenge, expected)) = handler.challenge(&hello) {
             wire::write(&mut writer, &Welcome::Prove(challenge)).await?;
             is_known = wire::read::<Nonce>(&mut reader).await? == expected;
         }
-        Ok::<_, io::Error>((reader, writer, hello, is_known))
+        Ok::<_, io::Error>((reader, writer, hello, arrived, is_known))
     };
     let opened = timeout(NODE_CONNECT_TIMEOUT, opening).await;
-    let (mut reader, mut writer, hello, is_known) =
+    let (mut reader, mut writer, hello, arrived, is_known) =
         opened.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))??;
     // Only the control lane is never silent, so only there does this node notice that the caller's process has ended.
     let is_control = matches!(hello.purpose, Purpose::Traffic { lane: Lane::Control, .. });
@@ -130,7 +131,11 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
                 Reason::Timeline,
                 format!("the two nodes have committed different entries in shard {shard}"),
             )),
-            None => handler.hello(&hello).await,
+            None => {
+                // The round trips since the Hello must not make the caller's clock seem late.
+                let passed_ms = u64::try_from(arrived.elapsed().as_millis()).expect("each round trip has a timeout");
+                handler.hello(&Hello { clock_ms: hello.clock_ms.saturating_add(passed_ms), ..hello.clone() }).await
+            }
         },
     };
     let welcome = welcome.unwrap_or_else(|refusal| {

@@ -9,6 +9,7 @@ use skerry_host::shard::raft::LogState;
 use skerry_model::ids::shard_of;
 use skerry_model::request::{Address, Consistency};
 use skerry_tests::simulation::faults::Flaw;
+use skerry_tests::simulation::network::Weather;
 use skerry_tests::simulation::{Setup, World};
 
 use super::snapshots::{SOON, THRESHOLDS};
@@ -128,4 +129,20 @@ fn a_diverged_node_wins_no_election() {
     world.start(2);
     world.await_leader().unwrap();
     check_keeper_stops(world);
+}
+
+/// The Hello has the caller's time, and two more round trips follow it.
+#[test]
+fn a_comparison_over_a_long_distance_lets_no_clock_seem_wrong() {
+    let mut world = super::snapshots::world(1, Thresholds::default(), Flaw::None).unwrap();
+    world.pass(SOON).unwrap();
+    world.wires.set_weather(Weather { delay_us: 120_000..121_000, ..Weather::fair() });
+    let called = world.machines[0].id;
+    for at in OTHERS {
+        let compared =
+            world.call(at, SOON, |services| async move { services.node.peers().compare_histories(called).await });
+        assert_eq!(compared, Ok(Some(())));
+    }
+    let ahead = world.call(0, SOON, |services| async move { services.node.health().clock_ahead_ms });
+    assert_eq!(ahead, Ok(Some(None)));
 }

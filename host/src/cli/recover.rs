@@ -81,7 +81,11 @@ impl Recover {
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
         let folder = self.open()?;
         let Some(cluster) = self.confirm else {
-            return Ok(output.show(&folder.report()?, report)?);
+            let warning = match self.cut_damaged_journal {
+                true => "\nDo not start this node before you have recovered it with --make-sole-member --older-copy.",
+                false => "",
+            };
+            return Ok(output.show(&folder.report()?, |found| report(found) + warning)?);
         };
         let choices = Choices {
             replay_edges: self.replay_edges,

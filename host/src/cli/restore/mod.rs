@@ -185,7 +185,7 @@ impl Restore {
         if let Some(name) = self.collection.as_ref().filter(|_| self.abandon) {
             client.end_restore(name, None).await?;
             let abandoned = serde_json::json!({ "abandoned": name });
-            return Ok(output.show(&abandoned, |_| format!("{name} takes transactions again"))?);
+            return Ok(output.show(&abandoned, |_| format!("{name} has no open restore now, and takes transactions"))?);
         }
         let moment = match &self.before {
             Some(etag) => before(etag).ok_or_else(|| Error::ETag(etag.clone()))?,

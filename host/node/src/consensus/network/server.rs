@@ -317,7 +317,13 @@ async fn append_stream(
                 }
             }
             next = requests.recv(), if waiting.len() < NODE_APPENDS_MAX => {
-                let Some((id, next)) = next else { return false };
+                let Some((id, next)) = next else {
+                    // openraft discards the waiting appends of a dropped stream. The last one may be the only notice of
+                    // a commit that outlives its leader.
+                    drop(entries);
+                    while results.next().await.is_some() {}
+                    return false;
+                };
                 waiting.push_back(id);
                 if entries.send(next).await.is_err() {
                     break;

@@ -22,6 +22,8 @@ const problems = []
 const refusals = []
 adapter.on("problem", detail => problems.push(detail))
 adapter.on("refused", refusal => refusals.push(refusal))
+// `repo.find` fails if the first connection takes longer than a second.
+const answered = new Promise(resolve => adapter.once("peer-candidate", resolve).once("problem", resolve))
 
 /** Returns the object that contains the value at a path, and the value's key in it. */
 function place(document, path) {
@@ -30,6 +32,7 @@ function place(document, path) {
 
 const commands = {
   async find(url) {
+    await answered
     const signal = AbortSignal.timeout(FIND_MS)
     const handle = await repo.find(url, { signal })
     handle.on("ephemeral-message", ({ message }) => heard.push(message))

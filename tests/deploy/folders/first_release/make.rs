@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skerry_tests::processes::{Binaries, Cluster, Edge, http};
 
 use super::{Oracle, SHARDS, carry_on, document, get, operate, responses, send, stranded, sync};
-use crate::folders::pack;
+use crate::folders::{archives, pack};
 
 #[test]
 #[ignore = "adds files to the repository"]
@@ -18,41 +18,40 @@ fn make_first_release() {
     let binaries = Binaries::release();
     let stock = std::env::var("SKERRY_STOCK").expect("SKERRY_STOCK names the stock.wasm of release 0.1.0");
     let all = tempfile::tempdir().unwrap();
-    for nodes in [1, 3] {
-        make(binaries, Path::new(&stock), nodes, &all.path().join(nodes.to_string()));
-    }
+    let (single, cluster) = (all.path().join("1"), all.path().join("3"));
+    let addresses = make(binaries, Path::new(&stock), &single);
+    copy(&single, &cluster);
+    let script = archives().join("first_release/grow.py");
+    let grown = Command::new("python3").arg(script).arg(binaries.skerry).arg(cluster).args(addresses).status();
+    assert!(grown.unwrap().success());
     pack(all.path(), "first-release");
 }
 
-fn make(binaries: Binaries, stock: &Path, nodes: usize, to: &Path) {
-    let mut cluster = Cluster::start_with(binaries, nodes, SHARDS, &["--rejoin-window=3"]);
+/// Returns the addresses of the node.
+fn make(binaries: Binaries, stock: &Path, to: &Path) -> [String; 2] {
+    let mut cluster = Cluster::start_with(binaries, 1, SHARDS, &["--rejoin-window=3"]);
     let core = cluster.url(0);
     create_collections(&cluster, stock);
     let versions = write_documents(&core);
     let mut shop = make_conflicts(&cluster);
-    if nodes > 1 {
-        // This node misses documents, pushes and steps of the catalog.
-        assert!(cluster.node(2).stop());
-    }
     leave_unsent(&cluster, &mut shop);
     make_twin(&cluster);
     let hello = record_hello(&cluster);
     cluster.cli(&["collection", "create", "late", "--policy", "counter"]).unwrap();
     // The state is written twice a second, so the last of these are only in the log.
     (0..12).for_each(|at| operate(&core, &format!("late/{}", at % 6), &json!({ "inc": 1 })));
-    (0..nodes.min(2)).for_each(|node| cluster.kill(node));
+    cluster.kill(0);
     copy(cluster.folder(), to);
 
     // The old release goes on, to show what the new one must respond.
-    (0..nodes).for_each(|node| cluster.start_node(node));
+    cluster.start_node(0);
     cluster.ready();
-    // Each node compiles the plugins now. In a build without optimization, a forwarded write would time out meanwhile.
-    cluster.urls().iter().for_each(|node| drop(responses(node)));
     shop.restart_offline();
     let (stored, offline, stranded) = (responses(&core), responses(&shop.url()), stranded(&shop));
     carry_on(&core, &mut shop);
     let oracle = Oracle { stored, versions, offline, stranded, synced: responses(&core), hello };
     fs::write(to.join("oracle.json"), serde_json::to_vec_pretty(&oracle).unwrap()).unwrap();
+    [core.replace("http://", ""), cluster.node_port(0).to_string()]
 }
 
 fn create_collections(cluster: &Cluster, stock: &Path) {

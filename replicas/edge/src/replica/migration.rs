@@ -65,7 +65,7 @@ impl Replica {
         documents.iter().try_for_each(|place| self.complete_patches(place))
     }
 
-    /// Refuses a core with the oldest protocol if it may still run release 0.1.0, which would strand every new change.
+    /// Refuses a core of an earlier release, which would strand the changes of release 0.1.0.
     pub(crate) fn check_older_core(&self) -> Result<(), Refusal> {
         if self.identity.migrated.is_none() || self.identity.protocol.is_some() {
             return Ok(());

@@ -13,6 +13,9 @@ pub enum Error {
     /// A batch that had been synced is unreadable. A power cut does not cause this.
     #[error("the journal {} is damaged at byte {offset}, before later writes, and was left unchanged", path.display())]
     Journal { path: PathBuf, offset: u64 },
+    /// A power cut does not cause this.
+    #[error("the database has lost its file {}, and was left unchanged", path.display())]
+    Missing { path: PathBuf },
     /// The operating system refused to read or repair the files.
     #[error("cannot open the database in {}: {source}", path.display())]
     Repair { path: PathBuf, source: Arc<std::io::Error> },
@@ -67,7 +70,9 @@ impl Error {
     /// `false` if the operating system refused something, or if another version of the program wrote the files.
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        let Self::Open { source, .. } = self else { return matches!(self, Self::Journal { .. }) };
+        let Self::Open { source, .. } = self else {
+            return matches!(self, Self::Journal { .. } | Self::Missing { .. });
+        };
         match &**source {
             ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => matches!(
                 error.kind(),

@@ -268,6 +268,19 @@ async fn a_database_that_lost_its_version_is_not_new() {
     assert_eq!(files(path), before);
 }
 
+#[tokio::test]
+async fn a_lost_file_is_reported_and_nothing_is_deleted() {
+    for lost in ["0.jnl", "keyspaces/0/current", "keyspaces/1/current"] {
+        let (copy, _) = log(10).await;
+        let path = copy.folder.path();
+        std::fs::remove_file(path.join(lost)).unwrap();
+        let before = files(path);
+        assert!(matches!(FjallLog::open(path).err(), Some(Error::Missing { .. })), "{lost}");
+        assert_eq!(files(path), before);
+        assert_eq!(FjallLog::cut_damaged_journal(path).and_then(|()| FjallLog::open(path)).is_ok(), lost == "0.jnl");
+    }
+}
+
 /// Two keyspaces with [`BATCHES`] batches each. Every batch includes its header row.
 async fn state(bytes: usize) -> Copy {
     let folder = tempfile::tempdir().unwrap();

@@ -46,11 +46,25 @@ pub(super) fn repair(database: &Path, on_damage: OnDamage) -> Result<(), Error> 
         // The journals may have another layout. fjall reports the version.
         return Ok(());
     }
+    if let Some(path) = lost_manifest(database, &journals, on_damage).map_err(failed)? {
+        return Err(Error::Missing { path });
+    }
+    if journals.is_empty() {
+        // fjall would number its batches from 0 again, so the old rows would hide all new ones.
+        return match on_damage {
+            OnDamage::Cut => File::create(database.join("0.jnl")).map(drop).map_err(failed),
+            OnDamage::Refuse | OnDamage::Replay => Err(Error::Missing { path: database.join("*.jnl") }),
+        };
+    }
     for (index, path) in journals.iter().enumerate() {
         let (readable, tail) = journal::inspect(&read_written(path).map_err(failed)?);
         // fjall syncs a journal before it begins the next one, so only the newest can be torn.
         let (offset, later) = (readable as u64, &journals[index + 1..]);
         match (tail, on_damage) {
+            // A new journal is never so short, but one that was cut at its first batch is.
+            (Tail::Empty, _) if fs::metadata(path).map_err(failed)?.len() == 0 => {
+                tracing::warn!(journal = %path.display(), "the journal has no bytes: if it was emptied, its writes are lost");
+            }
             (Tail::Empty, _) => {}
             (Tail::Torn, _) | (_, OnDamage::Replay) if later.is_empty() => cut_torn(path, offset).map_err(failed)?,
             (_, OnDamage::Cut) => {
@@ -112,13 +126,24 @@ fn journals(database: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Whether the database has neither a batch nor a keyspace. Keyspace 0 only lists the others.
 fn is_unused(database: &Path, journals: &[PathBuf]) -> io::Result<bool> {
-    if !entries(&database.join("keyspaces"))?.iter().all(|keyspace| keyspace.ends_with("0")) {
-        return Ok(false);
-    }
+    Ok(entries(&database.join("keyspaces"))?.iter().all(|keyspace| keyspace.ends_with("0")) && is_unwritten(journals)?)
+}
+
+fn is_unwritten(journals: &[PathBuf]) -> io::Result<bool> {
     match journals {
         [only] if only.ends_with("0.jnl") => Ok(read_written(only)?.is_empty()),
         others => Ok(others.is_empty()),
     }
+}
+
+/// The missing file `current` of a keyspace that has rows. fjall would take the keyspace for half-created, and delete it.
+fn lost_manifest(database: &Path, journals: &[PathBuf], on_damage: OnDamage) -> io::Result<Option<PathBuf>> {
+    let mut keyspaces = entries(&database.join("keyspaces"))?;
+    // A state database creates and deletes the other keyspaces while it runs.
+    keyspaces.retain(|keyspace| keyspace.is_dir() && (on_damage != OnDamage::Replay || keyspace.ends_with("0")));
+    let Some(keyspace) = keyspaces.iter().find(|keyspace| !keyspace.join("current").exists()) else { return Ok(None) };
+    let has_rows = !entries(&keyspace.join("tables"))?.is_empty() || !is_unwritten(journals)?;
+    Ok(has_rows.then(|| keyspace.join("current")))
 }
 
 /// Deletes the files of an unused database, whose creation may have been interrupted.

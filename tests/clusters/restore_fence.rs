@@ -58,7 +58,11 @@ fn an_interrupted_restore_keeps_transactions_out_until_it_is_repeated_or_abandon
     for ((status, problem), expected) in [(transfer(), 429), (post(&format!("{id}/commit")), 409)] {
         assert!(status == expected && problem["detail"].as_str().unwrap().contains("--abandon"), "{problem}");
     }
-    cluster.cli(&["restore", "--collection", "accounts", "--at", first["scn"].as_str().unwrap()]).unwrap();
+    create(&url, "savings", "counter");
+    let restore = ["restore", "--collection", "accounts", "--at", first["scn"].as_str().unwrap(), "--url", &url];
+    let restored = std::process::Command::new(BINARIES.skerry).args(restore).output().unwrap();
+    let warning = String::from_utf8(restored.stderr).unwrap();
+    assert!(restored.status.success() && warning.contains("only accounts goes back"), "{warning}");
     assert_eq!([transfer().0, fence("PUT", 3), transfer().0], [200, 204, 429]);
     cluster.cli(&["restore", "--collection", "accounts", "--abandon"]).unwrap();
     assert_eq!(transfer().0, 200);

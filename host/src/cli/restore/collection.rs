@@ -173,6 +173,14 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
     if fence.is_some() {
         client.end_restore(name, fence).await.map_err(|error| unfinished(error.into()))?;
     }
+    // Versions do not name their transactions, so the cluster cannot tell which other collections belong to this one.
+    let undoes = into.is_none() && report.changed.count + report.returned.count + report.deleted.count > 0;
+    if undoes && client.collections().await.is_ok_and(|all| all.collections.len() > 1) {
+        output.warn(&format!(
+            "only {name} goes back: if transactions have written it together with other collections, restore those to the \
+             same moment"
+        ));
+    }
     Ok(output.show(&report, |report| text(report, wanted))?)
 }
 

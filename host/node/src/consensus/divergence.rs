@@ -9,7 +9,7 @@
 //!
 //! Each connection between nodes begins with it. The caller's Hello has a [`Tip`] for each shard. The called node answers
 //! with its own tips, and the caller with its verdict. The node that has applied more checks that the other's
-//! [landmark](crate::shard::keys::landmark) is in its own history. Tips name only applied entries, so a node that is merely
+//! [landmark] is in its own history. Tips name only applied entries, so a node that is merely
 //! behind, a stale leader and a late message never differ.
 //!
 //! If a shard differs, the connection is refused. So the two nodes exchange no votes, entries, snapshots or promises, and the

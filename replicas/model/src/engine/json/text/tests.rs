@@ -66,6 +66,7 @@ fn different_words_of_a_line_merge() {
     check("we need milk", "we need milk!", "  we need tea", "  we need tea!");
     check("one two\r\n", "two\r\n", "one two three\r\n", "two three\r\n");
     check("明天去北京开会", "后天去北京开会", "明天去上海开会", "后天去上海开会");
+    check("我去北京", "我要去北京", "我去了北京", "我要去了北京");
 }
 
 #[test]

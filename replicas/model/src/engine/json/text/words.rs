@@ -67,10 +67,11 @@ struct Replacement<'w, 't> {
 }
 
 impl Replacement<'_, '_> {
-    /// Without spaces, only some distance shows that two edits are in different words.
+    /// Without spaces, only some distance shows that two edits are in different words. Two insertions both stay.
     fn may_share_a_word(&self, next: &Self) -> bool {
         let ends = [self.new.last(), next.new.first()];
-        next.old.start <= self.old.end + 1
+        !(self.old.is_empty() && next.old.is_empty())
+            && next.old.start <= self.old.end + 1
             && ends.iter().all(|word| word.is_some_and(|word| word.text.starts_with(is_unspaced)))
     }
 }

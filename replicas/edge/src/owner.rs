@@ -90,7 +90,7 @@ impl Owner {
         Ok(Self { queue, shared })
     }
 
-    /// Runs work that blocks on the disk and needs no replica. In a simulation it runs at once, because a thread would
+    /// Runs work that blocks and needs no replica. In a simulation it runs at once, because a thread would
     /// finish at a moment that the seed does not determine.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,

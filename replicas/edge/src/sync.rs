@@ -462,7 +462,7 @@ impl Exchange {
     ) -> Result<Result<(), String>, Error> {
         // Compiled here, so that the owner of the replica does not wait for it.
         let (resolvers, bytes) = (self.resolvers.under(profile), component.clone());
-        let compiling = tokio::task::spawn_blocking(move || {
+        let compiling = self.owner.blocking(move || {
             let component = || Some(bytes.clone());
             let is_resolver = resolvers.resolver(digest, &component).map(drop);
             is_resolver.or_else(|_| resolvers.merge_policy(digest, &component).map(drop))

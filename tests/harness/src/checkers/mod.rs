@@ -96,7 +96,7 @@ pub struct RunningView {
     pub differing: usize,
     /// The last index that a snapshot has replaced or a purge has removed. The disk may still hold entries up to there.
     pub gone: u64,
-    /// How many nodes make a majority of the voters that this node knows.
+    /// The smallest majority of the present and the last committed voters that this node knows.
     pub majority: usize,
 }
 

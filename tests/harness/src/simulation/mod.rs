@@ -858,7 +858,7 @@ fn running(node: &Node, shard: ShardId, run: u64) -> Option<RunningView> {
         effects: progress.effects,
         differing: node.differing(shard).len(),
         gone: metrics.purged.map_or(0, |id| id.index),
-        majority: shard.majority(),
+        majority: shard.majority().min(committed_majority(shard)),
     })
 }
 
@@ -873,4 +873,13 @@ fn digest(machine: &Machine, shard: ShardId) -> Option<blake3::Hash> {
         hasher.update(&(value.len() as u64).to_le_bytes()).update(value);
     }
     Some(hasher.finalize())
+}
+
+/// While a change of the voters is not committed, the applied entries may be those of the former voters.
+fn committed_majority(shard: &skerry_host::node::Shard) -> usize {
+    use openraft::async_runtime::WatchReceiver as _;
+    match shard.raft.server_metrics().borrow_watched().committed_membership_config.voter_ids().count() {
+        0 => usize::MAX,
+        voters => voters / 2 + 1,
+    }
 }

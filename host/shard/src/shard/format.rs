@@ -36,11 +36,13 @@ impl Format {
     /// All nodes run document resolvers, and compute views by a replay of the writes. The state engine stores concurrent
     /// creations apart.
     pub const RESOLVERS: Self = Self(12);
+    /// A write takes fewer rows, and files are compressed.
+    pub const LIGHT: Self = Self(13);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        Self(Self::RESOLVERS.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
+        Self(Self::LIGHT.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
     }
 
     /// Whether this program can read the format.

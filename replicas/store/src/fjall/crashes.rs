@@ -5,9 +5,12 @@
 use std::fs::{File, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 
 use super::*;
-use crate::{LogWriter, Mode, StateWriter};
+use crate::{
+    Batch, Direction, Durability, KeyRange, Limit, LogDb, LogWriter, Mode, OrderedStore, Row, StateDb, StateWriter,
+};
 
 const PAGE_BYTES: u64 = 4_096;
 const BATCHES: u8 = 5;

@@ -11,12 +11,14 @@
 
 pub mod archive;
 pub mod automerge_id;
+pub mod causes;
 pub mod cbor;
 pub mod document;
 pub mod engine;
 pub mod env;
 pub mod ids;
 pub mod limits;
+pub mod memory;
 pub mod plugin;
 pub mod policy;
 pub mod problem;

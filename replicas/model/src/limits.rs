@@ -58,6 +58,19 @@ pub const PLUGIN_BYTES_MAX: usize = 16 << 20;
 pub const TRANSACTION_DOCUMENTS_MAX: usize = 1_000;
 /// Size of the writes of one transaction, in bytes. The documents in its answer have the same limit.
 pub const TRANSACTION_BYTES_MAX: usize = 4 << 20;
+
+/// The default memory budget of a core node or cache node, in bytes, if the machine has twice as much.
+pub const NODE_MEMORY_BYTES: u64 = 2 << 30;
+/// The smallest memory budget of a node, in bytes.
+pub const NODE_MEMORY_BYTES_MIN: u64 = 192 << 20;
+/// The part of a node's budget for its code, threads and tables of fixed size, in bytes.
+pub const NODE_PROGRAM_BYTES: u64 = 80 << 20;
+/// The default memory budget of an edge, in bytes.
+pub const EDGE_MEMORY_BYTES: u64 = 64 << 20;
+/// The smallest memory budget of an edge, in bytes.
+pub const EDGE_MEMORY_BYTES_MIN: u64 = 48 << 20;
+/// The part of an edge's budget for its code and threads, in bytes.
+pub const EDGE_PROGRAM_BYTES: u64 = 28 << 20;
 /// Length of an idempotency key, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
 

@@ -32,6 +32,7 @@ mod log_writer;
 mod measure;
 mod overlay;
 mod range;
+mod readers;
 pub mod simulated;
 mod state_writer;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use batch::Batch;
 pub use error::Error;
 pub use log_writer::{LATENCY_BUCKETS, LogWriter, LogWriterCounters};
 pub use range::{Direction, KeyRange, Limit};
+pub use readers::{Readers, blocking};
 pub use state_writer::{ShardStore, StateWriter, StateWriterCounters};
 
 pub type Row = (Bytes, Bytes);
@@ -69,7 +71,7 @@ pub enum Durability {
 
 /// Reads an ordered set of keys, compared as bytes.
 ///
-/// Reads may block on the disk. A caller on a tokio worker must decide whether this is acceptable.
+/// Reads may block on the disk. On a tokio worker, use [`ShardStore`], [`Readers`] or [`blocking`].
 pub trait OrderedStore: Send + Sync {
     /// # Errors
     /// [`Error::Read`] if the store cannot be read.

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Threads that read rows for requests at once.
+pub const READER_THREADS_MAX: usize = 16;
+/// Each time a batch of reads has taken this long, its threads are doubled and its finished reads are answered.
+pub const READ_BATCH_SLOW: Duration = Duration::from_millis(1);
+
 /// The longest key that fjall takes.
 pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 /// Bytes of all batches that [`crate::LogWriter`] has queued. When the queue is full, callers wait.

@@ -23,6 +23,7 @@ use crate::limits::{
 };
 use crate::log_writer::{count, nanos};
 use crate::overlay::{Captured, Handover, Overlay, Rows};
+use crate::readers::{Readers, blocking};
 use crate::{Batch, Direction, Error, KeyRange, Keyspace, Limit, Mode, OrderedStore, Row, StateDb};
 
 #[cfg(test)]
@@ -70,6 +71,7 @@ struct Shared {
     round: Mutex<Round>,
     failure: Failure,
     counters: StateWriterCounters,
+    readers: Readers,
 }
 
 /// Requests to the writer's thread.
@@ -112,6 +114,7 @@ impl StateWriter {
             round: Mutex::new(Round { written: now, synced: now, is_unsynced: false }),
             failure: Failure::new(),
             counters: StateWriterCounters::default(),
+            readers: Readers::default(),
         });
         let thread = match mode {
             Mode::Inline | Mode::Stepped => None,
@@ -214,6 +217,8 @@ impl Drop for StateWriter {
 }
 
 /// The rows of a shard: its keyspace, and above it the overlay with newer rows. Clones share the same rows.
+///
+/// A read never holds up the other tasks of a tokio worker. Frequent reads are cheaper with [`Self::read`].
 #[derive(Clone)]
 pub struct ShardStore {
     shared: Arc<Shared>,
@@ -259,6 +264,30 @@ impl ShardStore {
         Ok(())
     }
 
+    /// Runs `read` on a reader thread, or at once if the writer has no thread. It must not call a plugin.
+    pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+        if self.shared.mode != Mode::Thread {
+            return read(self);
+        }
+        let rows = self.clone();
+        match self.shared.readers.read(move || read(&rows)).await {
+            Ok(result) => result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            // The runtime is about to drop this task too.
+            Err(_stopping) => std::future::pending().await,
+        }
+    }
+
+    /// Like [`Self::get`], but reads the disk on a reader thread.
+    ///
+    /// # Errors
+    /// [`Error::Read`] if the keyspace cannot be read.
+    pub async fn fetch(&self, key: Bytes) -> Result<Option<Bytes>, Error> {
+        if let Some(value) = self.shard.overlay.read().get(&key) {
+            return Ok(value.clone());
+        }
+        self.read(move |rows| rows.get(&key)).await
+    }
+
     /// The value of `key`, with all installs so far. May read from the disk.
     ///
     /// # Errors
@@ -268,7 +297,7 @@ impl ShardStore {
             return Ok(value.clone());
         }
         // A row leaves the overlay only after the keyspace has it, so a key that is in neither does not exist.
-        self.shard.keyspace.get(key)
+        blocking(|| self.shard.keyspace.get(key))
     }
 
     /// The values of several keys, all from one moment between two installs. May read from the disk.
@@ -284,7 +313,7 @@ impl ShardStore {
         for ((value, key), found) in values.iter_mut().zip(keys).zip(found) {
             *value = match found {
                 Some(found) => found,
-                None => stored.get(key)?,
+                None => blocking(|| stored.get(key))?,
             };
         }
         Ok(values)
@@ -309,7 +338,7 @@ impl ShardStore {
                 let overlay = self.shard.overlay.read();
                 (overlay.capture(&range, captured_max, direction), self.shard.keyspace.snapshot())
             };
-            let stored = stored.scan(&captured.window(&range, direction), step, direction)?;
+            let stored = blocking(|| stored.scan(&captured.window(&range, direction), step, direction))?;
             let merged = captured.over(stored, step, direction);
             for row in merged.rows {
                 if left.is_spent() {

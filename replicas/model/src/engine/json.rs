@@ -46,7 +46,7 @@
 //! | json/splice.rs | splices of text fields |
 //! | json/items.rs, difference.rs | which items of a list a writer changed, moved, added and removed |
 //! | json/merge.rs, chunk.rs | merging changes of other replicas and clients, and checking them first |
-//! | json/first.rs | the first change of a document, read without a merge |
+//! | json/first.rs, first_write.rs | the first change, read and written without an Automerge document |
 //! | json/actor.rs, marks.rs, provenance.rs | what a change says about its writer and its operations |
 //! | json/lives.rs | deletes, and documents that are created again |
 //! | json/shape.rs, graph/ | whether a document has concurrent changes, and their index |
@@ -65,6 +65,7 @@ mod chunk;
 mod difference;
 mod doubles;
 mod first;
+mod first_write;
 mod graph;
 mod items;
 mod limits;
@@ -213,6 +214,11 @@ impl Engine for JsonEngine {
     fn first_version(&self, delta: &Delta, author: &Author, now_ms: i64) -> Option<FirstVersion> {
         let sender = UntrustedSender { author: Some(author), now_ms };
         self.empty.clone().first_version(delta, ChangeSource::Untrusted(sender))
+    }
+
+    fn first_write(&self, write: &Write, context: &WriteContext<'_>, basis: Basis<'_>) -> Option<FirstVersion> {
+        let Write::Put(fields) = write else { return None };
+        self.empty.first_put(fields, context, basis)
     }
 
     fn first_linked_version(&self, delta: &Delta) -> Option<FirstVersion> {

@@ -562,6 +562,12 @@ pub trait Engine: Send + Sync {
         None
     }
 
+    /// Like [`Self::first_version`], for [`MergeDocument::apply_seen`].
+    fn first_write(&self, write: &Write, context: &WriteContext<'_>, basis: Basis<'_>) -> Option<FirstVersion> {
+        let (_, _, _) = (write, context, basis);
+        None
+    }
+
     /// Like [`Self::first_version`], for [`MergeDocument::merge_linked`].
     fn first_linked_version(&self, delta: &Delta) -> Option<FirstVersion> {
         let _ = delta;

@@ -7,7 +7,7 @@ use crate::limits::{DOCUMENT_BYTES_MAX, HISTORY_BYTES_MAX};
 pub(super) const CHANGE_OPERATIONS_MAX: usize = DOCUMENT_BYTES_MAX + DOCUMENT_BYTES_MAX / 2;
 /// Total length of the field names and mark names in one change, in bytes. A name counts once for each use.
 pub(super) const CHANGE_NAME_BYTES_MAX: usize = 16 * DOCUMENT_BYTES_MAX;
-/// Operations in a first change that is read without a merge. Each uses about 500 bytes of memory meanwhile.
+/// Operations in a first change that is read or written directly. Each uses about 500 bytes of memory meanwhile.
 pub(super) const PLAIN_OPERATIONS_MAX: usize = 1 << 14;
 /// Changes that one change directly builds on.
 pub(super) const DEPENDENCIES_MAX: usize = 10_000;

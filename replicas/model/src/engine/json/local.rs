@@ -25,14 +25,17 @@ use crate::policy::Chooser;
 pub(super) fn valid(fields: &Map<String, Value>) -> Result<usize, Error> {
     // Canonical JSON can be longer: a number as short as 1e20 becomes 21 digits.
     const CANONICAL_GROWS_MAX: usize = 8;
-    for (name, field) in fields {
-        document::check_value(field, &mut vec![name.into()])?;
-    }
+    check_fields(fields)?;
     let length = serde_json::to_vec(fields).map_err(document::Error::Syntax)?.len();
     if length > DOCUMENT_BYTES_MAX / CANONICAL_GROWS_MAX {
         View::of(fields)?;
     }
     Ok(length)
+}
+
+/// Checks all limits of a document except its length.
+pub(super) fn check_fields(fields: &Map<String, Value>) -> Result<(), document::Error> {
+    fields.iter().try_for_each(|(name, field)| document::check_value(field, &mut vec![name.into()]))
 }
 
 /// The result of a transaction.

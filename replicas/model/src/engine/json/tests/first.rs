@@ -1,4 +1,4 @@
-//! Reading a first change directly must give what merging it gives.
+//! Reading a first change directly must give what merging it gives, and writing it directly what a transaction gives.
 
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{Change, ExpandedChange, ObjType, ScalarValue};
@@ -110,7 +110,63 @@ fn operations() -> impl Strategy<Value = Vec<(u64, Result<&'static str, u64>, Op
     proptest::collection::vec(operation, 1..30)
 }
 
+/// Whether a PUT is written directly. If so, checks that a transaction agrees.
+#[track_caller]
+fn is_written_directly(engine: &JsonEngine, document: Value, time_ms: i64, has_legacy_core: bool) -> bool {
+    let (write, author) = (Write::Put(object(document)), author("shop"));
+    let context = WriteContext { author: &author, time_ms, number: Some(300), base: None, seen: None };
+    let basis = Basis::without_resolver(true).with_legacy_core(has_legacy_core);
+    let Some(first) = engine.first_write(&write, &context, basis) else { return false };
+    let mut written = engine.empty();
+    let delta = written.apply_seen(&write, &context, basis).unwrap().unwrap();
+    let view = written.view(Chooser::Lww).unwrap().view.unwrap();
+    assert_eq!(first, FirstVersion { view, seen: written.version(), delta });
+    true
+}
+
+#[test]
+fn what_a_transaction_would_refuse_or_correct_is_left_to_it() {
+    let is_left = |document| !is_written_directly(&with_text(), document, START_MS, false);
+    assert!(is_left(json!({"a": u64::MAX})));
+    assert!(is_left(json!({"$serde_json::private::x": 1})));
+    assert!(is_left(json!({"a": "x".repeat(crate::limits::DOCUMENT_BYTES_MAX)})));
+    assert!(is_left(json!({"body": "x".repeat(limits::PLAIN_OPERATIONS_MAX)})));
+    assert!(!is_written_directly(&with_text(), json!({"a": 1}), 5_000, false), "the time would count as seconds");
+    assert!(!is_written_directly(&templated(), json!({"a": 1}), START_MS, false));
+    let mut deep = json!({"a": 1});
+    for depth in 1..crate::limits::DOCUMENT_DEPTH_MAX + 2 {
+        assert_eq!(is_left(deep.clone()), depth > crate::limits::DOCUMENT_DEPTH_MAX);
+        deep = json!({"a": deep});
+    }
+}
+
+fn objects(fields: impl Strategy<Value = Value>, fewest: usize) -> impl Strategy<Value = Value> {
+    let names = proptest::sample::select(vec!["", "a", "b", "0", "a/b", "\u{ffff}", "🌊"]);
+    proptest::collection::vec((names, fields), fewest..6).prop_map(Value::from_iter)
+}
+
+fn values() -> impl Strategy<Value = Value> {
+    let special =
+        vec![json!(null), json!(true), json!(false), json!(7.0), json!(-0.0), json!(1e300), json!("e\u{301}\0")];
+    let scalars = prop_oneof![
+        proptest::sample::select(special),
+        any::<i32>().prop_map(Value::from),
+        (-1e9..1e9_f64).prop_map(Value::from),
+        ".{0,30}".prop_map(Value::from),
+    ];
+    scalars.prop_recursive(4, 40, 5, |inner| {
+        prop_oneof![proptest::collection::vec(inner.clone(), 0..5).prop_map(Value::Array), objects(inner, 0)]
+    })
+}
+
 proptest! {
+    #[test]
+    fn a_first_put_has_the_bytes_of_a_transaction(document in objects(values(), 1), has_legacy_core: bool) {
+        let text = ["/a", "/a/b", "/b/0", "/b/a", "/"].map(str::to_owned).to_vec();
+        let engine = engine(JsonSettings { template: None, text });
+        prop_assert!(is_written_directly(&engine, document, START_MS, has_legacy_core));
+    }
+
     /// Tries one operation after the other, and keeps those with which the change is still read directly.
     #[test]
     fn any_operations_are_read_directly_only_if_a_merge_agrees(operations in operations()) {

@@ -71,7 +71,7 @@ impl Recover {
             FjallLog::cut_damaged_journal(&log).map_err(lost_quorum::Error::Store)?;
         }
         let is_in_log =
-            |error: &_| matches!(error, skerry_store::Error::Journal { path, .. } if path.starts_with(&log));
+            |error: &skerry_store::Error| error.damaged_journal().is_some_and(|path| path.starts_with(&log));
         match StoppedNode::open(&self.data) {
             Err(lost_quorum::Error::Store(error)) if is_in_log(&error) => Err(Error::DamagedJournal(error)),
             opened => Ok(opened?),

@@ -111,10 +111,10 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the disk has damaged the journal of the database. See [`EdgeBuilder::cut_damaged_journal`].
+    /// Whether the disk has damaged or lost the journal of the database. See [`EdgeBuilder::cut_damaged_journal`].
     #[must_use]
     pub fn is_damaged_journal(&self) -> bool {
-        matches!(self, Self::Store(skerry_store::Error::Journal { .. }))
+        matches!(self, Self::Store(error) if error.damaged_journal().is_some())
     }
 }
 
@@ -554,7 +554,7 @@ fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
         FjallLog::cut_damaged_journal(&data.join("edge"))?;
     }
     check_folder(&data)?;
-    let database = Arc::new(FjallLog::open_lasting(&data.join("edge"))?);
+    let database = Arc::new(FjallLog::open_within(&data.join("edge"), skerry_store::limits::EDGE_MEMORY_BYTES)?);
     let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
     let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();
     let replica = replica::Options {

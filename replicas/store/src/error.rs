@@ -1,14 +1,14 @@
 //! Errors of a store. They can be cloned, because several callers may wait for one write and all get its error.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     #[error("the database in {} is in use by another process: stop that process or name another data folder", path.display())]
     Locked { path: PathBuf },
-    #[error("cannot open the database in {}", path.display())]
+    #[error("cannot open the database in {}: {}", path.display(), cause(source))]
     Open { path: PathBuf, source: Arc<::fjall::Error> },
     /// A batch that had been synced is unreadable. A power cut does not cause this.
     #[error("the journal {} is damaged at byte {offset}, before later writes, and was left unchanged", path.display())]
@@ -21,9 +21,9 @@ pub enum Error {
     Repair { path: PathBuf, source: Arc<std::io::Error> },
     #[error("the keyspace name {name:?} has {} bytes, allowed are 1 to 255", name.len())]
     KeyspaceName { name: String },
-    #[error("cannot {action} the keyspace {keyspace}")]
+    #[error("cannot {action} the keyspace {keyspace}: {}", cause(source))]
     Keyspace {
-        /// "open" or "delete".
+        /// "open", "flush", "compact" or "delete".
         action: &'static str,
         keyspace: String,
         source: Arc<::fjall::Error>,
@@ -65,7 +65,28 @@ pub enum Error {
     Thread { writer: &'static str, source: Arc<std::io::Error> },
 }
 
+/// fjall's own text is that of `Debug`.
+fn cause(error: &::fjall::Error) -> String {
+    match error {
+        ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => error.to_string(),
+        ::fjall::Error::InvalidVersion(None) => "its file `version` is missing or damaged".to_owned(),
+        ::fjall::Error::InvalidVersion(Some(_)) => "another release has written it".to_owned(),
+        ::fjall::Error::Poisoned => "an earlier write has failed".to_owned(),
+        other => format!("a file is missing or damaged ({other:?})"),
+    }
+}
+
 impl Error {
+    /// The journal that is damaged or lost, if [`crate::fjall::FjallLog::cut_damaged_journal`] lets the database open.
+    #[must_use]
+    pub fn damaged_journal(&self) -> Option<&Path> {
+        match self {
+            Self::Journal { path, .. } => Some(path),
+            Self::Missing { path } if path.extension().is_some_and(|end| end == "jnl") => Some(path),
+            _ => None,
+        }
+    }
+
     /// Whether the database cannot be opened because its files are damaged, so that another attempt will fail too.
     /// `false` if the operating system refused something, or if another version of the program wrote the files.
     #[must_use]

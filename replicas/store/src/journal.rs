@@ -38,13 +38,19 @@ pub(crate) enum Tail {
     Damaged,
 }
 
+/// The length of the whole batches at the beginning of `bytes`.
+pub(crate) fn readable(bytes: &[u8]) -> usize {
+    let mut rest = bytes;
+    while let Some(batch) = first_batch(rest) {
+        rest = batch.rest;
+    }
+    bytes.len() - rest.len()
+}
+
 /// The length of the whole batches at the beginning of a journal, and what follows them.
 pub(crate) fn inspect(journal: &[u8]) -> (usize, Tail) {
-    let mut tail = journal;
-    while let Some(batch) = first_batch(tail) {
-        tail = batch.rest;
-    }
-    let readable = journal.len() - tail.len();
+    let readable = readable(journal);
+    let mut tail = &journal[readable..];
     if tail.iter().all(|byte| *byte == 0) {
         return (readable, Tail::Empty);
     }

@@ -102,6 +102,11 @@ pub trait LogDb: OrderedStore {
     /// # Errors
     /// [`Error::Write`] or [`Error::Full`]. The database takes no more writes after that, and the process must stop.
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error>;
+
+    /// The rows as they are now, between two commits. `None` if the database has no snapshots.
+    fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
+        None
+    }
 }
 
 /// The state database. It has named keyspaces, one for each shard replica and generation.
@@ -129,10 +134,18 @@ pub trait StateDb: Send + Sync {
     /// # Errors
     /// [`Error::Sync`]. The database takes no more writes after that, and the process must stop.
     fn sync(&self) -> Result<(), Error>;
+
+    /// Lets a database of an earlier release compress its rows from the next start on. That release cannot read it then.
+    ///
+    /// # Errors
+    /// [`Error::Sync`] if this cannot be stored.
+    fn allow_compression(&self) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 pub trait Keyspace: OrderedStore {
-    /// Writes the whole batch or nothing, without a sync. Blocks on the disk, and sometimes until compactions catch up,
+    /// Writes the whole batch or nothing. Each one makes a file. Blocks on the disk, and sometimes until compactions catch up,
     /// so use [`StateWriter`] instead of a call on a tokio worker.
     ///
     /// After a crash the keyspace holds a prefix of the commits, with everything before the last [`StateDb::sync`].

@@ -13,26 +13,21 @@ pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 pub const LOG_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// How long a batch that needs no sync waits for one that does.
 pub const LOG_BUFFERED_INTERVAL: Duration = Duration::from_millis(100);
-/// Bytes that all shards of one [`crate::StateWriter`] have installed and that are not written yet. Above this,
-/// installs wait.
+/// Bytes that all shards of one [`crate::StateWriter`] have installed and that are not written yet, unless its user gives
+/// another size. Above this, installs wait.
 pub const OVERLAY_BYTES_MAX: usize = 64 << 20;
-/// When so many bytes were installed since the last round of writing, the next round begins at once.
-pub const OVERLAY_URGENT_BYTES: usize = OVERLAY_BYTES_MAX / 2;
 /// The memory that a row takes besides its key and value: two handles of four words, their reference counts, and its
 /// share of a tree node.
 pub const ROW_OVERHEAD_BYTES: usize = 128;
-/// How long installed rows wait for more rows before they are written. A large sorted batch causes fewer cache misses
-/// in the memtable: at 25,000 installs of six rows a second, 500 ms took a sixth less processor time than 50 ms.
-pub const WRITE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long written rows wait for a sync.
-pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// How long installed rows wait for more rows, unless half of the overlay is full. Each write makes a table.
+pub const WRITE_INTERVAL: Duration = Duration::from_secs(10);
 /// Rows of the overlay that one step of a scan reads.
 pub const SCAN_STEP_ROWS: usize = 1_024;
 /// How often a process tries to lock a database, whose last user may be just ending.
 pub const LOCK_ATTEMPTS: usize = 3;
 /// The pause after each of these attempts.
 pub const LOCK_PAUSE: Duration = Duration::from_millis(100);
-/// The size of one read in the search for the end of a journal.
+/// The size of one read of a journal.
 pub const JOURNAL_READ_BYTES: usize = 64 << 10;
 
 /// The share of a disk that must be free. With less, writes are refused.
@@ -48,52 +43,64 @@ pub const DISK_SPARE_PERCENT: u64 = 10;
 /// How often the free disk space is checked.
 pub const DISK_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A keyspace's memtable is written to a file at this size. Small, because each shard has a keyspace.
-pub const STATE_MEMTABLE_BYTES: u64 = 16 << 20;
-/// A memtable that is not full is written to a file at the first commit after this age. Otherwise the memory of a process
-/// with few writes would grow for hours.
+/// The memory of an edge's database, unless its user gives another size.
+pub const EDGE_MEMORY_BYTES: usize = 12 << 20;
+/// The size of one of its tables.
+pub const EDGE_TABLE_BYTES: u64 = 4 << 20;
+/// Bytes of its rows that are compressed and read together.
+pub const EDGE_BLOCK_BYTES: u32 = 8 << 10;
+/// Its files that stay open between reads.
+pub const EDGE_FILES_CACHED: usize = 32;
+/// Its largest memtable, however much memory it has. A commit waits while the memtable is written.
+pub const MEMTABLE_BYTES_MAX: usize = 16 << 20;
+/// A quiet database writes a larger memtable at once.
+pub const QUIET_MEMTABLE_BYTES_MAX: usize = 1 << 20;
+/// It writes a smaller one at this age.
 pub const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(5);
-/// A memtable with fewer bytes is not written because of its age, since each file soon causes a merge of larger files.
-pub const MEMTABLE_FLUSHED_BYTES_MIN: usize = 2 << 20;
-/// Commits to a full memtable after which the committing thread replaces it. Each of them takes one of the 1,000 places in the
-/// queue of fjall's workers.
-pub const OVERFULL_COMMITS_MAX: usize = 4;
-/// The size of one file of the state database.
+
+/// The cache of the state database, unless its user gives another size.
+pub const STATE_CACHE_BYTES: usize = 64 << 20;
+/// The size of one of its tables.
 pub const STATE_TABLE_BYTES: u64 = 16 << 20;
-/// How many memtables are written to files before they are merged into the first level, which has as many files. The
-/// merge rewrites all of both at once, while writes wait for the processor, so this is small.
-pub const STATE_TABLES_UNMERGED: u8 = 2;
-/// The log's memtable is written to a file at this size. Large, so that under load most entries are purged before.
-pub const LOG_MEMTABLE_BYTES: u64 = 64 << 20;
-/// The size of one file of the log database.
-pub const LOG_TABLE_BYTES: u64 = 16 << 20;
-/// How many memtables of the log are written to files before they are merged.
-pub const LOG_TABLES_UNMERGED: u8 = 2;
-/// How much space deleted log entries may take before all files of the log are merged. For a large log, the limit is
-/// half the size of the remaining entries, if that is more.
-pub const LOG_GARBAGE_BYTES_MIN: u64 = 64 << 20;
-/// Larger logs are not merged as a whole: that would take too long, and too much disk space meanwhile.
-pub const LOG_MERGED_BYTES_MAX: u64 = 1 << 30;
+/// Its files that stay open between reads.
+pub const STATE_FILES_CACHED: usize = 256;
 /// Values of this size and more are stored in blob files outside the tree.
 pub const BLOB_BYTES_MIN: u32 = 1_024;
-/// Smaller values are copied when they move from the overlay to the memtable. Otherwise a small value would keep its
-/// whole log record in memory.
-pub const COPIED_BYTES_MAX: usize = BLOB_BYTES_MIN as usize;
-/// The size of the state database's journal files. Above this, the oldest keyspace is flushed.
-pub const STATE_JOURNAL_BYTES_MAX: u64 = 512 << 20;
-/// The size of the log database's journal files.
-pub const LOG_JOURNAL_BYTES_MAX: u64 = 512 << 20;
-/// The block cache of the state database.
-pub const STATE_CACHE_BYTES: u64 = 128 << 20;
-/// Files of the state database that stay open between reads.
-pub const STATE_FILES_CACHED: usize = 256;
-/// Files of the log database that stay open between reads.
-pub const LOG_FILES_CACHED: usize = 32;
-/// The block cache of the log database. Small, because recent entries are never read from it.
-pub const LOG_CACHE_BYTES: u64 = 8 << 20;
+/// A commit with fewer bytes of such values stores them in the tree, because small blob files would never be merged.
+pub const BLOB_FILE_BYTES_MIN: usize = 512 << 10;
+/// With this size of the Bloom filters, one in a hundred reads of a missing key reads a block.
+pub const FILTER_BITS_PER_KEY: f32 = 10.0;
 
-const _: () = assert!(OVERLAY_URGENT_BYTES < OVERLAY_BYTES_MAX);
+/// Sorted runs in level 0 at which they are merged. The next level has as many tables.
+pub const RUNS_UNMERGED: u8 = 4;
+/// Sorted runs in level 0 at which writers wait, because each run slows down all reads.
+pub const RUNS_MAX: usize = 12;
+/// The same during a full compaction, which can take minutes.
+pub const RUNS_DURING_FULL_COMPACTION_MAX: usize = 28;
+/// How often an idle thread looks for something to compact.
+pub const COMPACTION_PAUSE: Duration = Duration::from_secs(1);
+/// Disk space that a full compaction must leave free.
+pub const COMPACTION_SPARE_BYTES: u64 = 64 << 20;
+/// Rows that a compaction may still merge after its database was closed.
+pub const CLOSING_ROWS_MAX: u32 = 500_000;
+/// A keyspace is quiet if it gets fewer bytes in [`QUIET_TIME`].
+pub const QUIET_BYTES_MAX: usize = 256 << 10;
+pub const QUIET_TIME: Duration = Duration::from_secs(3);
+/// A quiet keyspace with more garbage gets a full compaction.
+pub const GARBAGE_PERCENT_MAX: u64 = 20;
+/// Less garbage is never worth a full compaction.
+pub const GARBAGE_BYTES_MIN: u64 = 1 << 20;
+/// How many tombstones of a table, and how many other rows, are looked up to estimate the garbage.
+pub const GARBAGE_SAMPLE_ROWS: u64 = 256;
+/// A scan that takes longer than this, and [`SLOW_SCAN_PER_ROW`] for each row that it returns, may have skipped tombstones.
+pub const SLOW_SCAN: Duration = Duration::from_micros(100);
+pub const SLOW_SCAN_PER_ROW: Duration = Duration::from_micros(1);
+/// Fewer tombstones are not the reason for a slow scan.
+pub const SLOW_SCAN_TOMBSTONES_MIN: u64 = 1_000;
+/// Slow scans cause a full compaction of a larger keyspace only while it is quiet.
+pub const BUSY_COMPACTED_BYTES_MAX: u64 = 128 << 20;
+
 // A tokio semaphore takes a `u32`.
-const _: () = assert!(LOG_QUEUE_BYTES_MAX <= u32::MAX as usize && OVERLAY_BYTES_MAX <= u32::MAX as usize);
-// The least that fjall accepts.
-const _: () = assert!(STATE_JOURNAL_BYTES_MAX >= 64 << 20 && LOG_JOURNAL_BYTES_MAX >= 64 << 20);
+const _: () = assert!(LOG_QUEUE_BYTES_MAX <= u32::MAX as usize);
+// At 30 runs, a commit of fjall sleeps, also in the thread that compacts.
+const _: () = assert!(RUNS_MAX <= RUNS_DURING_FULL_COMPACTION_MAX && RUNS_DURING_FULL_COMPACTION_MAX < 29);

@@ -18,7 +18,7 @@ pub(crate) type Rows = BTreeMap<Bytes, Option<Bytes>>;
 pub(crate) struct Overlay {
     /// Installed since the last call of [`Self::hand_over`].
     active: Rows,
-    /// How many bytes of the limit `OVERLAY_BYTES_MAX` the installs in `active` use.
+    /// How many bytes of the writer's limit the installs in `active` use.
     active_room: usize,
     /// Being written. Rows in `active` are newer.
     writing: Option<Arc<Rows>>,
@@ -27,12 +27,12 @@ pub(crate) struct Overlay {
 /// Rows to write.
 pub(crate) struct Handover {
     pub(crate) rows: Arc<Rows>,
-    /// How many bytes of the limit `OVERLAY_BYTES_MAX` the rows use.
+    /// How many bytes of the writer's limit the rows use.
     pub(crate) room: usize,
 }
 
 impl Overlay {
-    /// Makes a batch visible to readers. It uses `room` bytes of the limit `OVERLAY_BYTES_MAX`.
+    /// Makes a batch visible to readers. It uses `room` bytes of the writer's limit.
     pub(crate) fn install(&mut self, batch: Batch, room: usize) {
         self.active.extend(batch.into_rows());
         self.active_room += room;

@@ -379,6 +379,10 @@ impl LogDb for SimulatedLog {
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
         self.0.commit(batch, durability)
     }
+
+    fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
+        Some(self.0.snapshot())
+    }
 }
 
 #[derive(Debug, Clone)]

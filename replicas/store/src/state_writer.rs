@@ -1,5 +1,5 @@
 //! Writes the state of all shards from one thread. Installed rows are visible at once in the overlay, and are written
-//! to the shard's keyspace later, in large sorted batches.
+//! to the shard's keyspace later, in large sorted batches. So the overlay is the memtable, and all shards share its size.
 //!
 //! Invariants:
 //! - A keyspace always holds a prefix of its shard's installs, also after a crash. The Raft log replays what is
@@ -8,19 +8,19 @@
 //! - After the first error, nothing more is written.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, RwLock};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, oneshot};
 
 use crate::failure::Failure;
-use crate::limits::{
-    COPIED_BYTES_MAX, OVERLAY_BYTES_MAX, OVERLAY_URGENT_BYTES, SCAN_STEP_ROWS, SYNC_INTERVAL, WRITE_INTERVAL,
-};
+use crate::limits::{OVERLAY_BYTES_MAX, SCAN_STEP_ROWS, WRITE_INTERVAL};
 use crate::log_writer::{count, nanos};
 use crate::overlay::{Captured, Handover, Overlay, Rows};
 use crate::readers::{Readers, blocking};
@@ -60,6 +60,8 @@ struct Shared {
     database: Arc<dyn StateDb>,
     mode: Mode,
     shards: Mutex<BTreeMap<String, Arc<Shard>>>,
+    overlay_bytes_max: usize,
+    write_interval: Duration,
     /// Bytes that can still be installed before something must be written.
     room: Semaphore,
     /// Bytes installed since the last round of writing began.
@@ -83,9 +85,6 @@ struct Control {
 
 struct Round {
     written: Instant,
-    synced: Instant,
-    /// Whether something was written since the last sync.
-    is_unsynced: bool,
 }
 
 struct Shard {
@@ -102,16 +101,35 @@ impl StateWriter {
     /// # Errors
     /// [`Error::Thread`] if the operating system cannot start a thread.
     pub fn start(database: Arc<dyn StateDb>, mode: Mode) -> Result<Self, Error> {
-        let now = Instant::now();
+        Self::start_within(database, mode, OVERLAY_BYTES_MAX)
+    }
+
+    /// Like [`Self::start`], with this much memory for the rows of all shards that are not written yet.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_within(database: Arc<dyn StateDb>, mode: Mode, overlay_bytes: usize) -> Result<Self, Error> {
+        Self::start_with(database, mode, overlay_bytes, WRITE_INTERVAL)
+    }
+
+    fn start_with(
+        database: Arc<dyn StateDb>,
+        mode: Mode,
+        overlay_bytes: usize,
+        write_interval: Duration,
+    ) -> Result<Self, Error> {
+        let overlay_bytes_max = overlay_bytes.clamp(2, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         let shared = Arc::new(Shared {
             database,
             mode,
             shards: Mutex::default(),
-            room: Semaphore::new(OVERLAY_BYTES_MAX),
+            overlay_bytes_max,
+            write_interval,
+            room: Semaphore::new(overlay_bytes_max),
             dirty: AtomicUsize::new(0),
             control: Mutex::default(),
             wake: Condvar::new(),
-            round: Mutex::new(Round { written: now, synced: now, is_unsynced: false }),
+            round: Mutex::new(Round { written: Instant::now() }),
             failure: Failure::new(),
             counters: StateWriterCounters::default(),
             readers: Readers::default(),
@@ -189,10 +207,10 @@ impl StateWriter {
         &self.shared.counters
     }
 
-    /// Bytes that are installed but not yet written, at most [`OVERLAY_BYTES_MAX`].
+    /// Bytes that are installed but not yet written.
     #[must_use]
     pub fn overlay_bytes(&self) -> usize {
-        OVERLAY_BYTES_MAX - self.shared.room.available_permits().min(OVERLAY_BYTES_MAX)
+        self.shared.overlay_bytes_max.saturating_sub(self.shared.room.available_permits())
     }
 
     /// Waits until there is an error, and returns the first one. The process must then stop.
@@ -234,8 +252,8 @@ impl ShardStore {
     /// Makes the whole batch visible at once. It is written later. A caller must wait for one install before it begins
     /// the next, so that newer rows replace older ones.
     ///
-    /// Waits while the shards have [`OVERLAY_BYTES_MAX`] bytes installed and not yet written. Waiting callers are
-    /// served in order, and a larger batch waits until everything is written.
+    /// Waits while the overlay is full. Waiting callers are served in order, and a batch that is larger than the
+    /// overlay waits until everything is written.
     ///
     /// After a crash the shard holds a prefix of the installs, with everything before the last flush.
     ///
@@ -243,13 +261,14 @@ impl ShardStore {
     /// The writer's first error. [`Error::Closed`] if the writer was dropped or the shard retired. In both cases the
     /// batch is not visible.
     pub async fn install(&self, batch: Batch) -> Result<(), Error> {
-        let bytes = batch.memory_bytes().min(OVERLAY_BYTES_MAX);
-        let room = u32::try_from(bytes).expect("limits.rs checks that it fits");
+        let bytes = batch.memory_bytes().min(self.shared.overlay_bytes_max);
+        let room = u32::try_from(bytes).expect("the size of the overlay fits");
         if self.shared.mode != Mode::Thread && self.shared.room.available_permits() < bytes {
             self.shared.write_round(&mut self.shared.round.lock())?;
         }
         let refusal = |_closed| self.shared.failure.get().unwrap_or_else(|| closed(NAME));
-        self.shared.room.acquire_many(room).await.map_err(refusal)?.forget();
+        tokio::task::consume_budget().await;
+        self.shared.take_room(room).await.map_err(refusal)?;
         count(&self.shared.counters.installs, 1);
         count(&self.shared.counters.rows_installed, batch.len());
         {
@@ -397,15 +416,37 @@ impl OrderedStore for ShardStore {
 }
 
 impl Shared {
+    /// One half of the overlay takes installs while the other is written. An install that waits for room has taken all
+    /// free room.
+    fn is_urgent(&self, dirty: usize) -> bool {
+        dirty >= self.overlay_bytes_max / 2 || (dirty > 0 && self.room.available_permits() == 0)
+    }
+
+    async fn take_room(&self, bytes: u32) -> Result<(), AcquireError> {
+        // Unconstrained, so that it is pending only while it waits in the semaphore's queue.
+        let mut room = pin!(tokio::task::unconstrained(self.room.acquire_many(bytes)));
+        let room = poll_fn(|context| {
+            let polled = room.as_mut().poll(context);
+            if polled.is_pending() {
+                self.wake_thread();
+            }
+            polled
+        });
+        room.await.map(SemaphorePermit::forget)
+    }
+
+    fn wake_thread(&self) {
+        // The thread checks for work and begins to wait under this lock, so it cannot miss the notification.
+        drop(self.control.lock());
+        self.wake.notify_one();
+    }
+
     /// Wakes the thread only if it waits without a deadline, or if a round is due now. At other times the thread wakes
     /// by itself, so most installs need no system call.
     fn note_dirty(&self, bytes: usize) {
         let before = self.dirty.fetch_add(bytes, Ordering::AcqRel);
-        let wakes = before == 0 || (before < OVERLAY_URGENT_BYTES && before + bytes >= OVERLAY_URGENT_BYTES);
-        if wakes && self.mode == Mode::Thread {
-            // The thread reads `dirty` and begins to wait under this lock, so it cannot miss the notification.
-            drop(self.control.lock());
-            self.wake.notify_one();
+        if before == 0 || self.is_urgent(before + bytes) {
+            self.wake_thread();
         }
     }
 
@@ -435,20 +476,14 @@ impl Shared {
     fn finish(&self) -> Result<(), Error> {
         let mut round = self.round.lock();
         self.write_round(&mut round)?;
-        self.sync(&mut round)
+        self.sync()
     }
 
     fn run(&self) {
         let _guard = PanicGuard(self);
         loop {
             let control = self.await_work();
-            let mut round = self.round.lock();
-            let mut result = self.write_round(&mut round);
-            let sync_is_due = round.is_unsynced && round.synced.elapsed() >= SYNC_INTERVAL;
-            if result.is_ok() && (sync_is_due || control.closed || !control.flushes.is_empty()) {
-                result = self.sync(&mut round);
-            }
-            drop(round);
+            let result = self.finish();
             for flush in control.flushes {
                 // The caller may have stopped waiting.
                 drop(flush.send(result.clone()));
@@ -461,15 +496,12 @@ impl Shared {
 
     /// Waits until a round is due, and takes the requests for it.
     fn await_work(&self) -> Control {
-        let (write_at, sync_at) = {
-            let round = self.round.lock();
-            (round.written + WRITE_INTERVAL, round.is_unsynced.then(|| round.synced + SYNC_INTERVAL))
-        };
+        let write_at = self.round.lock().written + self.write_interval;
         let mut control = self.control.lock();
         loop {
             let dirty = self.dirty.load(Ordering::Acquire);
-            let asked = control.closed || !control.flushes.is_empty() || dirty >= OVERLAY_URGENT_BYTES;
-            let deadline = (dirty > 0).then_some(write_at).into_iter().chain(sync_at).min();
+            let asked = control.closed || !control.flushes.is_empty() || self.is_urgent(dirty);
+            let deadline = (dirty > 0).then_some(write_at);
             if asked || deadline.is_some_and(|deadline| deadline <= Instant::now()) {
                 let flushes = std::mem::take(&mut control.flushes);
                 return Control { flushes, closed: control.closed };
@@ -505,26 +537,23 @@ impl Shared {
                 self.fail(&error);
                 return Err(error);
             }
-            round.is_unsynced = true;
             count(&self.counters.batches, 1);
             count(&self.counters.rows_written, rows.len());
             let written = shard.overlay.write().written();
-            self.room.add_permits(room);
             // Dropping thousands of rows takes long, so it happens without the lock.
             drop((rows, written));
+            self.room.add_permits(room);
         }
         self.counters.write_nanos_sum.fetch_add(nanos(round.written.elapsed()), Ordering::Relaxed);
         Ok(())
     }
 
-    fn sync(&self, round: &mut Round) -> Result<(), Error> {
+    fn sync(&self) -> Result<(), Error> {
         let started = Instant::now();
         if let Err(error) = self.database.sync() {
             self.fail(&error);
             return Err(error);
         }
-        round.synced = Instant::now();
-        round.is_unsynced = false;
         count(&self.counters.syncs, 1);
         self.counters.sync_nanos_sum.fetch_add(nanos(started.elapsed()), Ordering::Relaxed);
         Ok(())
@@ -548,21 +577,9 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-/// Copies small keys and values next to each other, in their order. The memtable then compares keys that are close
-/// together in memory, and a few bytes do not keep a whole log record in memory.
 fn to_batch(rows: &Rows) -> Batch {
-    let is_small = |value: &Bytes| value.len() < COPIED_BYTES_MAX;
-    let small_bytes = |value: &Option<Bytes>| value.as_ref().filter(|value| is_small(value)).map_or(0, Bytes::len);
-    let mut arena = BytesMut::with_capacity(rows.iter().map(|(key, value)| key.len() + small_bytes(value)).sum());
-    let mut copy = |bytes: &Bytes| {
-        arena.extend_from_slice(bytes);
-        arena.split().freeze()
-    };
     let mut batch = Batch::with_capacity(rows.len());
-    for (key, value) in rows {
-        let value = value.as_ref().map(|value| if is_small(value) { copy(value) } else { value.clone() });
-        batch.push(copy(key), value);
-    }
+    rows.iter().for_each(|(key, value)| batch.push(key.clone(), value.clone()));
     batch
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use skerry_model::NodeId;
 use skerry_store::fjall::{FjallLog, FjallState};
-use skerry_store::limits::LOG_GARBAGE_BYTES_MIN;
 use tokio_util::sync::CancellationToken;
 
 use super::start::{Options, StartError};
@@ -19,11 +18,10 @@ pub fn core_folder(node: NodeId) -> String {
 }
 
 pub(super) fn open_log(path: &Path) -> Result<FjallLog, StartError> {
-    let log = FjallLog::open(path).map_err(|source| match source.is_damage() {
+    FjallLog::open(path).map_err(|source| match source.is_damage() {
         true => StartError::LogDamaged { source },
         false => source.into(),
-    })?;
-    Ok(log.with_compaction(path, LOG_GARBAGE_BYTES_MIN))
+    })
 }
 
 /// Opens the state database. A damaged one is moved aside and replaced with an empty one, which is rebuilt from the log

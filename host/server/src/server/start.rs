@@ -321,6 +321,12 @@ impl Running {
         if let Err(error) = self.state.flush().await {
             tracing::error!(%error, "the state database was not written to the disk; the next start replays the log");
         }
+        // From this format on, the node cannot go back to a release without compression.
+        if self.services.node.catalog_shard().state.catalog().format >= Format::LIGHT
+            && let Err(error) = self.state.database().allow_compression()
+        {
+            tracing::warn!(%error, "the state database stays uncompressed");
+        }
     }
 }
 

@@ -8,9 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use super::*;
-use crate::{
-    Batch, Direction, Durability, KeyRange, Limit, LogDb, LogWriter, Mode, OrderedStore, Row, StateDb, StateWriter,
-};
+use crate::{Batch, Direction, Durability, KeyRange, Limit, LogDb, LogWriter, Mode, OrderedStore, Row, StateDb};
 
 const PAGE_BYTES: u64 = 4_096;
 const BATCHES: u8 = 5;
@@ -273,29 +271,46 @@ async fn a_database_that_lost_its_version_is_not_new() {
 
 #[tokio::test]
 async fn a_lost_file_is_reported_and_nothing_is_deleted() {
-    for lost in ["0.jnl", "keyspaces/0/current", "keyspaces/1/current"] {
+    for lost in ["0.jnl", "keyspaces/0/current", "keyspaces/2/current"] {
         let (copy, _) = log(10).await;
         let path = copy.folder.path();
         std::fs::remove_file(path.join(lost)).unwrap();
         let before = files(path);
-        assert!(matches!(FjallLog::open(path).err(), Some(Error::Missing { .. })), "{lost}");
+        let error = FjallLog::open(path).err().unwrap();
+        assert!(matches!(error, Error::Missing { .. }), "{lost}");
+        assert_eq!(error.damaged_journal().is_some(), lost == "0.jnl");
         assert_eq!(files(path), before);
         assert_eq!(FjallLog::cut_damaged_journal(path).and_then(|()| FjallLog::open(path)).is_ok(), lost == "0.jnl");
     }
 }
 
-/// Two keyspaces with [`BATCHES`] batches each. Every batch includes its header row.
-async fn state(bytes: usize) -> Copy {
+/// The power fails after the table is written, and before or after the journal is emptied.
+#[test]
+fn an_interrupted_checkpoint_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let state = FjallState::open(folder.path()).unwrap();
-    let writer = StateWriter::start(Arc::new(state), Mode::Thread).unwrap();
-    let shards = ["a", "b"].map(|name| writer.shard(name).unwrap());
+    let log = FjallLog::open(folder.path()).unwrap();
+    (0..BATCHES).for_each(|number| log.commit(batch(number, 10), Durability::Synced).unwrap());
+    log.keyspace.flush().unwrap();
+    drop(log);
+    let copy = Copy::of(folder.path(), 0);
+    for length in [copy.last.end, 0] {
+        let check = |path: &Path| {
+            FjallLog::open(path).unwrap().commit(batch(BATCHES, 10), Durability::Synced).unwrap();
+            assert_eq!(log_prefix(path, 10, "checkpoint"), Some(BATCHES + 1));
+        };
+        copy.damaged(|journal| journal.set_len(length).unwrap(), check);
+    }
+}
+
+/// The state of an earlier release, which has used the journal: two keyspaces with [`BATCHES`] batches each.
+fn state(bytes: usize) -> Copy {
+    let folder = tempfile::tempdir().unwrap();
+    let state = tests::Earlier::open(folder.path());
     let mut start = 0;
     for number in 0..BATCHES {
-        for shard in &shards {
+        for name in ["a", "b"] {
             start = written(&journal(folder.path()));
-            shard.install(batch(number, bytes)).await.unwrap();
-            writer.flush().await.unwrap();
+            state.commit(name, batch(number, bytes));
         }
     }
     Copy::of(folder.path(), start)
@@ -311,16 +326,16 @@ fn state_prefixes(path: &Path, bytes: usize, how: &str) -> Option<[u8; 2]> {
     }
 }
 
-#[tokio::test]
-async fn a_state_cut_in_its_last_batch_holds_the_others() {
-    let copy = state(10).await;
+#[test]
+fn a_state_cut_in_its_last_batch_holds_the_others() {
+    let copy = state(10);
     copy.damaged(|_| {}, |path| assert_eq!(state_prefixes(path, 10, "whole"), Some([BATCHES, BATCHES])));
     copy.cut(|path, how| assert_eq!(state_prefixes(path, 10, how), Some([BATCHES, BATCHES - 1]), "{how}"));
 }
 
-#[tokio::test]
-async fn a_state_whose_last_batch_lacks_pages_holds_the_others() {
-    let copy = state(3_000).await;
+#[test]
+fn a_state_whose_last_batch_lacks_pages_holds_the_others() {
+    let copy = state(3_000);
     let start = copy.last.start;
     copy.zero(start, |path, how| {
         assert_eq!(state_prefixes(path, 3_000, how), Some([BATCHES, 4]), "{how}");
@@ -358,8 +373,6 @@ fn a_damaged_state_opens_or_reports_the_damage() {
     let keyspace = state.keyspace("a").unwrap();
     for number in 0..BATCHES {
         keyspace.commit(batch(number, 2_000)).unwrap();
-        let inner = state.database.keyspace("a", FjallState::keyspace_options).unwrap();
-        inner.rotate_memtable_and_wait().unwrap();
     }
     state.sync().unwrap();
     drop((keyspace, state));

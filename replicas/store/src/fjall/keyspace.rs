@@ -1,151 +1,210 @@
-//! Reads and writes one keyspace of fjall.
+//! One keyspace of fjall: its reads and snapshots, and the facts that its compaction needs.
+//!
+//! Each flush or compaction makes a new version of the tree, which is a list of files and memtables. A snapshot reads
+//! the version of its moment. fjall would keep old versions until further writes arrive, so snapshots are counted here.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use ::fjall::{AbstractTree as _, Database, KeyspaceCreateOptions, PersistMode};
+use ::fjall::{Database, KeyspaceCreateOptions};
 use bytes::Bytes;
+use lsm_tree::{AbstractTree as _, AnyTree, Guard as _, SeqNo};
 use parking_lot::Mutex;
 
-use crate::range::first_out_of_order;
-use crate::{Batch, Direction, Error, KeyRange, Limit, Row, limits};
+use super::compaction::Compaction;
+use crate::{Direction, Error, KeyRange, Limit, OrderedStore, Row, limits};
 
-/// `name` is for error messages.
-#[derive(Clone)]
 pub(super) struct FjallKeyspace {
-    name: Arc<str>,
-    pub(super) keyspace: ::fjall::Keyspace,
-    /// The size at which fjall flushes the memtable, in bytes.
-    memtable_bytes: u64,
-    written: Arc<Mutex<Written>>,
-}
-
-/// What a keyspace has received since `flush_if_due` last flushed its memtable.
-struct Written {
-    since: Instant,
-    bytes: usize,
-    /// How many commits in a row found the memtable full.
-    overfull: usize,
-}
-
-impl Written {
-    fn nothing(since: Instant) -> Self {
-        Self { since, bytes: 0, overfull: 0 }
-    }
+    pub(super) handle: ::fjall::Keyspace,
+    pub(super) database: Database,
+    pub(super) is_compacting_fully: AtomicBool,
+    pub(super) is_deleted: AtomicBool,
+    /// How many snapshots are open at each sequence number.
+    snapshots: Mutex<BTreeMap<SeqNo, usize>>,
+    /// When the writes last added up to [`limits::QUIET_BYTES_MAX`], and the bytes since then.
+    written: Mutex<(Instant, usize)>,
+    /// The number of slow scans, and the keys that the last one has passed.
+    slow_scans: Mutex<Option<(u64, KeyRange)>>,
+    pub(super) compaction: Mutex<Compaction>,
 }
 
 impl FjallKeyspace {
     pub(super) fn open(
         database: &Database,
         name: &str,
-        memtable_bytes: u64,
-        options: impl FnOnce() -> KeyspaceCreateOptions,
+        table_bytes: u64,
+        options: KeyspaceCreateOptions,
     ) -> Result<Self, Error> {
         if name.is_empty() || name.len() > usize::from(u8::MAX) {
             return Err(Error::KeyspaceName { name: name.to_owned() });
         }
         let failed = |source| Error::Keyspace { action: "open", keyspace: name.to_owned(), source: Arc::new(source) };
-        let keyspace = database.keyspace(name, || options().max_memtable_size(memtable_bytes)).map_err(failed)?;
-        let written = Arc::new(Mutex::new(Written::nothing(Instant::now())));
-        Ok(Self { name: name.into(), keyspace, memtable_bytes, written })
+        Ok(Self {
+            handle: database.keyspace(name, || options).map_err(failed)?,
+            database: database.clone(),
+            is_compacting_fully: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
+            snapshots: Mutex::default(),
+            written: Mutex::new((Instant::now(), 0)),
+            slow_scans: Mutex::default(),
+            compaction: Mutex::new(Compaction::new(table_bytes)),
+        })
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.keyspace.get(key).map_err(|source| self.read_error(source))?.map(Bytes::from))
+    pub(super) fn name(&self) -> &str {
+        self.handle.name()
     }
 
-    pub(super) fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
-        if range.is_empty() {
+    pub(super) fn tree(&self) -> &AnyTree {
+        &self.handle.tree
+    }
+
+    pub(super) fn snapshot(self: &Arc<Self>) -> Snapshot {
+        let mut snapshots = self.snapshots.lock();
+        let seqno = self.database.visible_seqno();
+        *snapshots.entry(seqno).or_default() += 1;
+        Snapshot { keyspace: Arc::clone(self), seqno }
+    }
+
+    /// No present or future snapshot has a lower sequence number.
+    pub(super) fn oldest_snapshot(&self) -> SeqNo {
+        let snapshots = self.snapshots.lock();
+        snapshots.keys().next().copied().unwrap_or_else(|| self.database.visible_seqno())
+    }
+
+    /// Frees the memtables and files that no snapshot needs.
+    pub(super) fn drop_old_versions(&self) -> lsm_tree::Result<()> {
+        let oldest = self.oldest_snapshot();
+        self.tree().get_version_history_lock().maintenance(self.handle.path(), oldest)
+    }
+
+    /// Writes all memtables to a synced table.
+    pub(super) fn flush(&self) -> lsm_tree::Result<()> {
+        // Freeing the rows takes long, and must not happen under a lock that readers need.
+        let _rows = self.tree().active_memtable();
+        self.tree().flush_active_memtable(self.oldest_snapshot())?;
+        self.drop_old_versions()
+    }
+
+    /// Does the next step of compaction, unless another thread does. Returns whether there may be more to do.
+    pub(super) fn compact(&self, now: Instant) -> Result<bool, Error> {
+        let Some(mut compaction) = self.compaction.try_lock() else { return Ok(false) };
+        compaction.step(self, now).map_err(|source| self.error("compact", source))
+    }
+
+    /// Whether a new table must wait for compactions.
+    pub(super) fn is_behind(&self) -> bool {
+        let runs_max = match self.is_compacting_fully.load(Ordering::Relaxed) {
+            true => limits::RUNS_DURING_FULL_COMPACTION_MAX,
+            false => limits::RUNS_MAX,
+        };
+        self.tree().l0_run_count() >= runs_max && !self.is_deleted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_written(&self, bytes: usize) {
+        let mut written = self.written.lock();
+        written.1 += bytes;
+        if written.1 >= limits::QUIET_BYTES_MAX {
+            *written = (Instant::now(), 0);
+        }
+    }
+
+    pub(super) fn is_quiet(&self, now: Instant) -> bool {
+        now >= self.written.lock().0 + limits::QUIET_TIME
+    }
+
+    pub(super) fn take_slow_scans(&self) -> Option<(u64, KeyRange)> {
+        self.slow_scans.lock().take()
+    }
+
+    fn get_at(&self, seqno: SeqNo, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.tree().get(key, seqno).map_err(|source| self.read_error(source))?.map(Bytes::from))
+    }
+
+    fn scan_at(&self, seqno: SeqNo, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
+        if range.is_empty() || limit.is_spent() {
             return Ok(Vec::new());
         }
-        self.collect(self.keyspace.range::<&[u8], _>(range.bounds()), limit, direction)
-    }
-
-    pub(super) fn collect(&self, rows: ::fjall::Iter, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
-        match direction {
-            Direction::Forward => self.take(rows, limit),
-            Direction::Backward => self.take(rows.rev(), limit),
-        }
-    }
-
-    fn take(&self, rows: impl Iterator<Item = ::fjall::Guard>, limit: Limit) -> Result<Vec<Row>, Error> {
-        let mut taken = Vec::new();
-        let mut left = limit;
-        let mut rows = rows;
+        let (mut rows, started) = (self.tree().range::<&[u8], _>(range.bounds(), seqno, None), Instant::now());
+        let (mut taken, mut left, mut time_allowed) = (Vec::new(), limit, limits::SLOW_SCAN);
         while !left.is_spent() {
-            let Some(guard) = rows.next() else { break };
+            let next = if direction == Direction::Forward { rows.next() } else { rows.next_back() };
+            let Some(guard) = next else { break };
             let (key, value) = guard.into_inner().map_err(|source| self.read_error(source))?;
             let row = (Bytes::from(key), Bytes::from(value));
             left = left.less(&row);
+            time_allowed += limits::SLOW_SCAN_PER_ROW;
             taken.push(row);
+        }
+        // fjall does not tell how many tombstones it has skipped. The compaction counts them, but only for slow scans.
+        if started.elapsed() > time_allowed {
+            let passed = match taken.last() {
+                Some((last, _)) if left.is_spent() => range.clone().up_to(last.clone(), direction),
+                _ => range.clone(),
+            };
+            let mut slow = self.slow_scans.lock();
+            *slow = Some((slow.as_ref().map_or(1, |(count, _)| count + 1), passed));
         }
         Ok(taken)
     }
 
-    pub(super) fn commit_with(&self, database: &Database, batch: Batch, mode: PersistMode) -> Result<(), Error> {
-        let (rows, bytes) = (batch.len(), batch.bytes());
-        let mut write = ::fjall::OwnedWriteBatch::with_capacity(database.clone(), rows).durability(Some(mode));
-        // All rows of a fjall batch have the same sequence number, so fjall does not promise which value of a repeated
-        // key counts.
-        for (key, value) in batch.into_sorted_rows() {
-            match value {
-                Some(value) => write.insert(&self.keyspace, key, value),
-                None => write.remove(&self.keyspace, key),
-            }
-        }
-        write
-            .commit()
-            .and_then(|()| self.flush_if_due(bytes, Instant::now()))
-            .map_err(|source| self.write_error(rows, bytes, source))
+    fn read_error(&self, source: lsm_tree::Error) -> Error {
+        Error::Read { keyspace: self.name().to_owned(), source: Arc::new(source.into()) }
     }
 
-    /// Counts the bytes of a commit, and starts to flush the memtable if it is old. fjall itself only flushes a full one.
-    ///
-    /// Also flushes a memtable that stays full. Otherwise each commit would queue a request for fjall's busy workers, and a
-    /// single worker deadlocks when it adds a request of its own to the full queue.
-    pub(super) fn flush_if_due(&self, bytes: usize, now: Instant) -> Result<(), ::fjall::Error> {
-        let mut written = self.written.lock();
-        written.bytes += bytes;
-        let is_full = self.keyspace.tree.active_memtable().size() > self.memtable_bytes;
-        written.overfull = if is_full { written.overfull + 1 } else { 0 };
-        let is_old =
-            written.bytes >= limits::MEMTABLE_FLUSHED_BYTES_MIN && now >= written.since + limits::MEMTABLE_AGE_MAX;
-        if is_old || written.overfull >= limits::OVERFULL_COMMITS_MAX {
-            *written = Written::nothing(now);
-            // fjall hides this method from its documentation, so the version of fjall is pinned.
-            self.keyspace.rotate_memtable()?;
-        }
-        Ok(())
+    pub(super) fn write_error(&self, rows: usize, bytes: usize, source: impl Into<::fjall::Error>) -> Error {
+        Error::Write { keyspace: self.name().to_owned(), rows, bytes, source: Arc::new(source.into()) }
     }
 
-    /// fjall syncs the ingested files before it adds them to the keyspace.
-    pub(super) fn ingest(&self, rows: Vec<Row>) -> Result<(), Error> {
-        let last = self.scan(&KeyRange::all(), Limit::rows(1), Direction::Backward)?.pop();
-        // fjall panics if the keys are not sorted. If they are lower than existing keys, it treats the rows as newer
-        // ones.
-        if let Some(row) = first_out_of_order(last.as_ref().map(|(key, _)| key), &rows) {
-            return Err(Error::Order { keyspace: self.name.to_string(), row, rows: rows.len() });
-        }
-        if rows.is_empty() {
-            return Ok(());
-        }
-        let count = rows.len();
-        let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let ingest = || {
-            let mut ingestion = self.keyspace.start_ingestion()?;
-            for (key, value) in rows {
-                ingestion.write(key, value)?;
-            }
-            ingestion.finish()
-        };
-        ingest().map_err(|source| self.write_error(count, bytes, source))
+    pub(super) fn error(&self, action: &'static str, source: impl Into<::fjall::Error>) -> Error {
+        Error::Keyspace { action, keyspace: self.name().to_owned(), source: Arc::new(source.into()) }
+    }
+}
+
+impl OrderedStore for FjallKeyspace {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get_at(SeqNo::MAX, key)
     }
 
-    pub(super) fn read_error(&self, source: ::fjall::Error) -> Error {
-        Error::Read { keyspace: self.name.to_string(), source: Arc::new(source) }
+    fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
+        self.scan_at(SeqNo::MAX, range, limit, direction)
+    }
+}
+
+impl Drop for FjallKeyspace {
+    /// fjall deletes the files with the last handle. But it keeps handles in the queue for its workers, which do not run.
+    fn drop(&mut self) {
+        if *self.is_deleted.get_mut()
+            && let Err(error) = self.tree().drop_range::<&[u8], _>(..).and_then(|()| self.drop_old_versions())
+        {
+            tracing::warn!(keyspace = self.name(), %error, "the files of a deleted keyspace stay until the next start");
+        }
+    }
+}
+
+pub(super) struct Snapshot {
+    keyspace: Arc<FjallKeyspace>,
+    seqno: SeqNo,
+}
+
+impl OrderedStore for Snapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.keyspace.get_at(self.seqno, key)
     }
 
-    pub(super) fn write_error(&self, rows: usize, bytes: usize, source: ::fjall::Error) -> Error {
-        Error::Write { keyspace: self.name.to_string(), rows, bytes, source: Arc::new(source) }
+    fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
+        self.keyspace.scan_at(self.seqno, range, limit, direction)
+    }
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        let mut snapshots = self.keyspace.snapshots.lock();
+        match snapshots.get_mut(&self.seqno) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(snapshots.remove(&self.seqno)),
+        }
     }
 }

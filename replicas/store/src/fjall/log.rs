@@ -1,76 +1,54 @@
-//! A database with one set of keys, whose commits can be synced one by one.
+//! An edge's database: one set of keys, whose commits can be synced one by one.
+//!
+//! A commit goes to fjall's journal and memtable. A checkpoint writes the memtable to a table, and then empties the
+//! journal. So the journal is no larger than one memtable, while fjall itself would keep 64 MB of it. The commit that
+//! fills the memtable makes the checkpoint, so there is never a second memtable.
+//!
+//! After a crash during a checkpoint, the journal is either whole or empty. Replaying it over its own table changes nothing.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::time::Instant;
 
-use ::fjall::compaction::Leveled;
-use ::fjall::config::CompressionPolicy;
-use ::fjall::{Database, KeyspaceCreateOptions, PersistMode};
-use bytes::Bytes;
+use ::fjall::{OwnedWriteBatch, PersistMode};
+use bytes::{Bytes, BytesMut};
+use lsm_tree::AbstractTree as _;
 use parking_lot::Mutex;
 
 use super::keyspace::FjallKeyspace;
-use super::open_database;
-use super::repair::{OnDamage, repair};
-use crate::disk::{DiskProbe as _, FolderDisk};
+use super::open_without_workers;
+use super::options::{self, Compression};
+use super::repair::{self, OnDamage};
+use super::workers::{Stop, Workers};
 use crate::journal::BEHIND_UNSYNCED;
-use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row, limits};
+use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row, folder, limits};
 
-const LOG_KEYSPACE: &str = "log";
+const KEYSPACE: &str = "log";
 
 pub struct FjallLog {
-    database: Database,
-    pub(super) log: FjallKeyspace,
-    /// Whether the journal ends with an unsynced batch. Locked during a commit. fjall syncs a journal when it opens it.
-    has_unsynced: Mutex<bool>,
-    pub(super) compaction: Option<Mutex<Compaction>>,
-}
-
-/// Frees the space of deleted rows. By itself, fjall merges a file only when its level is full. Deleted log entries could
-/// then take several times the space of the others.
-pub(super) struct Compaction {
-    disk: FolderDisk,
-    /// How much more space the files may take before they are merged.
-    garbage: u64,
-    /// All files are merged once they take more bytes than this.
-    above: u64,
-    pub(super) running: Option<JoinHandle<()>>,
-}
-
-impl Compaction {
-    /// `space` is what the files take now.
-    pub(super) fn next(&mut self, space: u64) {
-        self.above = space + (space / 2).max(self.garbage);
-        self.running = None;
-    }
-
-    /// A merge writes all rows again before it deletes the old files.
-    fn is_due(&self, space: u64) -> bool {
-        let has_room = || self.disk.space().is_ok_and(|disk| disk.free > space + limits::DISK_FREE_BYTES_MIN);
-        (self.above..limits::LOG_MERGED_BYTES_MAX).contains(&space) && has_room()
-    }
+    workers: Workers,
+    pub(super) keyspace: Arc<FjallKeyspace>,
+    pub(super) journal: Arc<Mutex<Journal>>,
+    memtable_bytes_max: usize,
 }
 
 impl FjallLog {
+    /// Like [`Self::open_within`], but does not switch compression on, so that earlier releases can still open the folder.
+    ///
+    /// # Errors
+    /// As [`Self::open_within`].
+    pub fn open(path: &Path) -> Result<Self, Error> {
+        Self::open_with(path, limits::EDGE_MEMORY_BYTES, Compression::Off)
+    }
+
     /// Opens the database in `path`, and creates it if it does not exist. Holds the folder's lock until dropped. Drops
-    /// the batches that a power cut has torn.
+    /// the batches that a power cut has torn. Memtable and cache share `memory_bytes`.
     ///
     /// # Errors
     /// [`Error::Locked`] if another process still holds the folder after 300 ms. [`Error::Open`] if the files cannot be
     /// read, and [`Error::Journal`] if a synced batch is damaged.
-    pub fn open(path: &Path) -> Result<Self, Error> {
-        // With two workers, one can always flush. The log must not wait for a compaction.
-        Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 2)
-    }
-
-    /// Like [`Self::open`], for a database whose rows are not soon deleted. Uses one worker of fjall, because a second one
-    /// would busy-wait during long compactions.
-    ///
-    /// # Errors
-    /// The same as [`Self::open`].
-    pub fn open_lasting(path: &Path) -> Result<Self, Error> {
-        Self::open_with(path, (limits::LOG_MEMTABLE_BYTES, limits::LOG_TABLE_BYTES), 1)
+    pub fn open_within(path: &Path, memory_bytes: usize) -> Result<Self, Error> {
+        Self::open_with(path, memory_bytes, Compression::AllLevels)
     }
 
     /// Lets a closed database open after [`Error::Journal`]. It loses the damaged batch and all later ones, so it is then like
@@ -79,107 +57,168 @@ impl FjallLog {
     /// # Errors
     /// [`Error::Locked`], or [`Error::Repair`] if the journal cannot be copied.
     pub fn cut_damaged_journal(path: &Path) -> Result<(), Error> {
-        repair(path, OnDamage::Cut)
+        repair::repair(path, OnDamage::Cut)
     }
 
-    pub(super) fn open_with(
-        path: &Path,
-        (memtable_bytes, table_bytes): (u64, u64),
-        workers: usize,
-    ) -> Result<Self, Error> {
-        repair(path, OnDamage::Refuse)?;
-        let database = open_database(path, |builder| {
-            builder
-                .cache_size(limits::LOG_CACHE_BYTES)
-                .max_journaling_size(limits::LOG_JOURNAL_BYTES_MAX)
-                .max_cached_files(Some(limits::LOG_FILES_CACHED))
-                .worker_threads(workers)
-        })?;
-        let options = || {
-            // Almost every row is deleted soon. Small levels are merged often, and only then the space becomes free.
-            let levels =
-                Leveled::default().with_table_target_size(table_bytes).with_l0_threshold(limits::LOG_TABLES_UNMERGED);
-            KeyspaceCreateOptions::default()
-                .compaction_strategy(Arc::new(levels))
-                .data_block_compression_policy(CompressionPolicy::disabled())
-        };
-        let log = FjallKeyspace::open(&database, LOG_KEYSPACE, memtable_bytes, options)?;
-        Ok(Self { database, log, has_unsynced: Mutex::new(false), compaction: None })
-    }
-
-    /// Merges all files when deleted rows take `garbage` bytes. Only for databases whose rows are soon deleted, because a
-    /// merge writes all others again.
-    #[must_use]
-    pub fn with_compaction(mut self, path: &Path, garbage: u64) -> Self {
-        let mut compaction = Compaction { disk: FolderDisk::new(path.to_owned()), garbage, above: 0, running: None };
-        compaction.next(self.log.keyspace.disk_space());
-        self.compaction = Some(Mutex::new(compaction));
-        self
-    }
-
-    fn compact(&self) {
-        let Some(compaction) = &self.compaction else { return };
-        let (mut compaction, space) = (compaction.lock(), self.log.keyspace.disk_space());
-        match &compaction.running {
-            Some(running) if !running.is_finished() => {}
-            Some(_) => compaction.next(space),
-            None if compaction.is_due(space) => {
-                let log = self.log.keyspace.clone();
-                let merge = move || {
-                    if let Err(error) = log.major_compact() {
-                        tracing::warn!(%error, "the files of the log were not merged");
-                    }
-                };
-                // Without a thread, the next commit tries again.
-                compaction.running = thread::Builder::new().name("skerry-compact".to_owned()).spawn(merge).ok();
+    fn open_with(path: &Path, memory_bytes: usize, compression: Compression) -> Result<Self, Error> {
+        repair::repair(path, OnDamage::Refuse)?;
+        let memtable_bytes_max = (memory_bytes / 4 * 3).min(limits::MEMTABLE_BYTES_MAX);
+        let (cache_bytes, stop) = (memory_bytes - memtable_bytes_max, Stop::default());
+        let open = || open_without_workers(path, compression, cache_bytes, limits::EDGE_FILES_CACHED, &stop);
+        if !path.join("version").exists() {
+            // fjall appends only to a journal that it finds. In a new one, it would keep its position after a checkpoint.
+            drop(open()?);
+        }
+        let keyspace = FjallKeyspace::open(&open()?, KEYSPACE, limits::EDGE_TABLE_BYTES, options::of_log(compression))?;
+        let keyspace = Arc::new(keyspace);
+        let journal = Journal::open(path, &keyspace).map_err(|source| keyspace.error("open", source))?;
+        let journal = Arc::new(Mutex::new(journal));
+        let (compacted, tidied) = (Arc::clone(&keyspace), Arc::clone(&journal));
+        let workers = Workers::start(1, stop, move || {
+            if let Some(mut journal) = tidied.try_lock() {
+                journal.checkpoint_if_idle(Instant::now())?;
             }
-            None => {}
-        }
+            compacted.compact(Instant::now())
+        })?;
+        let log = Self { workers, keyspace, journal, memtable_bytes_max };
+        log.checkpoint_if_full()?;
+        Ok(log)
     }
-}
 
-impl Drop for FjallLog {
-    /// Waits for the compaction, because its thread holds the folder's lock.
-    fn drop(&mut self) {
-        let compaction = self.compaction.as_mut().map(Mutex::get_mut);
-        if let Some(running) = compaction.and_then(|compaction| compaction.running.take()) {
-            // A panic there has been printed.
-            drop(running.join());
+    fn checkpoint_if_full(&self) -> Result<(), Error> {
+        if self.journal.lock().bytes >= self.memtable_bytes_max {
+            self.workers.wait_while(|| self.keyspace.is_behind())?;
+            self.journal.lock().checkpoint()?;
+            self.workers.wake();
         }
+        Ok(())
     }
 }
 
 impl OrderedStore for FjallLog {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.log.get(key)
+        self.keyspace.get(key)
     }
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
-        self.log.scan(range, limit, direction)
+        self.keyspace.scan(range, limit, direction)
     }
 }
 
 impl LogDb for FjallLog {
-    fn commit(&self, mut batch: Batch, durability: Durability) -> Result<(), Error> {
+    fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
+        self.workers.wait_while(|| false)?;
+        self.keyspace.note_written(batch.bytes());
+        self.journal.lock().append(batch, durability)?;
+        self.checkpoint_if_full()
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
+        // A compaction that ends during a commit makes the first rows of that commit visible.
+        let _no_commit = self.journal.lock();
+        Some(Box::new(self.keyspace.snapshot()))
+    }
+}
+
+/// The commits since the last checkpoint.
+pub(super) struct Journal {
+    folder: PathBuf,
+    keyspace: Arc<FjallKeyspace>,
+    /// The memory of the commits, which is more than their bytes in the file.
+    bytes: usize,
+    since: Instant,
+    /// Whether the file ends with an unsynced batch. fjall syncs a journal when it opens it.
+    has_unsynced: bool,
+    /// Of a checkpoint. fjall itself remembers a failed append.
+    failure: Option<Error>,
+}
+
+impl Journal {
+    fn open(path: &Path, keyspace: &Arc<FjallKeyspace>) -> ::fjall::Result<Self> {
+        // fjall does not sync the name of a new keyspace's folder.
+        folder::sync(&path.join("keyspaces"))?;
+        let file_bytes = usize::try_from(keyspace.database.journal_disk_space()?).unwrap_or(usize::MAX);
+        let rows = keyspace.tree().active_memtable().len();
+        let mut journal = Self {
+            folder: path.to_owned(),
+            keyspace: Arc::clone(keyspace),
+            bytes: file_bytes.saturating_add(rows * limits::ROW_OVERHEAD_BYTES),
+            since: Instant::now(),
+            has_unsynced: false,
+            failure: None,
+        };
+        if file_bytes == 0 {
+            journal.begin()?;
+        }
+        Ok(journal)
+    }
+
+    /// Writes a batch that changes nothing, so that an empty file is a sign of damage.
+    fn begin(&mut self) -> ::fjall::Result<()> {
+        let mut write = self.keyspace.database.batch().durability(Some(PersistMode::SyncData));
+        write.remove(&self.keyspace.handle, BEHIND_UNSYNCED);
+        (self.bytes, self.since, self.has_unsynced) = (0, Instant::now(), false);
+        write.commit()
+    }
+
+    fn append(&mut self, mut batch: Batch, durability: Durability) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), Err)?;
         let mode = match durability {
             Durability::Buffered => PersistMode::Buffer,
             Durability::Synced => PersistMode::SyncData,
         };
-        let deletes = batch.rows().any(|(_, value)| value.is_none());
-        let mut has_unsynced = self.has_unsynced.lock();
-        if batch.is_empty() {
-            self.database.persist(mode).map_err(|source| self.log.write_error(0, 0, source))?;
+        let (rows, bytes) = (batch.len(), batch.bytes());
+        let written = if batch.is_empty() {
+            self.keyspace.database.persist(mode)
         } else {
-            if *has_unsynced {
+            if self.has_unsynced {
                 batch.delete(BEHIND_UNSYNCED);
             }
-            self.log.commit_with(&self.database, batch, mode)?;
+            self.bytes += batch.memory_bytes();
+            self.copy(batch).durability(Some(mode)).commit()
+        };
+        self.has_unsynced = durability == Durability::Buffered;
+        written.map_err(|source| self.keyspace.write_error(rows, bytes, source))
+    }
+
+    /// Copies the rows into one allocation. Otherwise a short value could keep a large buffer in memory.
+    fn copy(&self, batch: Batch) -> OwnedWriteBatch {
+        let mut write = OwnedWriteBatch::with_capacity(self.keyspace.database.clone(), batch.len());
+        let mut arena = BytesMut::with_capacity(batch.bytes());
+        let mut copy = |bytes: Bytes| {
+            arena.extend_from_slice(&bytes);
+            arena.split().freeze()
+        };
+        // All rows of a batch have the same sequence number, so fjall does not promise which value of a repeated key counts.
+        for (key, value) in batch.into_sorted_rows() {
+            match value {
+                Some(value) => write.insert(&self.keyspace.handle, copy(key), copy(value)),
+                None => write.remove(&self.keyspace.handle, copy(key)),
+            }
         }
-        *has_unsynced = durability == Durability::Buffered;
-        drop(has_unsynced);
-        if deletes {
-            self.compact();
-        }
-        Ok(())
+        write
+    }
+
+    /// Frees the memory of a quiet database, and shows its deletes to the compaction.
+    pub(super) fn checkpoint_if_idle(&mut self, now: Instant) -> Result<(), Error> {
+        let is_old = self.bytes > 0 && now >= self.since + limits::MEMTABLE_AGE_MAX;
+        let is_large = self.bytes >= limits::QUIET_MEMTABLE_BYTES_MAX;
+        let is_due = (is_old || is_large) && self.keyspace.is_quiet(now) && !self.keyspace.is_behind();
+        if is_due { self.checkpoint() } else { Ok(()) }
+    }
+
+    fn checkpoint(&mut self) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        let mut write = || {
+            // The replay of only a part of the journal could bring back a row that its lost end had deleted.
+            if self.has_unsynced {
+                self.keyspace.database.persist(PersistMode::SyncData)?;
+            }
+            self.keyspace.flush()?;
+            repair::empty_journals(&self.folder)?;
+            self.begin()
+        };
+        self.failure = write().err().map(|source| self.keyspace.error("flush", source));
+        self.failure.clone().map_or(Ok(()), Err)
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn repair(database: &Path, on_damage: OnDamage) -> Result<(), Error> 
         return Ok(());
     }
     let failed = |source| Error::Repair { path: database.to_owned(), source: Arc::new(source) };
-    let _lock = Lock::take(database).map_err(failed)?.ok_or_else(|| Error::Locked { path: database.to_owned() })?;
+    let _lock = lock(database)?;
     let version = if_found(fs::read(database.join("version"))).map_err(failed)?.unwrap_or_default();
     let journals = journals(database).map_err(failed)?;
     let is_own = version.iter().zip(MAGIC).all(|(found, own)| [0, own].contains(found));
@@ -57,12 +57,12 @@ pub(super) fn repair(database: &Path, on_damage: OnDamage) -> Result<(), Error> 
         };
     }
     for (index, path) in journals.iter().enumerate() {
-        let (readable, tail) = journal::inspect(&read_written(path).map_err(failed)?);
+        let (offset, tail) = inspect(path).map_err(failed)?;
         // fjall syncs a journal before it begins the next one, so only the newest can be torn.
-        let (offset, later) = (readable as u64, &journals[index + 1..]);
+        let later = &journals[index + 1..];
         match (tail, on_damage) {
             // A new journal is never so short, but one that was cut at its first batch is.
-            (Tail::Empty, _) if fs::metadata(path).map_err(failed)?.len() == 0 => {
+            (Tail::Empty, OnDamage::Refuse | OnDamage::Cut) if fs::metadata(path).map_err(failed)?.len() == 0 => {
                 tracing::warn!(journal = %path.display(), "the journal has no bytes: if it was emptied, its writes are lost");
             }
             (Tail::Empty, _) => {}
@@ -78,8 +78,25 @@ pub(super) fn repair(database: &Path, on_damage: OnDamage) -> Result<(), Error> 
     Ok(())
 }
 
+/// Deletes all journals but the newest, and empties that one. All their rows must be in tables. After an interruption, the
+/// newest batches are left, whose replay changes nothing.
+pub(super) fn empty_journals(database: &Path) -> io::Result<()> {
+    let journals = journals(database)?;
+    let (newest, older) = journals.split_last().ok_or(ErrorKind::NotFound)?;
+    for path in older {
+        fs::remove_file(path)?;
+        folder::sync(database)?;
+    }
+    truncate(newest, 0)
+}
+
+pub(super) fn lock(database: &Path) -> Result<Lock, Error> {
+    let failed = |source| Error::Repair { path: database.to_owned(), source: Arc::new(source) };
+    Lock::take(database).map_err(failed)?.ok_or_else(|| Error::Locked { path: database.to_owned() })
+}
+
 /// The lock that fjall takes too.
-struct Lock(File);
+pub(super) struct Lock(File);
 
 impl Lock {
     /// `None` if another process keeps the lock.
@@ -131,7 +148,7 @@ fn is_unused(database: &Path, journals: &[PathBuf]) -> io::Result<bool> {
 
 fn is_unwritten(journals: &[PathBuf]) -> io::Result<bool> {
     match journals {
-        [only] if only.ends_with("0.jnl") => Ok(read_written(only)?.is_empty()),
+        [only] if only.ends_with("0.jnl") => Ok(written(only)?.limit() == 0),
         others => Ok(others.is_empty()),
     }
 }
@@ -153,8 +170,19 @@ fn clear(database: &Path) -> io::Result<()> {
     if_found(fs::remove_dir_all(database.join("keyspaces"))).map(drop)
 }
 
-/// Reads a journal without the blocks of zeros at its end. A new journal has 64 MiB of them.
-fn read_written(path: &Path) -> io::Result<Vec<u8>> {
+/// Like [`journal::inspect`]. Keeps no whole batches in memory.
+fn inspect(path: &Path) -> io::Result<(u64, Tail)> {
+    let (mut file, mut rest, mut offset) = (written(path)?, Vec::new(), 0);
+    while file.by_ref().take(rest.len().max(limits::JOURNAL_READ_BYTES) as u64).read_to_end(&mut rest)? > 0 {
+        let readable = journal::readable(&rest);
+        rest.drain(..readable);
+        offset += readable as u64;
+    }
+    Ok((offset, journal::inspect(&rest).1))
+}
+
+/// A journal without the blocks of zeros at its end. A new journal has 64 MiB of them.
+fn written(path: &Path) -> io::Result<io::Take<File>> {
     let mut file = File::open(path)?;
     let mut end = usize::try_from(file.metadata()?.len()).map_err(|_| ErrorKind::FileTooLarge)?;
     let zeros = vec![0; limits::JOURNAL_READ_BYTES];
@@ -168,10 +196,8 @@ fn read_written(path: &Path) -> io::Result<Vec<u8>> {
         }
         end -= bytes.len();
     }
-    bytes.resize(end, 0);
     file.rewind()?;
-    file.read_exact(&mut bytes)?;
-    Ok(bytes)
+    Ok(file.take(end as u64))
 }
 
 fn cut_torn(path: &Path, offset: u64) -> io::Result<()> {
@@ -196,9 +222,8 @@ fn cut_damaged(path: &Path, offset: u64) -> io::Result<()> {
 }
 
 fn keep(path: &Path, copy: &Path) -> io::Result<()> {
-    let written =
-        fs::write(copy, read_written(path)?).and_then(|()| File::options().write(true).open(copy)?.sync_all());
-    written.inspect_err(|_| drop(fs::remove_file(copy)))?;
+    let (mut from, mut to) = (written(path)?, File::create(copy)?);
+    io::copy(&mut from, &mut to).and_then(|_| to.sync_all()).inspect_err(|_| drop(fs::remove_file(copy)))?;
     copy.parent().map_or(Ok(()), folder::sync)
 }
 

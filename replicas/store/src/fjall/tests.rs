@@ -1,11 +1,68 @@
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use ::fjall::{KeyspaceCreateOptions, PersistMode};
+use ::fjall::KeyspaceCreateOptions;
+use ::fjall::config::CompressionPolicy;
 use bytes::Bytes;
+use lsm_tree::AbstractTree as _;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::keyspace::FjallKeyspace;
 use super::*;
 use crate::{Batch, Direction, Durability, KeyRange, Limit, LogDb, OrderedStore, StateDb, conformance, limits};
+
+/// A database as earlier releases have written it: through the journal, and without compression.
+pub(super) struct Earlier(Database);
+
+impl Earlier {
+    pub(super) fn open(path: &Path) -> Self {
+        Self(open_database(path, |builder| builder.worker_threads(1)).unwrap())
+    }
+
+    pub(super) fn commit(&self, name: &str, batch: Batch) -> ::fjall::Keyspace {
+        let options = KeyspaceCreateOptions::default().data_block_compression_policy(CompressionPolicy::disabled());
+        let (keyspace, mut write) = (self.0.keyspace(name, || options).unwrap(), self.0.batch());
+        batch.into_rows().into_iter().for_each(|(key, value)| write.insert(&keyspace, key, value.unwrap()));
+        write.commit().unwrap();
+        keyspace
+    }
+}
+
+fn key(number: u64) -> Bytes {
+    Bytes::copy_from_slice(&number.to_be_bytes())
+}
+
+/// Bytes that cannot be compressed.
+fn noise(seed: u64, bytes: u64) -> Bytes {
+    (0..bytes / 8).flat_map(|word| xxh3_64(&((seed << 32) + word).to_be_bytes()).to_be_bytes()).collect()
+}
+
+fn rows(numbers: impl Iterator<Item = u64>, value: impl Fn(u64) -> Option<Bytes>) -> Batch {
+    let mut batch = Batch::new();
+    numbers.for_each(|number| batch.push(key(number), value(number)));
+    batch
+}
+
+fn all(store: &dyn OrderedStore) -> BTreeMap<Bytes, Bytes> {
+    store.scan(&KeyRange::all(), Limit::rows(usize::MAX), Direction::Forward).unwrap().into_iter().collect()
+}
+
+fn file_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| file_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+fn inner(state: &FjallState) -> Arc<FjallKeyspace> {
+    Arc::clone(&state.keyspaces.lock()["shard"])
+}
+
+/// Does all that the workers do in a quiet keyspace.
+fn settle(keyspace: &FjallKeyspace) {
+    let mut compaction = keyspace.compaction.lock();
+    assert!((0..100).any(|_| !compaction.step(keyspace, Instant::now() + limits::QUIET_TIME).unwrap()));
+}
 
 #[test]
 fn the_log_conforms() {
@@ -19,68 +76,187 @@ fn the_state_conforms() {
     conformance::check_state(&FjallState::open(folder.path()).unwrap());
 }
 
-/// Like a log from which entries are purged: the last mebibyte is always needed.
+/// Random puts and deletes, with compactions of all kinds and restarts between them.
 #[test]
-fn deleted_rows_free_their_space() {
-    const KEPT: u64 = 64;
-    let folder = tempfile::tempdir().unwrap();
-    let log = FjallLog::open_with(folder.path(), (1 << 20, 1 << 18), 2).unwrap();
-    let log = log.with_compaction(folder.path(), 1 << 20);
-    let mut most = 0;
-    for row in 0..40 * KEPT {
-        let mut batch = Batch::new();
-        batch.put(row.to_be_bytes().to_vec(), vec![7; 1 << 14]);
-        if let Some(old) = row.checked_sub(KEPT) {
-            batch.delete(old.to_be_bytes().to_vec());
+fn both_databases_and_their_snapshots_match_a_map() {
+    let (folder, mut model) = (tempfile::tempdir().unwrap(), BTreeMap::new());
+    for start in 0..3 {
+        let log = FjallLog::open_within(&folder.path().join("log"), 64 << 10).unwrap();
+        let state = FjallState::open_within(&folder.path().join("state"), 64 << 10).unwrap();
+        let shard = state.keyspace("shard").unwrap();
+        let mut snapshots = Vec::new();
+        for round in start * 20..(start + 1) * 20 {
+            let random = |number: u64| xxh3_64(&key((round << 32) + number));
+            let (count, bytes) = if round % 10 == 0 { (800, 4_000) } else { (random(0) % 400, 40) };
+            let numbers = (0..count).map(|row| random(row) % 1_000);
+            let batch = rows(numbers, |number| (random(number) % 3 > 0).then(|| noise(round + number, bytes)));
+            for (key, value) in batch.clone().into_rows() {
+                model.remove(&key);
+                model.extend(value.map(|value| (key, value)));
+            }
+            log.commit(batch.clone(), Durability::Buffered).unwrap();
+            shard.commit(batch).unwrap();
+            if round % 7 == 0 {
+                settle(&log.keyspace);
+                settle(&inner(&state));
+            }
+            if round % 20 >= 9 && round % 5 == 4 {
+                snapshots.extend([(log.snapshot().unwrap(), model.clone()), (shard.snapshot(), model.clone())]);
+            }
         }
-        log.commit(batch, Durability::Buffered).unwrap();
-        // Waits for each merge, so that the result does not depend on the speed of the machine.
-        let mut compaction = log.compaction.as_ref().unwrap().lock();
-        if let Some(running) = compaction.running.take() {
-            running.join().unwrap();
-            compaction.next(log.log.keyspace.disk_space());
+        for (snapshot, model) in snapshots {
+            assert!(all(&*snapshot) == model);
+            assert!((0..1_000).map(key).all(|key| snapshot.get(&key).unwrap().as_ref() == model.get(&key)));
         }
-        most = most.max(log.log.keyspace.disk_space());
     }
-    assert!(most < 8 << 20, "{most}");
 }
 
 #[test]
-fn an_old_memtable_is_flushed_unless_it_is_small() {
+fn journal_and_memtable_of_an_edge_stay_within_its_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = FjallLog::open_within(folder.path(), 256 << 10).unwrap();
+    let journal = folder.path().join("0.jnl");
+    for first in (0..5_000).step_by(100) {
+        log.commit(rows(first..first + 100, |number| Some(noise(number, 400))), Durability::Buffered).unwrap();
+        assert!(file_bytes(&journal) < 256 << 10 && log.keyspace.tree().active_memtable().size() < 256 << 10);
+    }
+    log.commit(rows(0..1, |_| None), Durability::Buffered).unwrap();
+    log.journal.lock().checkpoint_if_idle(Instant::now() + limits::QUIET_TIME).unwrap();
+    assert!(file_bytes(&journal) > 100);
+    log.journal.lock().checkpoint_if_idle(Instant::now() + limits::MEMTABLE_AGE_MAX).unwrap();
+    settle(&log.keyspace);
+    assert!(file_bytes(&journal) < 100 && log.keyspace.tree().version_memtable_size_sum() < 1_000);
+    drop(log);
+    assert_eq!(all(&FjallLog::open(folder.path()).unwrap()).len(), 4_999);
+}
+
+#[tokio::test]
+async fn a_quiet_edge_frees_deleted_rows_by_itself() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = FjallLog::open_within(folder.path(), 4 << 20).unwrap();
+    log.commit(rows(0..10_000, |number| Some(noise(number, 400))), Durability::Synced).unwrap();
+    log.commit(rows(10..10_000, |_| None), Durability::Synced).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while file_bytes(folder.path()) > 100_000 {
+        assert!(Instant::now() < deadline, "{} bytes", file_bytes(folder.path()));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(all(&log).len(), 10);
+}
+
+/// Few rows have most of the bytes. All of them are deleted, or only a part of their blob file.
+#[test]
+fn deleted_blobs_are_freed_also_after_a_restart() {
+    let value = |number| Some(noise(number, if number < 40 { 100_000 } else { 8 }));
+    for deleted in [40, 25] {
+        let folder = tempfile::tempdir().unwrap();
+        let shard = FjallState::open(folder.path()).unwrap().keyspace("shard").unwrap();
+        shard.commit(rows(0..10_000, value)).unwrap();
+        shard.commit(rows(0..deleted, |_| None)).unwrap();
+        drop(shard);
+        let state = FjallState::open(folder.path()).unwrap();
+        settle(&inner(&state));
+        assert!(file_bytes(folder.path()) < (40 - deleted) * 100_000 + 300_000, "{}", file_bytes(folder.path()));
+        assert!(all(&*inner(&state)).into_values().eq((deleted..10_000).filter_map(value)));
+    }
+}
+
+#[test]
+fn little_garbage_is_dropped_only_if_it_slows_scans_down() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = FjallState::open(folder.path()).unwrap();
+    let shard = state.keyspace("shard").unwrap();
+    shard.commit(rows(0..30_000, |number| Some(noise(number, 8)))).unwrap();
+    shard.commit(rows(0..20_000, |_| None)).unwrap();
+    settle(&inner(&state));
+    assert_eq!(inner(&state).tree().tombstone_count(), 20_000);
+    for _ in 0..3 {
+        assert_eq!(shard.scan(&KeyRange::all(), Limit::rows(1), Direction::Forward).unwrap()[0].0, key(20_000));
+    }
+    settle(&inner(&state));
+    assert_eq!(inner(&state).tree().approximate_len(), 10_000);
+}
+
+#[test]
+fn small_commits_do_not_rewrite_large_tables() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = FjallState::open(folder.path()).unwrap();
+    let shard = state.keyspace("shard").unwrap();
+    shard.commit(rows(0..5_000, |number| Some(noise(number, 400)))).unwrap();
+    for number in 0..20 {
+        settle(&inner(&state));
+        shard.commit(rows([number, 4_999].into_iter(), |_| Some(key(number)))).unwrap();
+    }
+    assert!(inner(&state).tree().table_count() <= 5 && folder.path().join("keyspaces/1/tables/0").exists());
+    assert_eq!(shard.get(&key(4_999)).unwrap(), Some(key(19)));
+}
+
+#[test]
+fn the_folder_of_an_earlier_edge_is_compressed() {
+    let folder = tempfile::tempdir().unwrap();
+    let value = |number| Some(Bytes::from(key(number).repeat(100)));
+    let earlier = Earlier::open(folder.path());
+    earlier.commit("log", rows(0..4_000, value)).rotate_memtable_and_wait().unwrap();
+    earlier.commit("log", rows(4_000..5_000, value));
+    drop(earlier);
+    let log = FjallLog::open_within(folder.path(), 1 << 20).unwrap();
+    settle(&log.keyspace);
+    assert!(file_bytes(folder.path()) < 400_000, "{}", file_bytes(folder.path()));
+    drop(log);
+    assert!(all(&FjallLog::open(folder.path()).unwrap()).into_values().eq((0..5_000).filter_map(value)));
+}
+
+#[test]
+fn an_earlier_state_is_compressed_only_once_that_is_allowed() {
+    let folder = tempfile::tempdir().unwrap();
+    Earlier::open(folder.path()).commit("shard", rows(0..10, |number| Some(key(number))));
+    for compression in [Compression::Off, Compression::LargeLevels] {
+        let (state, expected) = (FjallState::open(folder.path()).unwrap(), options::of_state(compression));
+        state.keyspace("new").unwrap();
+        for found in state.keyspaces.lock().values().map(|keyspace| &keyspace.handle.config) {
+            assert_eq!(found.data_block_compression_policy, expected.data_block_compression_policy);
+            assert_eq!(found.filter_block_partitioning_policy, expected.filter_block_partitioning_policy);
+            assert_eq!(found.index_block_partitioning_policy, expected.index_block_partitioning_policy);
+        }
+        assert_eq!((all(&*inner(&state)).len(), file_bytes(&folder.path().join("0.jnl"))), (10, 0));
+        state.allow_compression().unwrap();
+    }
+}
+
+#[test]
+fn journals_are_not_compressed() {
     let folder = tempfile::tempdir().unwrap();
     let log = FjallLog::open(folder.path()).unwrap();
-    let write = |bytes| {
-        let mut batch = Batch::new();
-        batch.put("key", vec![7; bytes]);
-        log.commit(batch, Durability::Buffered).unwrap();
-    };
-    // Rotating tells whether the memtable still had rows.
-    let is_flushed_at = |now| {
-        log.log.flush_if_due(0, now).unwrap();
-        !log.log.keyspace.rotate_memtable().unwrap()
-    };
-    let later = Instant::now() + limits::MEMTABLE_AGE_MAX;
-    write(1);
-    assert!(!is_flushed_at(later));
-    write(limits::MEMTABLE_FLUSHED_BYTES_MIN);
-    assert!(!is_flushed_at(Instant::now()));
-    write(1);
-    assert!(is_flushed_at(later));
+    log.commit(rows(0..1, |_| Some(vec![7; 100_000].into())), Durability::Synced).unwrap();
+    assert!(file_bytes(&folder.path().join("0.jnl")) > 100_000);
 }
 
-/// A database without workers stands for one whose worker is in a long compaction.
+/// fjall gives the id of the deleted keyspace to the next one.
 #[test]
-fn a_full_memtable_is_replaced_although_no_worker_is_free() {
+fn a_deleted_keyspace_frees_its_files_and_does_not_harm_later_ones() {
     let folder = tempfile::tempdir().unwrap();
-    let database = open_database(folder.path(), |builder| builder.worker_threads_unchecked(0)).unwrap();
-    let rows = FjallKeyspace::open(&database, "rows", 1 << 10, KeyspaceCreateOptions::default).unwrap();
-    for _ in 0..limits::OVERFULL_COMMITS_MAX {
-        assert_eq!(rows.keyspace.sealed_memtable_count(), 0);
-        let mut batch = Batch::new();
-        batch.put("key", vec![7; 2 << 10]);
-        rows.commit_with(&database, batch, PersistMode::Buffer).unwrap();
+    let open = || FjallState::open(folder.path()).unwrap();
+    open().keyspace("first").unwrap();
+    for _ in 0..4 {
+        let shard = open().keyspace("shard").unwrap();
+        (0..2).for_each(|_| shard.commit(rows(0..10, |number| Some(noise(number, 60_000)))).unwrap());
+        drop(shard);
+        let state = open();
+        assert_eq!(all(&*state.keyspace("shard").unwrap()).len(), 10);
+        state.delete_keyspace("shard").unwrap();
+        // A worker may have the last handle.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while file_bytes(folder.path()) > 200_000 {
+            assert!(Instant::now() < deadline);
+            std::thread::yield_now();
+        }
     }
-    assert_eq!(rows.keyspace.sealed_memtable_count(), 1);
+}
+
+#[test]
+fn a_failed_compaction_stops_the_writers() {
+    let workers = workers::Workers::start(2, Stop::default(), || panic!("a bug")).unwrap();
+    assert!(matches!(workers.wait_while(|| true), Err(Error::Panicked { .. })));
 }
 
 /// The process stopped but not the machine, so both databases still have unsynced commits.
@@ -146,6 +322,7 @@ fn a_folder_with_other_files_does_not_open() {
     std::fs::write(folder.path().join("version"), b"not a database").unwrap();
     let error = FjallState::open(folder.path()).err().unwrap();
     assert!(matches!(error, Error::Open { .. }), "{error}");
+    assert!(error.to_string().ends_with(": its file `version` is missing or damaged"), "{error}");
 }
 
 #[test]
@@ -157,8 +334,7 @@ fn large_values_are_stored_in_blob_files() {
     batch.put("large", vec![7; 1 << 20]);
     batch.put("small", vec![7; 100]);
     keyspace.commit(batch).unwrap();
-    let inner = state.database.keyspace("shard", FjallState::keyspace_options).unwrap();
-    inner.rotate_memtable_and_wait().unwrap();
-    assert_eq!(inner.blob_file_count(), 1);
+    keyspace.commit(rows(0..1, |number| Some(noise(number, 2_000)))).unwrap();
+    assert_eq!(inner(&state).tree().blob_file_count(), 1, "a small commit makes no blob file");
     assert_eq!(keyspace.get(b"large").unwrap().unwrap().len(), 1 << 20);
 }

@@ -2,7 +2,6 @@
 //! or an error.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use proptest::prelude::*;
 
@@ -443,7 +442,8 @@ fn install_and_write(store: &ShardStore, writer: &StateWriter, batch: &Batch) {
 fn gated(disk: &Disk) -> (Arc<Gate>, StateWriter, ShardStore) {
     let state = GatedState::new(disk);
     let gate = state.gate.clone();
-    let writer = StateWriter::start(Arc::new(state), Mode::Thread).unwrap();
+    let writer =
+        StateWriter::start_with(Arc::new(state), Mode::Thread, OVERLAY_BYTES_MAX, Duration::from_millis(500)).unwrap();
     let store = writer.shard("shard").unwrap();
     (gate, writer, store)
 }
@@ -462,7 +462,8 @@ async fn installs_of_one_key_are_written_once() {
     gate.set_shut(false);
     store.flush().await.unwrap();
     let buffered = Passed { rows: 1, durability: Some(Durability::Buffered) };
-    assert_eq!(gate.passed(), [buffered.clone(), buffered, Passed { rows: 0, durability: None }]);
+    let sync = Passed { rows: 0, durability: None };
+    assert_eq!(gate.passed()[..4], [buffered.clone(), sync.clone(), buffered, sync]);
     assert_eq!(writer.overlay_bytes(), 0);
     assert_eq!(store.shard.keyspace.get(b"key").unwrap().as_deref(), Some(&b"99"[..]));
 }
@@ -501,6 +502,18 @@ async fn a_full_overlay_makes_installs_wait() {
     store.flush().await.unwrap();
     assert_eq!(store.get(b"larger").unwrap().map(|value| value.len()), Some(OVERLAY_BYTES_MAX + 1));
     assert_eq!(writer.overlay_bytes(), 0);
+}
+
+/// The first batch fills less than half of the overlay, and the second does not fit beside it.
+#[tokio::test]
+async fn an_install_without_room_does_not_wait_for_the_interval() {
+    let state = Arc::new(Disk::new(0).state());
+    let writer = StateWriter::start_with(state, Mode::Thread, 10_000, Duration::from_hours(1)).unwrap();
+    for (shard, bytes) in [2_000, 9_000, 10, 50_000].repeat(16).into_iter().enumerate() {
+        let store = writer.shard(&shard.to_string()).unwrap();
+        let install = store.install(put("key", vec![0; bytes]));
+        tokio::time::timeout(Duration::from_secs(60), install).await.unwrap().unwrap();
+    }
 }
 
 /// After the first error, installs and flushes fail, but reads still answer.

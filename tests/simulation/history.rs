@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use skerry_api::documents::Documents;
+use skerry_host::documents::limits::DELETED_COLLECTIONS_EVERY;
 use skerry_host::documents::sweep::Retention;
 use skerry_host::shard::catalog::CatalogStep;
-use skerry_host::shard::keys::{head, version};
+use skerry_host::shard::keys::head;
+use skerry_host::shard::read;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Consistency, ETag, Moment, Read, WriteRequest};
@@ -52,8 +54,8 @@ fn old_versions_are_readable_for_a_while() {
     let state = &node.shards()[0].state;
     let collection = state.catalog().collection(&"ledger".parse().unwrap()).unwrap().id;
     let newest = VersionId::last_of(Scn::from_bits(u64::MAX));
-    let versions = version::from(collection, &"rope".parse().unwrap(), newest);
-    assert_eq!(state.store().scan(&versions, Limit::rows(10), Direction::Forward).unwrap().len(), 1);
+    let versions = read::version_rows(&state.store(), collection, &"rope".parse().unwrap(), newest, Limit::rows(10));
+    assert_eq!(versions.unwrap().len(), 1);
 }
 
 #[test]
@@ -66,7 +68,7 @@ fn a_document_that_was_deleted_long_ago_leaves_no_rows() {
         }
         delete(&mut world, &at);
         assert_ne!(rows_of_rope(&world), []);
-        forget_deleted(&mut world);
+        world.pass(2 * SHORT).unwrap();
         assert_eq!(rows_of_rope(&world), [], "{collection}");
         world.put(1, SOON, at.clone(), &json!({ "n": 3 })).unwrap().unwrap().unwrap();
         let now = world
@@ -93,15 +95,6 @@ fn delete(world: &mut World, at: &Address) {
     deleted.unwrap().unwrap().unwrap();
 }
 
-/// Writes to another document until the rejoin window is over, because rows are only deleted while something is written.
-fn forget_deleted(world: &mut World) {
-    for n in 0..10 {
-        let at = Address::new("ledger", "lamp").unwrap();
-        world.put(1, SOON, at, &json!({ "n": n })).unwrap().unwrap().unwrap();
-        world.pass(SHORT).unwrap();
-    }
-}
-
 fn rows_of_rope(world: &World) -> Vec<Row> {
     let rows = world.machines[0].node().unwrap().shards()[0].state.store();
     let rows = rows.scan(&KeyRange::new(..), Limit::rows(usize::MAX), Direction::Forward).unwrap();
@@ -124,11 +117,6 @@ fn a_deleted_collection_leaves_no_rows() {
     let step = CatalogStep::DeleteCollection { name: "ledger".parse().unwrap() };
     let deleted = world.call(0, SOON, move |services| async move { services.node.change_catalog(step).await });
     deleted.unwrap().unwrap().unwrap();
-    // Versions are only deleted while something is written.
-    for n in 0..30 {
-        let at = Address::new("notes", &format!("note-{}", n % 2)).unwrap();
-        world.put(1, SOON, at, &json!({ "n": n })).unwrap().unwrap().unwrap();
-        world.pass(Duration::from_secs(5)).unwrap();
-    }
-    assert_eq!(heads(&world), 2, "only the notes have heads");
+    world.pass(DELETED_COLLECTIONS_EVERY + 2 * SHORT).unwrap();
+    assert_eq!(heads(&world), 0, "although nothing was written since");
 }

@@ -406,7 +406,12 @@ impl StateMachine {
 
 /// The slots of the documents that a record changes. A document of a deleted collection cannot be read, so it has none.
 fn changed_slots(catalog: &Catalog, effect: &Effect, application: &Application) -> Vec<Slot> {
+    let slot = |(collection, key)| Some(Slot::of(catalog.collection_by_id(collection)?.0, key));
     let changes: Vec<&Documents> = match effect {
+        Effect::Finished(changes) => {
+            let documents = changes.0.iter().flat_map(|change| &change.documents);
+            return documents.map(|document| (document.collection, &document.key)).filter_map(slot).collect();
+        }
         Effect::Documents(changes) => changes.iter().collect(),
         Effect::Changes(changes) => changes.iter().filter_map(ShardChange::writes).collect(),
         _ => return Vec::new(),
@@ -414,7 +419,7 @@ fn changed_slots(catalog: &Catalog, effect: &Effect, application: &Application) 
     let written =
         changes.into_iter().flat_map(|change| &change.documents).map(|effect| (effect.collection, &effect.key));
     let documents = written.chain(application.settled.iter().map(|(collection, key)| (*collection, key)));
-    documents.filter_map(|(collection, key)| Some(Slot::of(catalog.collection_by_id(collection)?.0, key))).collect()
+    documents.filter_map(slot).collect()
 }
 
 /// Builds a snapshot. The keyspace itself is the snapshot, so the builder only flushes it to the disk.

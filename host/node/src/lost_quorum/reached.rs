@@ -66,6 +66,7 @@ impl LogEnd {
                     Effect::Catalog { .. }
                     | Effect::Documents(_)
                     | Effect::Changes(_)
+                    | Effect::Finished(_)
                     | Effect::ForgetDecisions(_)
                     | Effect::ForgetAnswers { .. }
                     | Effect::Archived { .. }

@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::env::executor::compute_apart;
 use crate::node::Node;
+use crate::shard::conflicts::ConflictSource;
+use crate::shard::format::Format;
 use crate::shard::keys::{head, reapplied, watermark};
 use crate::shard::read;
 use crate::telemetry::limits::{CENSUS_REST_FACTOR, CENSUS_STEP_ROWS};
@@ -50,8 +52,9 @@ impl Census {
         tokio::spawn(async move {
             let (began, mut all) = (Instant::now(), BTreeMap::new());
             for shard in node.shards().iter().filter(|shard| shard.raft.is_leader()) {
+                let format = shard.state.catalog().format;
                 let (rows, ending) = (shard.state.store(), node.ending().clone());
-                match compute_apart(node.readers(), move || count(&rows, &|| ending.is_cancelled())).await {
+                match compute_apart(node.readers(), move || count(&rows, format, &|| ending.is_cancelled())).await {
                     Some(Ok(counts)) => drop(all.insert(shard.id, counts)),
                     Some(Err(error)) => tracing::warn!(shard = %shard.id, %error, "cannot count the rows for metrics"),
                     // The executor has logged the panic.
@@ -84,13 +87,23 @@ impl Census {
 }
 
 /// Counts until all rows are read or the node is stopping.
-fn count(rows: &dyn OrderedStore, is_stopping: &dyn Fn() -> bool) -> Result<ShardCounts, read::Error> {
+fn count(rows: &dyn OrderedStore, format: Format, is_stopping: &dyn Fn() -> bool) -> Result<ShardCounts, read::Error> {
     let mut counts = ShardCounts::default();
-    for_each_row(rows, head::all(), is_stopping, |key, value| {
-        let ((collection, _), head) = (head::decode_key(key)?, head::decode(value)?);
-        *counts.conflicts.entry(collection).or_default() += i64::from(head.conflicts);
-        Ok(())
-    })?;
+    // A collection with documents has a gauge even without conflicts.
+    let mut heads = head::all();
+    while let Some((collection, ..)) = read::heads(rows, &heads, 1)?.pop() {
+        counts.conflicts.insert(collection, 0);
+        heads = head::after(collection);
+    }
+    let source = ConflictSource::of(format, rows)?;
+    let mut rest = Some(source.range(None));
+    while let Some(range) = rest.filter(|_| !is_stopping()) {
+        let step = source.search(rows, range, CENSUS_STEP_ROWS)?;
+        for (position, open) in step.documents {
+            *counts.conflicts.entry(position.collection).or_default() += i64::from(open);
+        }
+        rest = step.rest;
+    }
     for range in [watermark::all(), reapplied::all()] {
         for_each_row(rows, range, is_stopping, |key, value| {
             counts.duplicate_bytes += key.len() + value.len();

@@ -6,7 +6,7 @@ use skerry_api::bodies::{History, PastVersion};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
 use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
-use skerry_store::{Direction, Limit, ShardStore};
+use skerry_store::{Limit, ShardStore};
 
 use super::DocumentService;
 use super::requests::{collection_at, not_found};
@@ -70,15 +70,13 @@ struct Reader {
 impl Reader {
     /// The versions from `newest` on. The page ends early if it has enough bytes.
     fn page(&self, newest: VersionId, wanted: &HistoryRequest) -> Result<History, Error> {
-        let range = version::from(self.collection, &self.key, newest);
         let limit = Limit { rows: wanted.limit, bytes: SCAN_BYTES_TARGET };
         let mut page = History { versions: Vec::new(), cursor: None };
         let mut bytes = 0;
-        for (row_key, row) in self.rows.scan(&range, limit, Direction::Forward)? {
+        for (id, row) in read::version_rows(&self.rows, self.collection, &self.key, newest, limit)? {
             if bytes >= SCAN_BYTES_TARGET {
                 break;
             }
-            let id = version::decode_key(&row_key)?;
             let stored = version::decode(&row)?;
             page.cursor = stored.previous.map(|previous| previous.to_string());
             let view = match wanted.with_values {

@@ -15,9 +15,9 @@ use crate::documents::limits::SCAN_STEP;
 use crate::env::executor::compute;
 use crate::evaluate::{etag, storage_problem};
 use crate::node::steps::known;
-use crate::shard::keys::head::{self, Head};
+use crate::shard::keys::head;
 use crate::shard::keys::horizon::Horizon;
-use crate::shard::read::{self, VersionedView};
+use crate::shard::read::{self, Deleted, StoredHead, VersionedView};
 
 impl DocumentService {
     pub(crate) async fn page(&self, name: &CollectionName, scan: &Scan) -> Result<Page, Problem> {
@@ -93,14 +93,15 @@ struct PageReader {
 impl PageReader {
     /// Reads the next step. Returns the page once it is complete.
     fn step(&mut self) -> Result<Option<Page>, Problem> {
-        let (heads, more) = heads_after(&self.stores, self.collection, &self.scan.prefix, self.after.as_ref())?;
-        for (key, (shard, head)) in heads {
+        let (heads, more) = self.next_heads()?;
+        for (key, (shard, stored)) in heads {
             self.after = Some(key.clone());
             let rows = &self.stores[shard];
             let seen = match self.as_of {
-                None if !head.live => continue,
-                Some(version) if version < head.version => read::version_at(rows, self.collection, &key, version),
-                _ => read::version(rows, self.collection, &key, head.version).map(Some),
+                Some(version) if version < stored.head.version => {
+                    read::version_at(rows, self.collection, &key, version)
+                }
+                _ => stored.newest(rows).map(Some),
             };
             let Some(VersionedView { id, version, view: Some(view) }) =
                 seen.map_err(|error| storage_problem(&error))?
@@ -120,38 +121,36 @@ impl PageReader {
         }
         Ok((!more).then(|| Page { documents: std::mem::take(&mut self.documents), cursor: None }))
     }
-}
 
-/// The next heads of all shards in the order of keys, up to the last key to which every shard was read. Also returns
-/// whether there are more.
-#[expect(clippy::type_complexity, reason = "a sorted step of the scan, used in one place")]
-fn heads_after(
-    stores: &[ShardStore],
-    collection: CollectionId,
-    prefix: &str,
-    after: Option<&DocumentKey>,
-) -> Result<(BTreeMap<DocumentKey, (usize, Head)>, bool), Problem> {
-    let mut merged = BTreeMap::new();
-    let mut read_to: Option<DocumentKey> = None;
-    for (at, rows) in stores.iter().enumerate() {
-        let mut range = head::range(collection, prefix);
-        if let Some(after) = after {
-            range = range.behind(head::key(collection, after), Direction::Forward);
+    /// The next heads of all shards in the order of keys, up to the last key to which every shard was read. Also returns
+    /// whether there are more.
+    #[expect(clippy::type_complexity, reason = "a sorted step of the scan, used in one place")]
+    fn next_heads(&self) -> Result<(BTreeMap<DocumentKey, (usize, StoredHead)>, bool), Problem> {
+        let deleted = self.as_of.map_or(Deleted::None, Deleted::After);
+        // A page of the past skips newer documents, so it may need more heads than it shows.
+        let step = if self.as_of.is_some() { SCAN_STEP } else { (self.scan.limit as usize).clamp(1, SCAN_STEP) };
+        let mut merged = BTreeMap::new();
+        let mut read_to: Option<DocumentKey> = None;
+        for (at, rows) in self.stores.iter().enumerate() {
+            let mut range = head::range(self.collection, &self.scan.prefix);
+            if let Some(after) = &self.after {
+                range = range.behind(head::key(self.collection, after), Direction::Forward);
+            }
+            let heads = read::documents(rows, &range, deleted, step).map_err(|error| storage_problem(&error))?;
+            if heads.len() == step {
+                let last = heads.last().map(|stored| stored.key.clone());
+                read_to = match (read_to, last) {
+                    (Some(known), Some(last)) => Some(known.min(last)),
+                    (known, last) => known.or(last),
+                };
+            }
+            merged.extend(heads.into_iter().map(|stored| (stored.key.clone(), (at, stored))));
         }
-        let heads = read::heads(rows, &range, SCAN_STEP).map_err(|error| storage_problem(&error))?;
-        if heads.len() == SCAN_STEP {
-            let last = heads.last().map(|(_, key, _)| key.clone());
-            read_to = match (read_to, last) {
-                (Some(known), Some(last)) => Some(known.min(last)),
-                (known, last) => known.or(last),
-            };
+        if let Some(read_to) = &read_to {
+            merged.retain(|key, _| key <= read_to);
         }
-        merged.extend(heads.into_iter().map(|(_, key, head)| (key, (at, head))));
+        Ok((merged, read_to.is_some()))
     }
-    if let Some(read_to) = &read_to {
-        merged.retain(|key, _| key <= read_to);
-    }
-    Ok((merged, read_to.is_some()))
 }
 
 /// Where the next page begins: the last key in hexadecimal, and after a dot the SCN of a page about the past.

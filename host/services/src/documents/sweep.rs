@@ -16,8 +16,8 @@ use crate::evaluate::RenewalRule;
 use crate::membership::limits::STEER_PAUSE;
 use crate::node::{Node, Shard};
 use crate::shard::format::Format;
-use crate::shard::keys::head;
 use crate::shard::keys::horizon::{self, Horizon};
+use crate::shard::keys::{catalog, head};
 use crate::shard::read::{self, NextEntries};
 use crate::shard::record::Effect;
 
@@ -62,9 +62,10 @@ pub async fn delete_old_versions(node: Node, shard: Arc<Shard>, retention: Reten
             }
             was_scarce = is_scarce;
             let history = if is_scarce { retention.history.min(HISTORY_LOW_DISK) } else { retention.history };
-            match forget(&node, &shard, history, retention.read).await {
+            let seeks_collections = looked.elapsed() >= DELETED_COLLECTIONS_EVERY;
+            match forget(&node, &shard, history, retention.read, seeks_collections).await {
                 Ok(true) => {}
-                Ok(false) if looked.elapsed() >= DELETED_COLLECTIONS_EVERY => {
+                Ok(false) if seeks_collections => {
                     looked = Instant::now();
                     if let Err(error) = forget_unused(&node, &shard).await {
                         tracing::warn!(shard = %shard.id, %error, "rows that nobody needs cannot be deleted");
@@ -113,16 +114,29 @@ async fn forget_unused(node: &Node, shard: &Shard) -> Result<(), read::Error> {
 }
 
 /// Deletes the next old versions. Returns whether there are more.
-async fn forget(node: &Node, shard: &Shard, history: Duration, read: Duration) -> Result<bool, read::Error> {
+async fn forget(
+    node: &Node,
+    shard: &Shard,
+    history: Duration,
+    read: Duration,
+    seeks_collections: bool,
+) -> Result<bool, read::Error> {
     let ago = |time: Duration| {
         Scn::at_millis(node.clock().now_ms().saturating_sub(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
     };
     let rows = shard.state.store();
     let before = shard.state.progress().complete_before(ago(history.saturating_add(read)));
     let known = horizon::read::<read::Error>(&rows)?;
-    let Some(NextEntries { up_to, more }) = read::next_entries(&rows, known.deleted, before, FORGET_STEP)? else {
-        return Ok(false);
+    let next = match read::next_entries(&rows, known.deleted, before, FORGET_STEP)? {
+        // The deletion of a collection has no feed entry, and on a quiet shard none follows.
+        None if seeks_collections => {
+            let version = shard.state.catalog().version;
+            let deletion = catalog::next_deletion::<read::Error>(&rows, version, (known.deleted, before))?;
+            deletion.filter(|(scn, _)| *scn < before).map(|(up_to, _)| NextEntries { up_to, more: true })
+        }
+        next => next,
     };
+    let Some(NextEntries { up_to, more }) = next else { return Ok(false) };
     let horizon = Horizon { readable: known.readable.max(ago(history)), deleted: up_to };
     if let Err(refused) = node.propose(shard, Effect::Forget(horizon)).await {
         tracing::debug!(shard = %shard.id, ?refused, "old versions were not deleted; trying again");

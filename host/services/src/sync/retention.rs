@@ -18,20 +18,24 @@ pub async fn delete_old_entries(node: Node, shard: Arc<Shard>, window: Duration)
     let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
     loop {
         tokio::time::sleep(STEER_PAUSE).await;
-        if !shard.raft.is_leader() {
-            continue;
-        }
         let before = Scn::at_millis(node.clock().now_ms().saturating_sub(window_ms));
-        match old_entries(&shard, before) {
-            Ok(Some(NextEntries { up_to, .. })) => {
-                if let Err(refused) = node.propose(&shard, Effect::ForgetFeed { up_to }).await {
-                    tracing::debug!(shard = %shard.id, ?refused, "old feed entries were not deleted; trying again");
-                }
-            }
-            Ok(None) => {}
-            Err(error) => tracing::warn!(shard = %shard.id, %error, "the change feed cannot be read"),
-        }
+        while shard.raft.is_leader() && delete_next_entries(&node, &shard, before).await {}
     }
+}
+
+/// Returns whether it has deleted entries and there are more.
+async fn delete_next_entries(node: &Node, shard: &Shard, before: Scn) -> bool {
+    match old_entries(shard, before) {
+        Ok(Some(NextEntries { up_to, more })) => match node.propose(shard, Effect::ForgetFeed { up_to }).await {
+            Ok(_) => return more,
+            Err(refused) => {
+                tracing::debug!(shard = %shard.id, ?refused, "old feed entries were not deleted; trying again");
+            }
+        },
+        Ok(None) => {}
+        Err(error) => tracing::warn!(shard = %shard.id, %error, "the change feed cannot be read"),
+    }
+    false
 }
 
 fn old_entries(shard: &Shard, before: Scn) -> Result<Option<NextEntries>, read::Error> {

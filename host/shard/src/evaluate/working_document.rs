@@ -129,9 +129,24 @@ impl WorkingDocument {
         key: &DocumentKey,
         writes: &[&WriteRequest],
     ) -> Result<Self, Problem> {
-        let head = read::head(rows, collection.id, key).map_err(|error| storage_problem(&error))?;
-        let read = |head: &Head| read::version(rows, collection.id, key, head.version);
-        let seen = head.as_ref().filter(|head| !is_replaced(head, writes)).map(read).transpose();
+        let stored = read::stored_head(rows, collection.id, key).map_err(|error| storage_problem(&error))?;
+        Self::strict_with_head(rows, collection, key, stored, writes)
+    }
+
+    /// The same if the caller has read the head already.
+    ///
+    /// # Errors
+    /// A problem when rows cannot be read.
+    pub fn strict_with_head(
+        rows: &dyn OrderedStore,
+        collection: &Collection,
+        key: &DocumentKey,
+        stored: Option<read::StoredHead>,
+        writes: &[&WriteRequest],
+    ) -> Result<Self, Problem> {
+        let head = stored.as_ref().map(|stored| stored.head);
+        let seen =
+            stored.filter(|stored| !is_replaced(&stored.head, writes)).map(|stored| stored.newest(rows)).transpose();
         Ok(Self::new(collection, key, head, seen.map_err(|error| storage_problem(&error))?, None))
     }
 
@@ -160,7 +175,7 @@ impl WorkingDocument {
             most_writers_are_gone: false,
             state: None,
             merge,
-            versions: Vec::new(),
+            versions: Vec::with_capacity(1),
             bytes: 0,
         }
     }

@@ -11,7 +11,7 @@ use skerry_model::document::{self, View};
 use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
 use skerry_model::policy::Resolver;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{DocumentChange, WriteRequest};
+use skerry_model::request::{Conditions, DocumentChange, WriteRequest};
 use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
@@ -92,7 +92,9 @@ pub(super) fn evaluate(
     if is_shared_strict && let Some((name, _)) = context.catalog.collection_by_id(collection.id) {
         context.catalog.links.check_write(name, collection, context.timeline)?;
     }
-    request.conditions.check(working.etag(context).as_ref())?;
+    if request.conditions != Conditions::default() {
+        request.conditions.check(working.etag(context).as_ref())?;
+    }
     if request.write == Write::Delete && !working.exists {
         return Err(Problem::new(
             ProblemKind::DocumentNotFound,

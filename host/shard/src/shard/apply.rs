@@ -3,12 +3,12 @@
 //! cheap, and every record has a result.
 
 mod changes;
+mod documents;
 mod links;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use skerry_channel::push::reapplied::after;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::ids::ScnExhausted;
 use skerry_model::policy::EngineKind;
@@ -17,20 +17,18 @@ use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use self::changes::{ChangeInstaller, forget_answers};
 use super::catalog::{Catalog, CatalogStep};
+use super::finished::{FinishedChange, FinishedChanges};
 use super::format::Format;
 use super::intents::{Access, Intents, StandingIntents};
-use super::keys::change::StoredChanges;
 use super::keys::ended::Ended;
 use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, plugin, reapplied,
-    token, version, watermark,
+    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, plugin, token,
+    tombstone, version,
 };
-use super::record::{
-    Applied, DocumentEffect, Documents, Effect, MergeEffect, PushEffect, Record, SharedVersion, VersionEffect,
-};
+use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
 use super::{DocumentId, conflicts, read};
 use crate::shard::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
@@ -123,14 +121,13 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             }
             begins
         }
-        Effect::Documents(changes) => {
-            let mut installer = ChangeInstaller::new(shard, scn, index);
-            changes.iter().try_for_each(|documents| installer.install_writes(documents))?;
-            return Ok(installer.finish());
-        }
+        Effect::Finished(changes) => return install_writes(shard, scn, index, changes),
+        Effect::Documents(changes) => return install_writes(shard, scn, index, &changes.clone().into()),
         Effect::Changes(changes) => {
+            let writes = changes.iter().map(|change| change.writes().cloned().map(FinishedChange::from));
+            let writes: Vec<_> = writes.map(Option::unwrap_or_default).collect();
             let mut installer = ChangeInstaller::new(shard, scn, index);
-            changes.iter().try_for_each(|change| installer.install(change))?;
+            changes.iter().zip(&writes).try_for_each(|(change, writes)| installer.install(change, writes))?;
             return Ok(installer.finish());
         }
         Effect::ForgetDecisions(attempts) => {
@@ -186,7 +183,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             let holds = known.collection_by_id(*collection).is_none();
             let first = if let Effect::ForgetCollectionFrom(_, key) = effect { Some(key) } else { None };
             if holds {
-                forget_documents(&mut batch, header, rows, *collection, first)?;
+                forget_documents(&mut batch, shard, *collection, first)?;
             }
             holds
         }
@@ -259,6 +256,12 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
     Ok(Application { batch, applied, scn, catalog: moved, founded, ..Application::new(scn) })
 }
 
+fn install_writes(shard: ShardView<'_>, scn: Scn, index: u64, changes: &FinishedChanges) -> Result<Application, Error> {
+    let mut installer = ChangeInstaller::new(shard, scn, index);
+    changes.0.iter().try_for_each(|change| installer.install_writes(change))?;
+    Ok(installer.finish())
+}
+
 /// Deletes the feed entries up to an SCN. Entries of versions that can still be read are deleted together with these
 /// versions, see [`forget_versions`]. Returns where it stopped, as [`for_each_entry`] does.
 fn forget_feed(batch: &mut Batch, shard: ShardView<'_>, up_to: Scn) -> Result<Option<Scn>, Error> {
@@ -281,7 +284,7 @@ fn forget_feed(batch: &mut Batch, shard: ShardView<'_>, up_to: Scn) -> Result<Op
 /// - The intent of a transaction continues from the deleted version.
 fn forget_entry(
     batch: &mut Batch,
-    ShardView { header, catalog: known, intents, rows }: ShardView<'_>,
+    shard @ ShardView { header, catalog: known, intents, rows }: ShardView<'_>,
     version: VersionId,
     entry: &feed::Entry,
 ) -> Result<usize, read::Error> {
@@ -303,7 +306,7 @@ fn forget_entry(
         return Ok(DOCUMENT_ROWS_FORGOTTEN);
     }
     let birthplace = header.cluster.map(|(cluster, _)| (cluster, *id));
-    Ok(1 + forget_document(batch, birthplace, rows, (*id, key, &head), usize::MAX)?)
+    Ok(1 + forget_document(batch, birthplace, shard, (*id, key, &head), usize::MAX)?)
 }
 
 /// Deletes the versions that were replaced between two SCNs. Nobody can see them any more: a reader sees the version
@@ -348,8 +351,7 @@ fn delete_first(
 /// record deletes the others, and its head at last.
 fn forget_documents(
     batch: &mut Batch,
-    header: &Header,
-    rows: &dyn OrderedStore,
+    shard @ ShardView { header, rows, .. }: ShardView<'_>,
     collection: CollectionId,
     first: Option<&DocumentKey>,
 ) -> Result<(), Error> {
@@ -358,13 +360,11 @@ fn forget_documents(
     if let Some(first) = first {
         heads = heads.starting_at(head::key(collection, first));
     }
-    let heads = rows.scan(&heads, Limit::rows(left), Direction::Forward).map_err(read::Error::from)?;
+    let heads = read::heads(rows, &heads, left)?;
     let foreign = catalog::foreign_birth::<read::Error>(rows, collection)?.map(|birth| (birth.cluster, birth.id));
     let birthplace = foreign.or(header.cluster.map(|(cluster, _)| (cluster, collection)));
-    for (head_key, row) in heads {
-        let (_, key) = head::decode_key(&head_key).map_err(read::Error::from)?;
-        let head = head::decode(&row).map_err(read::Error::from)?;
-        left -= forget_document(batch, birthplace, rows, (collection, &key, &head), left)?;
+    for (_, key, head) in heads {
+        left -= forget_document(batch, birthplace, shard, (collection, &key, &head), left)?;
         if left == 0 {
             return Ok(());
         }
@@ -390,7 +390,7 @@ fn forget_epoch(batch: &mut Batch, rows: &dyn OrderedStore, end: VersionId, ende
 fn forget_document(
     batch: &mut Batch,
     birthplace: Option<(ClusterId, CollectionId)>,
-    rows: &dyn OrderedStore,
+    ShardView { catalog: known, rows, .. }: ShardView<'_>,
     (collection, key, head): (CollectionId, &DocumentKey, &Head),
     most: usize,
 ) -> Result<usize, read::Error> {
@@ -420,7 +420,14 @@ fn forget_document(
         conflicts::update(batch, rows, (collection, key), head.version.scn, 0)?;
     }
     batch.delete(fold::key(collection, key));
-    batch.delete(head::key(collection, key));
+    let head_key = head::key(collection, key);
+    if known.format >= Format::LIGHT {
+        batch.delete(tombstone::key(&head_key));
+    }
+    // A delete of a missing row would also slow down scans, until the next compaction.
+    if head.live || rows.get(&head_key)?.is_some() {
+        batch.delete(head_key);
+    }
     Ok(deleted + 1)
 }
 
@@ -461,142 +468,6 @@ fn forget_component(batch: &mut Batch, rows: &dyn OrderedStore, digest: PluginDi
     Ok(())
 }
 
-fn index_conflicts(
-    batch: &mut Batch,
-    rows: &dyn OrderedStore,
-    change: &Documents,
-    heads: &[Option<Head>],
-    scn: Scn,
-) -> Result<(), Error> {
-    for (effect, head) in change.documents.iter().zip(heads) {
-        let before = head.map_or(0, |head| head.conflicts);
-        if let Some(newest) = effect.versions.last().filter(|newest| newest.conflicts != before) {
-            conflicts::update(batch, rows, (effect.collection, &effect.key), scn, newest.conflicts)?;
-        }
-    }
-    Ok(())
-}
-
-fn count_conflicts((effect, head): (&DocumentEffect, &Option<Head>)) -> Option<(CollectionId, ConflictCounts)> {
-    let mut open = head.map_or(0, |head| head.conflicts);
-    let mut counts = ConflictCounts::default();
-    for made in &effect.versions {
-        counts.opened += u64::from(made.conflicts.saturating_sub(open));
-        counts.settled += u64::from(open.saturating_sub(made.conflicts));
-        counts.fallbacks += u64::from(made.fallback.is_some());
-        open = made.conflicts;
-    }
-    (counts != ConflictCounts::default()).then_some((effect.collection, counts))
-}
-
-/// The heads of the documents that a change is about. `None` if one of its preconditions does not hold.
-fn heads_if_unchanged(rows: &dyn OrderedStore, documents: &Documents) -> Result<Option<Vec<Option<Head>>>, Error> {
-    let mut heads = Vec::with_capacity(documents.documents.len());
-    for effect in &documents.documents {
-        let head = read::head(rows, effect.collection, &effect.key)?;
-        if head.map(|head| head.version) != effect.expected {
-            return Ok(None);
-        }
-        heads.push(head);
-    }
-    if let Some(push) = &documents.push {
-        let known = read::watermark(rows, &push.replica)?;
-        let is_next = known.map(|known| (known.incarnation, known.mark)) == push.expected;
-        if !is_next || read::taken_before(rows, push)?.is_some() {
-            return Ok(None);
-        }
-    }
-    Ok(Some(heads))
-}
-
-fn install_documents(
-    batch: &mut Batch,
-    rows: &dyn OrderedStore,
-    documents: &Documents,
-    heads: &[Option<Head>],
-    mut next: VersionId,
-) -> Result<(), Error> {
-    for (effect, head) in documents.documents.iter().zip(heads) {
-        install_document(batch, effect, head.as_ref(), &mut next);
-    }
-    if let Some(PushEffect { replica, watermark: moved, reapplied: spans, .. }) = &documents.push {
-        batch.put(watermark::key(replica), watermark::encode(moved));
-        for of_one in spans.chunk_by(|one, next| one.replica == next.replica) {
-            let original = &of_one[0].replica;
-            let known = of_one.iter().fold(read::reapplied(rows, original)?, after);
-            batch.put(reapplied::key(original), reapplied::encode(&known));
-        }
-    }
-    Ok(())
-}
-
-fn install_document(batch: &mut Batch, effect: &DocumentEffect, head: Option<&Head>, next: &mut VersionId) {
-    let DocumentEffect { collection, key, .. } = effect;
-    let mut epoch = effect.epoch;
-    if let Some(id) = &effect.automerge {
-        batch.put(automerge::key(id), automerge::encode(*collection, key));
-    }
-    let mut previous = effect.expected;
-    let (mut size_before, mut state_before) = head.map_or_else(Default::default, |head| (head.stored, head.state));
-    for (at, made) in effect.versions.iter().enumerate() {
-        let id = *next;
-        next.ordinal.position += 1;
-        let stored = version::Version {
-            previous,
-            origin: made.origin.clone(),
-            time_ms: made.time_ms,
-            body: made.body.clone(),
-            plugin: made.plugin,
-            conflicts: made.conflicts,
-            fallback: made.fallback.clone(),
-            seen: made.merge.as_ref().map(|merge| merge.seen.clone()),
-            epoch: epoch_after(epoch, made),
-        };
-        batch.put(version::key(*collection, key, id), version::encode(&stored));
-        if let Some(merge) = &made.merge {
-            batch.put(change::key(*collection, key, epoch, id), change::encode(&merge.changes));
-            if let Some(renewed) = &merge.renewed {
-                let ended = Ended { collection: *collection, key: key.clone(), epoch };
-                batch.put(ended::key(id), ended::encode(&ended));
-                let created = StoredChanges::Deltas(vec![renewed.clone()]);
-                batch.put(change::key(*collection, key, stored.epoch, id), change::encode(&created));
-            }
-        }
-        let replaced = match &made.body {
-            version::StoredView::Splice(_) => 0,
-            version::StoredView::Whole(_) | version::StoredView::Deleted if previous.is_none() => 0,
-            version::StoredView::Whole(_) | version::StoredView::Deleted => size_before.differences + 1,
-        };
-        // Each whole state contains everything that the states before it did. All other changes are still needed.
-        let replaced_changes = match &made.merge {
-            Some(MergeEffect { changes: StoredChanges::Deltas(_), state: Some(_), .. }) if previous.is_some() => {
-                state_before.differences + 1
-            }
-            _ => 0,
-        };
-        let (collection, key) = (*collection, key.clone());
-        let SharedVersion { received, revision } = made.shared;
-        let entry = feed::Entry { collection, key, epoch, previous, replaced, replaced_changes, received };
-        batch.put(feed::key(id), feed::encode(&entry));
-        epoch = stored.epoch;
-        size_before = made.stored;
-        state_before = made.merge.as_ref().and_then(|merge| merge.state).unwrap_or_default();
-        if at + 1 == effect.versions.len() {
-            let live = !matches!(made.body, version::StoredView::Deleted);
-            let (stored, state) = (made.stored, state_before);
-            let newest = Head { version: id, epoch, live, conflicts: made.conflicts, stored, state, revision };
-            batch.put(head::key(effect.collection, &effect.key), head::encode(&newest));
-        }
-        previous = Some(id);
-    }
-}
-
-/// The epoch of a document after a new version.
-fn epoch_after(before: Epoch, made: &VersionEffect) -> Epoch {
-    let begins = made.merge.as_ref().is_some_and(|merge| merge.renewed.is_some());
-    if begins { before.next() } else { before }
-}
-
 #[cfg(test)]
 mod tests {
     use skerry_model::Origin;
@@ -606,7 +477,7 @@ mod tests {
     use super::*;
     use crate::shard::keys::head::StoredSize;
     use crate::shard::keys::version::StoredView;
-    use crate::shard::record::VersionEffect;
+    use crate::shard::record::{DocumentEffect, Documents, SharedVersion, VersionEffect};
 
     fn version() -> VersionEffect {
         VersionEffect {

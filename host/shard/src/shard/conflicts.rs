@@ -100,20 +100,24 @@ impl ConflictSource {
     /// # Errors
     /// [`Error`].
     pub fn search(self, rows: &dyn OrderedStore, range: KeyRange, most: usize) -> Result<SearchStep, Error> {
-        let found = rows.scan(&range, Limit::rows(most), Direction::Forward)?;
-        let mut documents = Vec::new();
-        for (row_key, row) in &found {
-            documents.push(match self {
-                Self::Index => (conflict::decode_key(row_key)?, keys::decode("conflict", row)?),
-                Self::Heads => {
-                    let ((collection, key), head) = (head::decode_key(row_key)?, head::decode(row)?);
-                    (IndexPosition { since: head.version.scn, collection, key }, head.conflicts)
+        let (mut documents, mut last) = (Vec::new(), None);
+        match self {
+            Self::Index => {
+                for (key, row) in rows.scan(&range, Limit::rows(most), Direction::Forward)? {
+                    documents.push((conflict::decode_key(&key)?, keys::decode::<u32>("conflict", &row)?));
+                    last = Some(key);
                 }
-            });
+            }
+            Self::Heads => {
+                for (collection, key, head) in read::heads(rows, &range, most)? {
+                    last = Some(head::key(collection, &key));
+                    documents.push((IndexPosition { since: head.version.scn, collection, key }, head.conflicts));
+                }
+            }
         }
+        let rest = last.filter(|_| documents.len() == most).map(|last| range.behind(last, Direction::Forward));
         documents.retain(|(_, open)| *open > 0);
-        let last = found.last().filter(|_| found.len() == most);
-        Ok(SearchStep { documents, rest: last.map(|(last, _)| range.behind(last.clone(), Direction::Forward)) })
+        Ok(SearchStep { documents, rest })
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use skerry_store::Batch;
 
+use super::limits::HASHED_STEP_BYTES;
 use super::record::Record;
 
 /// Number of latest records whose hashes a replica remembers: more than it applies between two promises of a peer.
@@ -35,14 +36,20 @@ impl EffectHash {
     #[must_use]
     pub fn after(self, index: u64, batch: &Batch) -> Self {
         let mut hasher = blake3::Hasher::new();
-        hasher.update(&self.0).update(&index.to_le_bytes());
-        for (key, value) in batch.rows() {
-            hasher.update(&(key.len() as u64).to_le_bytes()).update(key);
-            if let Some(value) = value {
-                hasher.update(&(value.len() as u64).to_le_bytes()).update(value);
+        // BLAKE3 is several times faster on long inputs.
+        let mut buffer = Vec::with_capacity(batch.memory_bytes().min(HASHED_STEP_BYTES));
+        buffer.extend(self.0);
+        buffer.extend(index.to_le_bytes());
+        for part in batch.rows().flat_map(|(key, value)| [Some(key), value]).flatten() {
+            buffer.extend((part.len() as u64).to_le_bytes());
+            if buffer.len() + part.len() < HASHED_STEP_BYTES {
+                buffer.extend_from_slice(part);
+            } else {
+                hasher.update(&buffer).update(part);
+                buffer.clear();
             }
         }
-        Self(*hasher.finalize().as_bytes())
+        Self(*hasher.update(&buffer).finalize().as_bytes())
     }
 }
 

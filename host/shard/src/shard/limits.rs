@@ -6,6 +6,13 @@ use std::time::Duration;
 pub const PLUGIN_CHUNK_BYTES: usize = 256 << 10;
 /// Views of up to this many bytes are always stored whole: splices would save nothing.
 pub const VIEW_WHOLE_BYTES: usize = 1 << 10;
+/// The longest version that a head row contains. The next write copies it to a row of its own, and each scan of heads reads
+/// it. Apply uses this number, so it is part of the format.
+pub const INLINE_VERSION_BYTES_MAX: usize = 2 << 10;
+/// Heads of deleted documents that a scan reads at once.
+pub const TOMBSTONES_STEP: usize = 64;
+/// Bytes of rows that are hashed at once.
+pub const HASHED_STEP_BYTES: usize = 64 << 10;
 /// Splices between a version and the last version that is stored whole. This bounds the cost of a read.
 pub const SPLICES_MAX: u16 = 64;
 /// States of up to this many bytes are always stored whole: patches would save nothing.

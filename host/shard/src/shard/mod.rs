@@ -5,6 +5,7 @@ pub mod apply;
 pub mod catalog;
 pub mod conflicts;
 pub mod effects;
+pub mod finished;
 pub mod format;
 pub mod intents;
 pub mod keys;

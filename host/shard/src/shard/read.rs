@@ -1,5 +1,9 @@
 //! Reads the rows of a shard: heads, versions with their views, deltas and plugins.
 
+mod heads;
+#[cfg(test)]
+mod model_tests;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -13,6 +17,8 @@ use skerry_model::engine::Delta;
 use skerry_model::{CollectionId, DocumentKey, Origin, PluginDigest, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
+use self::heads::live_head;
+pub use self::heads::{Deleted, StoredHead, documents, stored_head};
 use super::catalog::Catalog;
 use super::keys::change::StoredChanges;
 use super::keys::fold::Fold;
@@ -47,8 +53,7 @@ pub enum Error {
 /// # Errors
 /// [`Error`].
 pub fn head(rows: &dyn OrderedStore, collection: CollectionId, key: &DocumentKey) -> Result<Option<Head>, Error> {
-    let row = rows.get(&head::key(collection, key))?;
-    Ok(row.map(|row| head::decode(&row)).transpose()?)
+    Ok(stored_head(rows, collection, key)?.map(|stored| stored.head))
 }
 
 /// The last version in the change feed. `None` if the feed is empty.
@@ -172,6 +177,45 @@ pub fn version(
     key: &DocumentKey,
     id: VersionId,
 ) -> Result<VersionedView, Error> {
+    match live_head(rows, collection, key)? {
+        Some(stored) if stored.head.version == id => stored.newest(rows),
+        _ => version_in_row(rows, (collection, key, id)),
+    }
+}
+
+/// The rows of a document's versions from `newest` to older ones.
+///
+/// # Errors
+/// [`Error`].
+pub fn version_rows(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+    newest: VersionId,
+    mut limit: Limit,
+) -> Result<Vec<(VersionId, Bytes)>, Error> {
+    let (mut found, mut range) = (Vec::new(), version::from(collection, key, newest));
+    if let Some(StoredHead { head, inline: Some(row), .. }) = live_head(rows, collection, key)?
+        && head.version <= newest
+        && limit.rows > 0
+    {
+        range = range.behind(version::key(collection, key, head.version), Direction::Forward);
+        limit.rows -= 1;
+        found.push((head.version, row));
+    }
+    if limit.rows > 0 {
+        for (row_key, row) in rows.scan(&range, limit, Direction::Forward)? {
+            found.push((version::decode_key(&row_key)?, row));
+        }
+    }
+    Ok(found)
+}
+
+/// Reads a version that has a row of its own.
+fn version_in_row(
+    rows: &dyn OrderedStore,
+    (collection, key, id): (CollectionId, &DocumentKey, VersionId),
+) -> Result<VersionedView, Error> {
     let missing = || Error::Missing { key: key.clone(), version: id };
     let row = rows.get(&version::key(collection, key, id))?.ok_or_else(missing)?;
     with_view(rows, (collection, key, id), &row)
@@ -202,9 +246,8 @@ pub fn version_at(
     key: &DocumentKey,
     at: VersionId,
 ) -> Result<Option<VersionedView>, Error> {
-    let found = rows.scan(&version::from(collection, key, at), Limit::rows(1), Direction::Forward)?;
-    let Some((row_key, row)) = found.first() else { return Ok(None) };
-    with_view(rows, (collection, key, version::decode_key(row_key)?), row).map(Some)
+    let found = version_rows(rows, collection, key, at, Limit::rows(1))?.pop();
+    found.map(|(id, row)| with_view(rows, (collection, key, id), &row)).transpose()
 }
 
 /// The id of the version that was the newest when `at` was. `None` if the document did not exist yet.
@@ -271,8 +314,19 @@ pub fn newest(
     collection: CollectionId,
     key: &DocumentKey,
 ) -> Result<Option<(Head, VersionedView)>, Error> {
-    let Some(head) = head(rows, collection, key)? else { return Ok(None) };
-    Ok(Some((head, version(rows, collection, key, head.version)?)))
+    stored_head(rows, collection, key)?.map(|stored| Ok((stored.head, stored.newest(rows)?))).transpose()
+}
+
+/// The newest version of a document that exists now. Reads one row, unless the document is large.
+///
+/// # Errors
+/// [`Error`].
+pub fn live(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+) -> Result<Option<VersionedView>, Error> {
+    live_head(rows, collection, key)?.map(|stored| stored.newest(rows)).transpose()
 }
 
 /// Decides how a new view is stored. It is stored whole if it is small or if there are many splices since the last
@@ -304,7 +358,7 @@ pub fn state_changes(before: Option<(&Delta, StoredSize)>, state: &Delta) -> (St
     }
 }
 
-/// The first heads in a range of keys, in the order of the keys.
+/// The first heads in a range of keys, in the order of the keys. Includes deleted documents.
 ///
 /// # Errors
 /// [`Error`].
@@ -313,12 +367,8 @@ pub fn heads(
     range: &KeyRange,
     limit: usize,
 ) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
-    let found = rows.scan(range, Limit::rows(limit), Direction::Forward)?;
-    let decoded = found.into_iter().map(|(key, row)| {
-        let (collection, document) = head::decode_key(&key)?;
-        Ok((collection, document, head::decode(&row)?))
-    });
-    decoded.collect()
+    let found = documents(rows, range, Deleted::All, limit)?;
+    Ok(found.into_iter().map(|stored| (stored.collection, stored.key, stored.head)).collect())
 }
 
 /// An epoch that has ended and still has changes, named by its last version.
@@ -341,8 +391,7 @@ pub fn first_of_deleted_collection(
     mut range: KeyRange,
 ) -> Result<Option<(CollectionId, DocumentKey)>, Error> {
     let present: BTreeSet<CollectionId> = known.collections().map(|(_, collection)| collection.id).collect();
-    while let Some((key, _)) = rows.scan(&range, Limit::rows(1), Direction::Forward)?.first() {
-        let (collection, key) = head::decode_key(key)?;
+    while let Some((collection, key, _)) = heads(rows, &range, 1)?.pop() {
         let deleted =
             if present.contains(&collection) { None } else { catalog::deleted_at::<Error>(rows, collection)? };
         if deleted.is_some_and(|deleted| deleted <= before) {
@@ -537,10 +586,8 @@ pub fn delivered(
     key: &DocumentKey,
     after: VersionId,
 ) -> Result<Option<(VersionId, Version)>, Error> {
-    let newest = rows.scan(&version::from(collection, key, after), Limit::rows(1), Direction::Forward)?;
-    let Some((row_key, row)) = newest.first() else { return Ok(None) };
-    let id = version::decode_key(row_key)?;
-    rows.get(&feed::key(id))?.map(|_| Ok((id, version::decode(row)?))).transpose()
+    let Some((id, row)) = version_rows(rows, collection, key, after, Limit::rows(1))?.pop() else { return Ok(None) };
+    rows.get(&feed::key(id))?.map(|_| Ok((id, version::decode(&row)?))).transpose()
 }
 
 /// Whether all chunks of a plugin's component are stored here.

@@ -18,6 +18,7 @@ use skerry_model::{
 };
 
 use super::catalog::CatalogStep;
+use super::finished::FinishedChanges;
 use super::format::Format;
 use super::keys::archived::ArchivedLog;
 use super::keys::audit::AuditEntry;
@@ -60,6 +61,8 @@ pub enum Effect {
     Documents(Vec<Documents>),
     /// The same if at least one change is a step of a transaction.
     Changes(Vec<ShardChange>),
+    /// Replaces [`Self::Documents`] in the log from [`Format::LIGHT`] on.
+    Finished(FinishedChanges),
     /// The decisions on these attempts are deleted. All their participants have settled.
     ForgetDecisions(Vec<Attempt>),
     /// The oldest answers to repeatable requests are deleted, if they were stored before this SCN.
@@ -150,7 +153,9 @@ impl Effect {
     #[must_use]
     pub const fn changes_answers(&self) -> bool {
         match self {
-            Self::Found { .. } | Self::Documents(_) | Self::Changes(_) | Self::Catalog { .. } => true,
+            Self::Found { .. } | Self::Documents(_) | Self::Changes(_) | Self::Finished(_) | Self::Catalog { .. } => {
+                true
+            }
             Self::Forget(_)
             | Self::ForgetCollection(_)
             | Self::ForgetCollectionFrom(..)
@@ -178,6 +183,7 @@ impl Effect {
             Self::Found { .. }
             | Self::Documents(_)
             | Self::Changes(_)
+            | Self::Finished(_)
             | Self::Catalog { .. }
             | Self::PluginChunk { .. }
             | Self::Token { .. }
@@ -370,8 +376,13 @@ struct Beginning {
 }
 
 impl Record {
+    /// A record with the effect in the form of this format.
     #[must_use]
-    pub const fn new(format: Format, proposed: Scn, effect: Effect) -> Self {
+    pub fn new(format: Format, proposed: Scn, effect: Effect) -> Self {
+        let effect = match effect {
+            Effect::Documents(changes) if format >= Format::LIGHT => Effect::Finished(changes.into()),
+            effect => effect,
+        };
         Self { format, proposed, effect }
     }
 
@@ -385,6 +396,7 @@ impl Record {
         match &self.effect {
             Effect::Documents(changes) => changes.iter().map(Documents::approximate_bytes).sum(),
             Effect::Changes(changes) => changes.iter().map(ShardChange::approximate_bytes).sum(),
+            Effect::Finished(changes) => changes.approximate_bytes(),
             Effect::PluginChunk { bytes, .. } => bytes.len(),
             Effect::Found { .. }
             | Effect::Catalog { .. }

@@ -138,9 +138,10 @@ pub(crate) fn visit(
         let mut seen = 0;
         'collection: loop {
             let rows = shard.state.store();
-            let heads = read::heads(&rows, &range, SCAN_STEP).map_err(|error| storage_problem(&error))?;
+            let heads = read::documents(&rows, &range, read::Deleted::None, SCAN_STEP)
+                .map_err(|error| storage_problem(&error))?;
             let more = heads.len() == SCAN_STEP;
-            for (id, key, head) in heads {
+            for read::StoredHead { collection: id, key, head, .. } in heads {
                 range = range.behind(head::key(id, &key), Direction::Forward);
                 seen += 1;
                 if seen > max {
@@ -149,7 +150,7 @@ pub(crate) fn visit(
                 }
                 let has_conflicts = head.conflicts > 0;
                 let visited = SampledDocument { collection, key, has_conflicts, settings, context: &context, shard };
-                if head.live && !visit(&visited)? {
+                if !visit(&visited)? {
                     return Ok(false);
                 }
             }

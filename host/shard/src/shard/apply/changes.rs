@@ -7,20 +7,21 @@ use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Nonce, Ordinal, Origin, Scn, VersionId};
 use skerry_store::{Batch, Direction, Limit, OrderedStore};
 
-use super::{Application, Error, ShardView, count_conflicts, heads_if_unchanged, index_conflicts, install_documents};
+use super::documents::{count_conflicts, heads_if_unchanged, index_conflicts, install_documents};
+use super::{Application, Error, ShardView};
+use crate::shard::finished::FinishedChange;
 use crate::shard::format::Format;
 use crate::shard::intents::{Access, StandingIntents};
 use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
 use crate::shard::keys::decision::{self, Decision};
-use crate::shard::keys::head::Head;
 use crate::shard::keys::intent::{self, StoredIntents};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
 use crate::shard::mistake::Mistake;
-use crate::shard::read;
-use crate::shard::record::{Applied, Documents, PushEffect};
+use crate::shard::read::{self, StoredHead};
+use crate::shard::record::Applied;
 use crate::shard::transaction::{Answer, Attempt, Commit, IntentId, Part, ReadVersion, RequestKey, ShardChange};
 
-type Heads = Vec<Option<Head>>;
+type Heads = Vec<Option<StoredHead>>;
 
 /// Installs the changes of one record, in their order. The rows and intents that it reads are those from before the
 /// record. So it remembers what earlier changes have used.
@@ -55,12 +56,13 @@ impl<'a> ChangeInstaller<'a> {
         }
     }
 
-    pub(super) fn install(&mut self, change: &'a ShardChange) -> Result<(), Error> {
+    /// `writes` is the finished form of [`ShardChange::writes`].
+    pub(super) fn install(&mut self, change: &'a ShardChange, writes: &'a FinishedChange) -> Result<(), Error> {
         let position = self.next.ordinal.position;
         let holds = match change {
-            ShardChange::Documents(documents) => return self.install_writes(documents),
-            ShardChange::Prepare(attempt, part) => self.prepare(attempt, part)?,
-            ShardChange::Commit(commit) => self.commit(commit)?,
+            ShardChange::Documents(_) => return self.install_writes(writes),
+            ShardChange::Prepare(attempt, part) => self.prepare(attempt, part, writes)?,
+            ShardChange::Commit(commit) => self.commit(commit, writes)?,
             ShardChange::Settle { intents, commit } => self.settle(*intents, *commit)?,
             ShardChange::Drop(intents) => self.end(*intents),
             ShardChange::Refuse(key, problem) => self.refuse(key, problem)?,
@@ -70,7 +72,7 @@ impl<'a> ChangeInstaller<'a> {
     }
 
     /// Installs writes that belong to no transaction.
-    pub(super) fn install_writes(&mut self, documents: &'a Documents) -> Result<(), Error> {
+    pub(super) fn install_writes(&mut self, documents: &'a FinishedChange) -> Result<(), Error> {
         let heads = self.check(documents, &[])?;
         self.first.push(heads.as_ref().map(|_| self.next.ordinal.position));
         heads.map_or(Ok(()), |heads| self.write(documents, &heads))
@@ -84,10 +86,10 @@ impl<'a> ChangeInstaller<'a> {
     }
 
     /// The heads of the written documents. `None` if a precondition does not hold.
-    fn check(&self, writes: &Documents, reads: &[ReadVersion]) -> Result<Option<Heads>, Error> {
+    fn check(&self, writes: &FinishedChange, reads: &[ReadVersion]) -> Result<Option<Heads>, Error> {
         let is_current = writes.catalog == self.shard.catalog.version
             && writes.documents.iter().all(|effect| self.is_free(effect.collection, &effect.key, Access::Write))
-            && !writes.push.iter().flat_map(PushEffect::replicas).any(|replica| self.pushed.contains(replica));
+            && !writes.push.iter().flat_map(|push| push.replicas()).any(|replica| self.pushed.contains(replica));
         if !is_current {
             return Ok(None);
         }
@@ -107,14 +109,14 @@ impl<'a> ChangeInstaller<'a> {
         !self.written.contains(&(collection, key)) && (!has_intent || Mistake::IntentsUnchecked.is_made())
     }
 
-    fn write(&mut self, documents: &'a Documents, heads: &Heads) -> Result<(), Error> {
-        self.pushed.extend(documents.push.iter().flat_map(PushEffect::replicas));
+    fn write(&mut self, documents: &'a FinishedChange, heads: &Heads) -> Result<(), Error> {
+        self.pushed.extend(documents.push.iter().flat_map(|push| push.replicas()));
         let first = self.take_places(documents);
         self.install_versions(documents, heads, first)
     }
 
     /// Gives new versions their places in this record. Returns the id of the first one.
-    fn take_places(&mut self, documents: &'a Documents) -> VersionId {
+    fn take_places(&mut self, documents: &'a FinishedChange) -> VersionId {
         let first = self.next;
         for effect in &documents.documents {
             self.written.insert((effect.collection, &effect.key));
@@ -123,21 +125,21 @@ impl<'a> ChangeInstaller<'a> {
         first
     }
 
-    fn install_versions(&mut self, documents: &Documents, heads: &Heads, first: VersionId) -> Result<(), Error> {
+    fn install_versions(&mut self, documents: &FinishedChange, heads: &Heads, first: VersionId) -> Result<(), Error> {
         let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
         conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));
-        install_documents(batch, rows, documents, heads, first)?;
+        install_documents(batch, self.shard, documents, heads, first)?;
         if self.shard.catalog.format >= Format::CONSOLE {
             index_conflicts(batch, rows, documents, heads, first.scn)?;
         }
         Ok(())
     }
 
-    fn prepare(&mut self, attempt: &Attempt, part: &'a Part) -> Result<bool, Error> {
-        if self.next.scn >= attempt.deadline || self.check(&part.writes, &part.reads)?.is_none() {
+    fn prepare(&mut self, attempt: &Attempt, part: &'a Part, writes: &'a FinishedChange) -> Result<bool, Error> {
+        if self.next.scn >= attempt.deadline || self.check(writes, &part.reads)?.is_none() {
             return Ok(false);
         }
-        let first = self.take_places(&part.writes);
+        let first = self.take_places(writes);
         let mut stored = StoredIntents { attempt: *attempt, first: first.ordinal, part: part.clone() };
         if Mistake::ReadsUnprotected.is_made() {
             stored.part.reads.clear();
@@ -150,7 +152,7 @@ impl<'a> ChangeInstaller<'a> {
         Ok(true)
     }
 
-    fn commit(&mut self, commit: &'a Commit) -> Result<bool, Error> {
+    fn commit(&mut self, commit: &'a Commit, writes: &'a FinishedChange) -> Result<bool, Error> {
         let Commit { part, participants, key, outcomes } = commit;
         let first = self.next;
         let is_in_time = participants.as_ref().is_none_or(|participants| {
@@ -160,8 +162,8 @@ impl<'a> ChangeInstaller<'a> {
         if !is_in_time || key.as_ref().map_or(Ok(false), |key| self.is_answered(key))? {
             return Ok(false);
         }
-        let Some(heads) = self.check(&part.writes, &part.reads)? else { return Ok(false) };
-        self.write(&part.writes, &heads)?;
+        let Some(heads) = self.check(writes, &part.reads)? else { return Ok(false) };
+        self.write(writes, &heads)?;
         let answer = || Answer::new(first, participants.as_ref(), outcomes.clone());
         if let Some(participants) = participants {
             let (attempt, intents) = (participants.attempt, participants.intents.clone());
@@ -182,7 +184,9 @@ impl<'a> ChangeInstaller<'a> {
         let row = self.shard.rows.get(&intent::key(id)).map_err(read::Error::from)?;
         let row = row.expect("the intents in memory are those in the rows");
         let StoredIntents { first, part: Part { writes, .. }, .. } = intent::decode(&row).map_err(read::Error::from)?;
-        let heads = writes.documents.iter().map(|effect| read::head(self.shard.rows, effect.collection, &effect.key));
+        let writes = FinishedChange::from(writes);
+        let heads =
+            writes.documents.iter().map(|effect| read::stored_head(self.shard.rows, effect.collection, &effect.key));
         let heads = heads.collect::<Result<_, _>>()?;
         self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first })?;
         self.application.settled.extend(writes.documents.into_iter().map(|effect| (effect.collection, effect.key)));

@@ -6,7 +6,7 @@ use skerry_model::{Ordinal, Scn, VersionId};
 
 type Numbers = (Scn, u64, u32);
 
-fn numbers(VersionId { scn, ordinal: Ordinal { index, position } }: VersionId) -> Numbers {
+pub(super) fn numbers(VersionId { scn, ordinal: Ordinal { index, position } }: VersionId) -> Numbers {
     (scn, index, position)
 }
 

@@ -1,5 +1,9 @@
 //! The head of each document, which points to its newest version. Heads are in the order of collections and keys, so
 //! that a scan reads them one after another.
+//!
+//! From [`Format::LIGHT`](crate::shard::format::Format::LIGHT) on, the row also contains the newest version if that is small
+//! and stored whole, and a deleted document has a [tombstone](super::tombstone) instead. An older row stays as it is until
+//! its document is written.
 
 use bytes::Bytes;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
@@ -8,13 +12,17 @@ use skerry_store::KeyRange;
 
 use super::{RowKind, Unreadable, compact};
 
+/// The first byte of a value that has the head's fields in postcard, and then the row of the version or nothing.
+const PACKED: u8 = 5;
+const PACKED_BYTES_MAX: usize = 80;
+
 /// The newest version of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
 pub struct Head {
     #[serde(with = "compact")]
     pub version: VersionId,
     pub epoch: Epoch,
-    /// `false` if the document is deleted. Its head stays.
+    /// `false` if the document is deleted.
     pub live: bool,
     /// The number of open conflicts.
     pub conflicts: u32,
@@ -119,22 +127,49 @@ pub fn decode_key(key: &[u8]) -> Result<(CollectionId, DocumentKey), Unreadable>
     Ok((CollectionId::new(collection), DocumentKey::new(text).map_err(|_| malformed())?))
 }
 
+/// Encodes a head as the older formats do.
 #[must_use]
 pub fn encode(head: &Head) -> Bytes {
     super::encode(head)
 }
 
-/// Decodes a head.
+/// Encodes a head together with the row of its version.
+pub(crate) fn encode_with(head: &Head, inline: Option<&Bytes>) -> Bytes {
+    let Head { version, epoch, live, conflicts, stored, state, revision } = *head;
+    let (fields, mut buffer) =
+        ((PACKED, version, epoch, live, conflicts, stored, state, revision), [0; PACKED_BYTES_MAX]);
+    let packed = postcard::to_slice(&fields, &mut buffer).expect("the fields take at most 73 bytes");
+    [&*packed, inline.map_or(&[][..], |row| &row[..])].concat().into()
+}
+
+/// Decodes a head. Also returns the row of its version, if the value contains it.
 ///
 /// # Errors
 /// [`Unreadable`].
-pub fn decode(value: &[u8]) -> Result<Head, Unreadable> {
-    super::decode("head", value)
+pub fn decode(value: &Bytes) -> Result<(Head, Option<Bytes>), Unreadable> {
+    let Some(packed) = value.strip_prefix(&[PACKED]) else { return Ok((super::decode("head", value)?, None)) };
+    let unreadable = |error: postcard::Error| Unreadable { key: "head".to_owned(), reason: error.to_string() };
+    let ((version, epoch, live, conflicts, stored, state, revision), rest) =
+        postcard::take_from_bytes(packed).map_err(unreadable)?;
+    let inline = (!rest.is_empty()).then(|| value.slice_ref(rest));
+    Ok((Head { version, epoch, live, conflicts, stored, state, revision }, inline))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_are_golden_and_round_trip() {
+        let (version, stored, state) = ("1.2.3".parse().unwrap(), StoredSize::whole(6), StoredSize::whole(7));
+        let head = Head { version, epoch: Epoch::new(4), live: true, conflicts: 5, stored, state, revision: 8 };
+        let row = Bytes::from_static(b"\xff");
+        assert_eq!(hex::encode(encode_with(&head, Some(&row))), "0501020304010506000007000008ff");
+        assert_eq!(decode(&encode_with(&head, Some(&row))).unwrap(), (head, Some(row)));
+        assert_eq!(decode(&encode_with(&head, None)).unwrap(), (head, None));
+        assert_eq!(decode(&encode(&head)).unwrap(), (head, None));
+        assert!(decode(&encode_with(&head, None).slice(..9)).is_err());
+    }
 
     #[test]
     fn keys_are_golden_and_round_trip() {

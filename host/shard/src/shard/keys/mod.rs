@@ -1,5 +1,5 @@
 //! The rows of a shard: one file for each kind. The first byte of a key is the kind. A value is one format byte,
-//! followed by CBOR.
+//! followed by CBOR. Only [heads](head) have another encoding too.
 //!
 //! Frequent rows and log records are CBOR arrays without field names, because every replica encodes and decodes them.
 
@@ -32,6 +32,7 @@ pub mod link;
 pub mod plugin;
 pub mod reapplied;
 pub mod token;
+pub mod tombstone;
 pub mod version;
 pub mod watermark;
 
@@ -61,6 +62,7 @@ pub(super) enum RowKind {
     ConflictSince = 0x16,
     ConflictsIndexed = 0x17,
     AutomergeIndexed = 0x18,
+    Tombstone = 0x19,
     Feed = 0x20,
     FeedFloor = 0x21,
     Horizon = 0x22,

@@ -1,4 +1,4 @@
-//! The versions of a document, newest first.
+//! The versions of a document, newest first. The newest one may be in the [head](super::head) row instead.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -118,6 +118,13 @@ pub fn decode_key(key: &[u8]) -> Result<VersionId, Unreadable> {
 #[must_use]
 pub fn encode(version: &Version) -> Bytes {
     value::encode(super::FORMAT, version, super::ROW_BYTES + version.body.carried_bytes())
+}
+
+/// Fills in [`Version::previous`] in a row that was encoded without it.
+pub(crate) fn with_previous(row: &[u8], previous: VersionId) -> Bytes {
+    // The format, the length of the array, and `null`.
+    let (start, rest) = (&row[..2], &row[3..]);
+    [start, &super::encode(&compact::numbers(previous))[1..], rest].concat().into()
 }
 
 /// Decodes a version.

@@ -1,0 +1,172 @@
+//! Reads the heads of documents, by key or in the order of their keys.
+//!
+//! A reader has no snapshot, so the order of its reads matters. It always reads the head row first: a write moves the
+//! version from there to a version row, and a delete moves the head to a [tombstone].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeBounds};
+
+use bytes::Bytes;
+use skerry_model::{CollectionId, DocumentKey, VersionId};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
+
+use super::{Error, VersionedView, version_in_row, with_view};
+use crate::shard::keys::head::{self, Head};
+use crate::shard::keys::{feed, tombstone};
+use crate::shard::limits::TOMBSTONES_STEP;
+
+/// A document's head, with the newest version if the same row contains it.
+#[derive(Debug, Clone)]
+pub struct StoredHead {
+    pub collection: CollectionId,
+    pub key: DocumentKey,
+    pub head: Head,
+    pub(crate) inline: Option<Bytes>,
+}
+
+/// Which deleted documents a scan returns besides the live ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deleted {
+    None,
+    /// Documents that were deleted after this version. The change feed must still reach back to it.
+    After(VersionId),
+    All,
+}
+
+impl StoredHead {
+    fn decode((collection, key): (CollectionId, DocumentKey), row: &Bytes) -> Result<Self, Error> {
+        let (head, inline) = head::decode(row)?;
+        Ok(Self { collection, key, head, inline })
+    }
+
+    /// The version that the head names. Reads no row for a small document.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn newest(&self, rows: &dyn OrderedStore) -> Result<VersionedView, Error> {
+        let version = (self.collection, &self.key, self.head.version);
+        self.inline.as_ref().map_or_else(|| version_in_row(rows, version), |row| with_view(rows, version, row))
+    }
+}
+
+impl Deleted {
+    fn admits(self, head: &Head) -> bool {
+        match self {
+            Self::None => head.live,
+            Self::After(version) => head.live || head.version > version,
+            Self::All => true,
+        }
+    }
+}
+
+/// The head of a document, also of a deleted one. `None` if the document never existed.
+///
+/// # Errors
+/// [`Error`].
+pub fn stored_head(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+) -> Result<Option<StoredHead>, Error> {
+    let head_key = head::key(collection, key);
+    let row = match rows.get(&head_key)? {
+        None => rows.get(&tombstone::key(&head_key))?,
+        row => row,
+    };
+    row.map(|row| StoredHead::decode((collection, key.clone()), &row)).transpose()
+}
+
+/// The head of a document that exists now.
+pub(super) fn live_head(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+) -> Result<Option<StoredHead>, Error> {
+    let stored = rows.get(&head::key(collection, key))?.map(|row| StoredHead::decode((collection, key.clone()), &row));
+    Ok(stored.transpose()?.filter(|stored| stored.head.live))
+}
+
+/// The first `limit` documents in a range of heads, in the order of their keys. Fewer only at the end of the range.
+///
+/// # Errors
+/// [`Error`].
+pub fn documents(
+    rows: &dyn OrderedStore,
+    range: &KeyRange,
+    deleted: Deleted,
+    limit: usize,
+) -> Result<Vec<StoredHead>, Error> {
+    let (mut found, mut rest) = (Vec::new(), Some(range.clone()));
+    // Documents that were deleted under an older format are among the live ones.
+    let mut step = limit;
+    while rest.is_some() && found.len() < limit {
+        for (key, row) in next_rows(rows, &mut rest, step)? {
+            let stored = StoredHead::decode(head::decode_key(&key)?, &row)?;
+            found.extend(deleted.admits(&stored.head).then_some(stored));
+        }
+        step = TOMBSTONES_STEP;
+    }
+    found.truncate(limit);
+    if deleted == Deleted::None {
+        return Ok(found);
+    }
+    let window = match found.last().filter(|_| found.len() == limit) {
+        Some(last) => range.clone().behind(head::key(last.collection, &last.key), Direction::Backward),
+        None => range.clone(),
+    };
+    let tombstones = tombstones(rows, &window, deleted, limit)?;
+    if tombstones.is_empty() {
+        return Ok(found);
+    }
+    let mut merged = BTreeMap::new();
+    for stored in tombstones.into_iter().chain(found) {
+        merged.insert((stored.collection, stored.key.clone()), stored);
+    }
+    Ok(merged.into_values().take(limit).collect())
+}
+
+/// The first admitted tombstones for a range of heads: all, or at least `limit`.
+///
+/// The change feed also names the documents that were deleted after a version. It is short if the version is recent,
+/// however many tombstones there are. So this reads both in turns, and uses the one that ends first.
+fn tombstones(
+    rows: &dyn OrderedStore,
+    heads: &KeyRange,
+    deleted: Deleted,
+    limit: usize,
+) -> Result<Vec<StoredHead>, Error> {
+    let admitted = |head_key: &[u8], row: &Bytes| -> Result<Option<StoredHead>, Error> {
+        Ok(Some(StoredHead::decode(head::decode_key(head_key)?, row)?).filter(|stored| deleted.admits(&stored.head)))
+    };
+    let (mut found, mut rest) = (Vec::new(), Some(tombstone::range(heads)));
+    let mut entries = if let Deleted::After(version) = deleted { Some(feed::after(version)) } else { None };
+    let mut changed = BTreeSet::new();
+    loop {
+        for (key, row) in next_rows(rows, &mut rest, TOMBSTONES_STEP)? {
+            found.extend(admitted(&tombstone::head_key(&key), &row)?);
+        }
+        if rest.is_none() || found.len() >= limit {
+            return Ok(found);
+        }
+        for (_, row) in next_rows(rows, &mut entries, TOMBSTONES_STEP)? {
+            let entry = feed::decode(&row)?;
+            changed.extend(Some(head::key(entry.collection, &entry.key)).filter(|key| contains(heads.bounds(), key)));
+        }
+        if deleted != Deleted::All && entries.is_none() {
+            let read = |key: &Bytes| rows.get(&tombstone::key(key))?.map_or(Ok(None), |row| admitted(key, &row));
+            return changed.iter().map(read).filter_map(Result::transpose).take(limit).collect();
+        }
+    }
+}
+
+fn contains(bounds: (Bound<&[u8]>, Bound<&[u8]>), key: &[u8]) -> bool {
+    RangeBounds::<[u8]>::contains(&bounds, key)
+}
+
+/// Takes up to `count` rows from the start of a range. The range becomes `None` at its end.
+fn next_rows(rows: &dyn OrderedStore, rest: &mut Option<KeyRange>, count: usize) -> Result<Vec<Row>, Error> {
+    let Some(range) = rest.take().filter(|range| !range.is_empty()) else { return Ok(Vec::new()) };
+    let found = rows.scan(&range, Limit::rows(count), Direction::Forward)?;
+    *rest = found.get(count - 1).map(|(last, _)| range.behind(last.clone(), Direction::Forward));
+    Ok(found)
+}

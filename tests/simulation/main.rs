@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod archive;
 #[cfg(test)]
+mod batches;
+#[cfg(test)]
 mod disks;
 #[cfg(test)]
 mod divergence;

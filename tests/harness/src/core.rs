@@ -13,7 +13,6 @@ use skerry_host::evaluate::{
 };
 use skerry_host::shard::apply::{ShardView, apply};
 use skerry_host::shard::catalog::{Catalog, CatalogStep};
-use skerry_host::shard::format::Format;
 use skerry_host::shard::intents::Intents;
 use skerry_host::shard::keys::fold;
 use skerry_host::shard::keys::head::Head;
@@ -305,7 +304,7 @@ impl Shard {
     /// Encodes, decodes and applies a record, as the log and the state machine do.
     fn propose(&mut self, now_ms: u64, effect: Effect) {
         self.index += 1;
-        let command = Record::new(Format::OLDEST, Scn::at_millis(now_ms), effect).encode();
+        let command = Record::new(self.catalog.format, Scn::at_millis(now_ms), effect).encode();
         self.logged_bytes += command.bytes().len();
         let record = Record::decode(&command).expect("it was just encoded");
         let applied = apply(

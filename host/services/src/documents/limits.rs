@@ -6,6 +6,10 @@ use std::time::Duration;
 pub const DOCUMENT_QUEUE_MAX: usize = 256;
 /// Bytes of the writes that wait for one document. Above that, the answer is 429. A single write may be larger.
 pub const DOCUMENT_QUEUE_BYTES_MAX: usize = 1 << 20;
+/// Writes to different documents that are evaluated as one batch.
+pub const BATCHED_WRITES_MAX: usize = 128;
+/// The largest write in such a batch, and the largest document that it may change.
+pub const BATCHED_BYTES_MAX: usize = 4 << 10;
 /// Up to this many bytes, writes to a strict document are evaluated on a tokio worker. Larger evaluations run on other
 /// threads, since the worker also has to answer heartbeats.
 pub const EVALUATED_INLINE_BYTES_MAX: usize = 64 << 10;

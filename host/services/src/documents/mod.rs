@@ -1,5 +1,6 @@
 //! Reads and writes documents for clients: requests, one queue of writes for each document, and pages of a collection.
 
+mod batches;
 pub mod changes;
 pub mod conflicts;
 pub mod copies;
@@ -31,6 +32,7 @@ use crate::shard::DocumentId;
 use crate::shard::keys::fold::{self, Fold};
 use crate::shard::live::{Live, LiveDocuments};
 use crate::shard::mistake::Mistake;
+use batches::NextBatch;
 use latches::ShardLocks;
 use queues::Queues;
 use recent::RecentReads;
@@ -43,6 +45,8 @@ pub struct DocumentService {
     evaluator: Evaluator,
     core: Author,
     queues: Arc<Queues>,
+    /// In the order of the shards.
+    batches: Arc<[NextBatch]>,
     /// One latch for each document. Its holder has the only proposal for the document in flight.
     slots: Slots<DocumentId>,
     /// In the order of the shards.
@@ -59,11 +63,13 @@ impl DocumentService {
         let core = core_author(founding.cluster, founding.timeline);
         let (queues, recent) = (Arc::default(), Arc::default());
         let locks = node.shards().iter().map(|_| Arc::default()).collect();
+        let batches = node.shards().iter().map(|_| NextBatch::default()).collect();
         Self {
             node,
             evaluator,
             core,
             queues,
+            batches,
             slots: Slots::new(1),
             locks,
             live,

@@ -21,6 +21,19 @@ struct Queue {
     bytes: usize,
 }
 
+impl Queue {
+    /// Why a write of this size does not fit. `None` if it does.
+    fn lack_of_room(&self, bytes: usize) -> Option<String> {
+        if self.waiting.len() >= DOCUMENT_QUEUE_MAX {
+            return Some(format!("{DOCUMENT_QUEUE_MAX} writes wait for this document, which is the limit: try again"));
+        }
+        // A single write may be as large as a document.
+        let max = DOCUMENT_QUEUE_BYTES_MAX;
+        let is_full = !self.waiting.is_empty() && self.bytes + bytes > max;
+        is_full.then(|| format!("writes of {} bytes wait for this document, the limit is {max}: try again", self.bytes))
+    }
+}
+
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
@@ -33,33 +46,26 @@ pub(super) struct QueuedWrite {
 pub(super) struct Queues(Mutex<BTreeMap<DocumentId, Queue>>);
 
 impl Queues {
-    /// Queues a write. Also returns whether the queue is new. Then the caller must start a task that works on it.
-    pub(super) fn enqueue(
-        &self,
-        place: DocumentId,
-        request: WriteRequest,
-        bytes: usize,
-    ) -> Result<(oneshot::Receiver<WriteAnswer>, bool), Problem> {
+    /// Queues a write, or refuses it if the queue is full. Returns whether the queue is new. Then the caller must start a
+    /// task that works on it.
+    pub(super) fn enqueue(&self, place: DocumentId, write: QueuedWrite) -> bool {
         let mut queues = self.0.lock();
         let (idle, queue) = match queues.entry(place) {
             std::collections::btree_map::Entry::Vacant(vacant) => (true, vacant.insert(Queue::default())),
             std::collections::btree_map::Entry::Occupied(occupied) => (false, occupied.into_mut()),
         };
-        if queue.waiting.len() >= DOCUMENT_QUEUE_MAX {
-            let detail = format!("{DOCUMENT_QUEUE_MAX} writes wait for this document, which is the limit: try again");
-            return Err(Problem::new(ProblemKind::Overloaded, detail));
+        if let Some(detail) = queue.lack_of_room(write.bytes) {
+            // A client that went away needs no answer.
+            let _ = write.answer.send(Err(Problem::new(ProblemKind::Overloaded, detail).into()));
+        } else {
+            queue.bytes += write.bytes;
+            queue.waiting.push_back(write);
         }
-        // A single write may be as large as a document.
-        if !queue.waiting.is_empty() && queue.bytes + bytes > DOCUMENT_QUEUE_BYTES_MAX {
-            let max = DOCUMENT_QUEUE_BYTES_MAX;
-            let detail =
-                format!("writes of {} bytes wait for this document, the limit is {max}: try again", queue.bytes);
-            return Err(Problem::new(ProblemKind::Overloaded, detail));
-        }
-        let (sender, answer) = oneshot::channel();
-        queue.bytes += bytes;
-        queue.waiting.push_back(QueuedWrite { request, answer: sender, bytes });
-        Ok((answer, idle))
+        idle
+    }
+
+    pub(super) fn has(&self, place: &DocumentId) -> bool {
+        self.0.lock().contains_key(place)
     }
 
     /// Deletes the queue of a document if it is empty. The next write then begins a new one. Returns whether it did.

@@ -12,9 +12,11 @@ use skerry_model::request::{
 };
 use skerry_model::{CollectionName, DocumentKey, Scn, VersionId};
 use skerry_store::OrderedStore;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::DocumentService;
+use super::queues::QueuedWrite;
 use super::recent::DocumentState;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::documents::limits::TRANSACTION_PATIENCE;
@@ -191,17 +193,12 @@ impl DocumentService {
         seen.view.map(|view| Read { view, stamp, conflicts, fallback })
     }
 
-    /// Answers a write on the leader. The write waits in the queue of its document.
+    /// Answers a write on the leader.
     pub async fn write_here(&self, shard: &Arc<Shard>, at: Address, request: WriteRequest) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
-        let place = (collection, at.key);
-        let bytes = size_of(&request.write);
-        let (answer, idle) = self.queues.enqueue(place.clone(), request, bytes)?;
-        if idle {
-            // In a task of its own, so that the writes of other clients go on if this client goes away.
-            tokio::spawn(self.clone().work(Arc::clone(shard), place));
-        }
-        answer.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
+        let (answer, answered) = oneshot::channel();
+        self.submit(shard, (collection, at.key), QueuedWrite { bytes: size_of(&request.write), request, answer });
+        answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }
 
     /// The id of a collection in the catalog that this shard has reached. If there is no such collection, this is an

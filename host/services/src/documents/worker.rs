@@ -29,8 +29,15 @@ use crate::shard::{DocumentId, read};
 type Responses = Vec<Result<Written, Problem>>;
 
 impl DocumentService {
+    /// Adds a write to the queue of its document, which has a task of its own.
+    pub(super) fn enqueue(&self, shard: &Arc<Shard>, id: DocumentId, write: QueuedWrite) {
+        if self.queues.enqueue(id.clone(), write) {
+            tokio::spawn(self.clone().work(Arc::clone(shard), id));
+        }
+    }
+
     /// Works on a document's queue until it is empty.
-    pub(crate) async fn work(self, shard: Arc<Shard>, id: DocumentId) {
+    async fn work(self, shard: Arc<Shard>, id: DocumentId) {
         let footprint = Footprint::writing([id.clone()]);
         while !self.queues.end_if_empty(&id) {
             let write = self.begin_write(&shard, &footprint, Latching::Plain).await;
@@ -129,19 +136,16 @@ async fn evaluate(
     id: &DocumentId,
     batch: &mut [QueuedWrite],
 ) -> Result<WriteEvaluation, Problem> {
-    let mut strict = None;
-    if !collection.policy.merges() {
-        let rows = attempt.shard.state.store();
-        let requests: Vec<_> = batch.iter().map(|waiting| &waiting.request).collect();
-        let working = WorkingDocument::load_strict(&rows, collection, &id.1, &requests)?;
-        let weight = batch.iter().map(|waiting| waiting.bytes + working.stored_bytes()).sum::<usize>();
-        if weight <= EVALUATED_INLINE_BYTES_MAX {
-            return Ok(evaluate_writes(&rows, &attempt.context, collection, working, &requests));
-        }
-        strict = Some(working);
-    }
-    let stored = attempt.stored_bytes([id])?;
+    let (rows, (of, key)) = (attempt.shard.state.store(), id.clone());
+    let head =
+        rows.read(move |rows| read::stored_head(rows, of, &key)).await.map_err(|error| storage_problem(&error))?;
+    let stored = head.as_ref().map_or(0, |stored| stored.head.stored.bytes as usize);
     let weight = batch.iter().map(|waiting| waiting.bytes + stored).sum::<usize>();
+    if !collection.policy.merges() && weight <= EVALUATED_INLINE_BYTES_MAX {
+        let requests: Vec<_> = batch.iter().map(|waiting| &waiting.request).collect();
+        let working = WorkingDocument::strict_with_head(&rows, collection, &id.1, head, &requests)?;
+        return Ok(evaluate_writes(&rows, &attempt.context, collection, working, &requests));
+    }
     let gone = futures::future::join_all(batch.iter_mut().map(|waiting| waiting.answer.closed()));
     let permit = tokio::select! {
         biased;
@@ -151,7 +155,7 @@ async fn evaluate(
     let requests: Vec<_> = batch.iter().map(|waiting| waiting.request.clone()).collect();
     let (id, collection) = (id.clone(), collection.clone());
     let job = move |loader: &mut Loader| {
-        let working = strict.map_or_else(|| loader.load(&id), Ok)?;
+        let working = loader.load(&id)?;
         let requests: Vec<_> = requests.iter().collect();
         Ok(evaluate_writes(&loader.rows, &loader.context, &collection, working, &requests))
     };
@@ -159,7 +163,7 @@ async fn evaluate(
 }
 
 /// Gives all waiting writes the same answer.
-fn refuse(batch: Vec<QueuedWrite>, refused: &Refused) {
+pub(super) fn refuse(batch: impl IntoIterator<Item = QueuedWrite>, refused: &Refused) {
     for waiting in batch {
         let refused = match refused {
             Refused::NotLeader(leader) => Refused::NotLeader(*leader),
@@ -171,15 +175,20 @@ fn refuse(batch: Vec<QueuedWrite>, refused: &Refused) {
 }
 
 /// Describes the versions of one document for responses.
-struct Stamps<'a> {
-    context: &'a Context,
-    collection: &'a Collection,
-    key: &'a DocumentKey,
-    epoch: Option<Epoch>,
+pub(super) struct Stamps<'a> {
+    pub(super) context: &'a Context,
+    pub(super) collection: &'a Collection,
+    pub(super) key: &'a DocumentKey,
+    pub(super) epoch: Option<Epoch>,
 }
 
 impl Stamps<'_> {
-    fn written(&self, change: DocumentChange, version: Option<VersionId>, plugin: Option<PluginDigest>) -> Written {
+    pub(super) fn written(
+        &self,
+        change: DocumentChange,
+        version: Option<VersionId>,
+        plugin: Option<PluginDigest>,
+    ) -> Written {
         let scn = |version: VersionId| format!("{}.{}", self.context.timeline, version.scn);
         let is_deleted = change == DocumentChange::Deleted;
         let stamp = version.filter(|_| !is_deleted).map(|version| Stamp {

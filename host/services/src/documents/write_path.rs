@@ -8,6 +8,8 @@
 //!
 //! Each step needs the result of the one before. A light write to strict documents skips step 3, and is evaluated in
 //! place. If a precondition of the record fails in the log, the writer makes another attempt.
+//!
+//! Small writes to different strict documents take these steps together (`batches.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

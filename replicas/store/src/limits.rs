@@ -75,8 +75,6 @@ pub const FILTER_BITS_PER_KEY: f32 = 10.0;
 pub const RUNS_UNMERGED: u8 = 4;
 /// Sorted runs in level 0 at which writers wait, because each run slows down all reads.
 pub const RUNS_MAX: usize = 12;
-/// The same during a full compaction, which can take minutes.
-pub const RUNS_DURING_FULL_COMPACTION_MAX: usize = 28;
 /// How often an idle thread looks for something to compact.
 pub const COMPACTION_PAUSE: Duration = Duration::from_secs(1);
 /// Disk space that a full compaction must leave free.
@@ -97,10 +95,10 @@ pub const SLOW_SCAN: Duration = Duration::from_micros(100);
 pub const SLOW_SCAN_PER_ROW: Duration = Duration::from_micros(1);
 /// Fewer tombstones are not the reason for a slow scan.
 pub const SLOW_SCAN_TOMBSTONES_MIN: u64 = 1_000;
-/// Slow scans cause a full compaction of a larger keyspace only while it is quiet.
-pub const BUSY_COMPACTED_BYTES_MAX: u64 = 128 << 20;
+/// The full compaction of a keyspace with the bytes of so many tables takes seconds, so writers can wait for it.
+pub const SMALL_KEYSPACE_TABLES_MAX: u64 = 32;
 
 // A tokio semaphore takes a `u32`.
 const _: () = assert!(LOG_QUEUE_BYTES_MAX <= u32::MAX as usize);
 // At 30 runs, a commit of fjall sleeps, also in the thread that compacts.
-const _: () = assert!(RUNS_MAX <= RUNS_DURING_FULL_COMPACTION_MAX && RUNS_DURING_FULL_COMPACTION_MAX < 29);
+const _: () = assert!(RUNS_MAX < 29);

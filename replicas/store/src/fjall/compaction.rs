@@ -5,7 +5,7 @@
 //! - Full, which drops all garbage. It runs once a fixed share of the keyspace is garbage, or once scans have skipped as
 //!   many tombstones as the keyspace has rows. So its cost is proportional to its gain.
 //!
-//! Invariant: a keyspace has one compaction at a time.
+//! A keyspace has one compaction at a time. Only during a long full compaction, its writer merges level 0 itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,6 @@ use lsm_tree::{AbstractTree as _, CompressionType, Table};
 
 use super::garbage::{self, Garbage};
 use super::keyspace::FjallKeyspace;
-use crate::disk::{DiskProbe as _, FolderDisk};
 use crate::limits;
 
 const LAST_LEVEL: u8 = 6;
@@ -46,14 +45,12 @@ impl Compaction {
 
     fn merge_levels(&self, keyspace: &FjallKeyspace) -> lsm_tree::Result<bool> {
         let (tree, version) = (keyspace.tree(), keyspace.tree().current_version());
-        let level_bytes = |level: u8| version.level(level.into()).map_or(0, |level| level.size());
-        let next = (1..LAST_LEVEL).find(|level| level_bytes(*level) > 0).unwrap_or(LAST_LEVEL);
+        let next = next_level(keyspace, 0);
+        let next_bytes = version.level(next.into()).map_or(0, |level| level.size());
         let runs = version.l0().iter().map(|run| bytes_with_blobs(run)).collect::<Result<Vec<_>, _>>()?;
         let is_due = runs.len() >= limits::RUNS_UNMERGED.into();
-        if is_due && self.stays_in_level_0(&runs, level_bytes(next)) {
-            // The result becomes the newest run, so no other run may be added meanwhile.
-            let _no_flush = tree.get_flush_lock();
-            tree.compact(Arc::new(PullDown(0, 0)), keyspace.oldest_snapshot())?;
+        if is_due && self.stays_in_level_0(&runs, next_bytes) {
+            merge_level_0(keyspace)?;
             return Ok(true);
         }
         let leveled =
@@ -82,8 +79,7 @@ impl Compaction {
         }
         let tables: Vec<Table> = tree.current_version().iter_tables().cloned().collect();
         let (is_quiet, bytes) = (keyspace.is_quiet(now), tree.disk_space());
-        let mut is_due =
-            (is_quiet || bytes <= limits::BUSY_COMPACTED_BYTES_MAX) && self.slows_scans(keyspace, &tables)?;
+        let mut is_due = (is_quiet || bytes <= self.small_bytes_max()) && self.slows_scans(keyspace, &tables)?;
         if is_quiet && !is_due {
             let Some(hidden) = self.garbage.estimate(&tables)? else { return Ok(true) };
             self.stale_bytes_kept = self.stale_bytes_kept.min(tree.stale_blob_bytes());
@@ -111,18 +107,51 @@ impl Compaction {
 
     fn compact_fully(&mut self, keyspace: &FjallKeyspace) -> lsm_tree::Result<()> {
         let (tree, bytes_before) = (keyspace.tree(), keyspace.tree().disk_space());
-        keyspace.is_compacting_fully.store(true, Ordering::Relaxed);
-        tree.major_compact(self.table_bytes, keyspace.oldest_snapshot())?;
+        self.merge_all(keyspace)?;
+        keyspace.drop_old_versions()?;
         // The first pass only finds the deleted blobs.
         if is_worthwhile(tree.stale_blob_bytes(), tree.disk_space()) && has_room(keyspace) {
-            tree.major_compact(self.table_bytes, keyspace.oldest_snapshot())?;
+            self.merge_all(keyspace)?;
             self.stale_bytes_kept = tree.stale_blob_bytes();
         }
-        keyspace.is_compacting_fully.store(false, Ordering::Relaxed);
         self.tombstones_skipped = 0;
         tracing::debug!(keyspace = keyspace.name(), bytes_before, bytes = tree.disk_space(), "garbage was dropped");
         Ok(())
     }
+
+    /// A small keyspace is merged in one step, which excludes all other merges. A large one is merged level by level.
+    fn merge_all(&self, keyspace: &FjallKeyspace) -> lsm_tree::Result<()> {
+        let tree = keyspace.tree();
+        if tree.disk_space() <= self.small_bytes_max() {
+            return tree.major_compact(self.table_bytes, keyspace.oldest_snapshot());
+        }
+        let mut upper = 0;
+        while upper < LAST_LEVEL {
+            let lower = next_level(keyspace, upper);
+            // Level 0 gets an empty level if there is one, so that it is soon free for the writer.
+            let lower = if upper == 0 { (lower - 1).max(1) } else { lower };
+            tree.compact(Arc::new(PullDown(upper, lower)), keyspace.oldest_snapshot())?;
+            keyspace.is_compacting_fully.store(lower < LAST_LEVEL, Ordering::Relaxed);
+            upper = lower;
+        }
+        Ok(())
+    }
+
+    fn small_bytes_max(&self) -> u64 {
+        self.table_bytes * limits::SMALL_KEYSPACE_TABLES_MAX
+    }
+}
+
+/// The first level below `upper` that has tables, or else the last level.
+fn next_level(keyspace: &FjallKeyspace, upper: u8) -> u8 {
+    let has_tables = |level: &u8| keyspace.tree().level_table_count((*level).into()) > Some(0);
+    (upper + 1..LAST_LEVEL).find(has_tables).unwrap_or(LAST_LEVEL)
+}
+
+pub(super) fn merge_level_0(keyspace: &FjallKeyspace) -> lsm_tree::Result<()> {
+    // The result becomes the newest run, so no other run may be added meanwhile.
+    let _no_flush = keyspace.tree().get_flush_lock();
+    keyspace.tree().compact(Arc::new(PullDown(0, 0)), keyspace.oldest_snapshot())
 }
 
 fn is_worthwhile(garbage_bytes: u64, bytes: u64) -> bool {
@@ -148,6 +177,5 @@ fn has_room(keyspace: &FjallKeyspace) -> bool {
     let tables: u64 = tree.current_version().iter_levels().map(|level| level.size()).sum();
     let stale = tree.stale_blob_bytes();
     let written = (tables + 3 * stale).min(tree.disk_space().saturating_sub(stale));
-    let disk = FolderDisk::new(tree.tree_config().path.clone());
-    disk.space().is_ok_and(|disk| disk.free > written + limits::COMPACTION_SPARE_BYTES)
+    keyspace.has_room_for(written)
 }

@@ -13,12 +13,15 @@ use bytes::Bytes;
 use lsm_tree::{AbstractTree as _, AnyTree, Guard as _, SeqNo};
 use parking_lot::Mutex;
 
-use super::compaction::Compaction;
+use super::compaction::{Compaction, merge_level_0};
+use super::workers::Workers;
+use crate::disk::{DiskProbe as _, FolderDisk};
 use crate::{Direction, Error, KeyRange, Limit, OrderedStore, Row, limits};
 
 pub(super) struct FjallKeyspace {
     pub(super) handle: ::fjall::Keyspace,
     pub(super) database: Database,
+    /// The compaction is busy below level 0, maybe for minutes.
     pub(super) is_compacting_fully: AtomicBool,
     pub(super) is_deleted: AtomicBool,
     /// How many snapshots are open at each sequence number.
@@ -96,11 +99,19 @@ impl FjallKeyspace {
 
     /// Whether a new table must wait for compactions.
     pub(super) fn is_behind(&self) -> bool {
-        let runs_max = match self.is_compacting_fully.load(Ordering::Relaxed) {
-            true => limits::RUNS_DURING_FULL_COMPACTION_MAX,
-            false => limits::RUNS_MAX,
-        };
-        self.tree().l0_run_count() >= runs_max && !self.is_deleted.load(Ordering::Relaxed)
+        self.tree().l0_run_count() >= limits::RUNS_MAX && !self.is_deleted.load(Ordering::Relaxed)
+    }
+
+    /// Blocks until level 0 can take another run.
+    pub(super) fn await_compaction(&self, workers: &Workers) -> Result<(), Error> {
+        workers.wait_while(|| self.is_behind() && !self.is_compacting_fully.load(Ordering::Relaxed))?;
+        if self.is_behind() { merge_level_0(self).map_err(|source| self.error("compact", source)) } else { Ok(()) }
+    }
+
+    /// For work that can wait. A write to a full disk would stop the process.
+    pub(super) fn has_room_for(&self, bytes: u64) -> bool {
+        let disk = FolderDisk::new(self.handle.path().to_owned());
+        disk.space().is_ok_and(|disk| disk.free > bytes + limits::COMPACTION_SPARE_BYTES)
     }
 
     pub(super) fn note_written(&self, bytes: usize) {

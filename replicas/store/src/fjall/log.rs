@@ -87,7 +87,7 @@ impl FjallLog {
 
     fn checkpoint_if_full(&self) -> Result<(), Error> {
         if self.journal.lock().bytes >= self.memtable_bytes_max {
-            self.workers.wait_while(|| self.keyspace.is_behind())?;
+            self.keyspace.await_compaction(&self.workers)?;
             self.journal.lock().checkpoint()?;
             self.workers.wake();
         }
@@ -107,7 +107,7 @@ impl OrderedStore for FjallLog {
 
 impl LogDb for FjallLog {
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
-        self.workers.wait_while(|| false)?;
+        self.workers.check()?;
         self.keyspace.note_written(batch.bytes());
         self.journal.lock().append(batch, durability)?;
         self.checkpoint_if_full()
@@ -204,7 +204,7 @@ impl Journal {
         let is_old = self.bytes > 0 && now >= self.since + limits::MEMTABLE_AGE_MAX;
         let is_large = self.bytes >= limits::QUIET_MEMTABLE_BYTES_MAX;
         let is_due = (is_old || is_large) && self.keyspace.is_quiet(now) && !self.keyspace.is_behind();
-        if is_due { self.checkpoint() } else { Ok(()) }
+        if is_due && self.keyspace.has_room_for(self.bytes as u64) { self.checkpoint() } else { Ok(()) }
     }
 
     fn checkpoint(&mut self) -> Result<(), Error> {

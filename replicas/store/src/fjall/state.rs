@@ -118,7 +118,7 @@ impl StateDb for FjallState {
 
     /// Each commit is synced already. Reports a failed compaction.
     fn sync(&self) -> Result<(), Error> {
-        self.workers.wait_while(|| false)
+        self.workers.check()
     }
 
     fn allow_compression(&self) -> Result<(), Error> {
@@ -136,7 +136,7 @@ impl StateKeyspace {
         if rows == 0 {
             return Ok(());
         }
-        self.workers.wait_while(|| self.keyspace.is_behind())?;
+        self.keyspace.await_compaction(&self.workers)?;
         self.keyspace.note_written(bytes);
         write().map_err(|source| self.keyspace.write_error(rows, bytes, source))?;
         self.workers.wake();

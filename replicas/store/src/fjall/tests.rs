@@ -7,6 +7,7 @@ use bytes::Bytes;
 use lsm_tree::AbstractTree as _;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::compaction::Compaction;
 use super::keyspace::FjallKeyspace;
 use super::*;
 use crate::{Batch, Direction, Durability, KeyRange, Limit, LogDb, OrderedStore, StateDb, conformance, limits};
@@ -84,6 +85,8 @@ fn both_databases_and_their_snapshots_match_a_map() {
         let log = FjallLog::open_within(&folder.path().join("log"), 64 << 10).unwrap();
         let state = FjallState::open_within(&folder.path().join("state"), 64 << 10).unwrap();
         let shard = state.keyspace("shard").unwrap();
+        // With tiny tables, the keyspace has several levels and counts as large.
+        *inner(&state).compaction.lock() = Compaction::new(4 << 10);
         let mut snapshots = Vec::new();
         for round in start * 20..(start + 1) * 20 {
             let random = |number: u64| xxh3_64(&key((round << 32) + number));
@@ -148,13 +151,14 @@ async fn a_quiet_edge_frees_deleted_rows_by_itself() {
 #[test]
 fn deleted_blobs_are_freed_also_after_a_restart() {
     let value = |number| Some(noise(number, if number < 40 { 100_000 } else { 8 }));
-    for deleted in [40, 25] {
+    for (deleted, table_bytes) in [(40, 1 << 20), (25, 1 << 20), (40, 1 << 10), (25, 1 << 10)] {
         let folder = tempfile::tempdir().unwrap();
         let shard = FjallState::open(folder.path()).unwrap().keyspace("shard").unwrap();
         shard.commit(rows(0..10_000, value)).unwrap();
         shard.commit(rows(0..deleted, |_| None)).unwrap();
         drop(shard);
         let state = FjallState::open(folder.path()).unwrap();
+        *inner(&state).compaction.lock() = Compaction::new(table_bytes);
         settle(&inner(&state));
         assert!(file_bytes(folder.path()) < (40 - deleted) * 100_000 + 300_000, "{}", file_bytes(folder.path()));
         assert!(all(&*inner(&state)).into_values().eq((deleted..10_000).filter_map(value)));
@@ -175,6 +179,21 @@ fn little_garbage_is_dropped_only_if_it_slows_scans_down() {
     }
     settle(&inner(&state));
     assert_eq!(inner(&state).tree().approximate_len(), 10_000);
+}
+
+/// The test holds the compaction's lock, as a worker does meanwhile.
+#[test]
+fn commits_do_not_wait_for_a_long_compaction() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = FjallState::open(folder.path()).unwrap();
+    let (shard, keyspace) = (state.keyspace("shard").unwrap(), inner(&state));
+    let _busy = keyspace.compaction.lock();
+    keyspace.is_compacting_fully.store(true, std::sync::atomic::Ordering::Relaxed);
+    for number in 0..30 {
+        shard.commit(rows(0..1, |_| Some(key(number)))).unwrap();
+        assert!(keyspace.tree().l0_run_count() <= limits::RUNS_MAX);
+        assert_eq!(shard.get(&key(0)).unwrap(), Some(key(number)));
+    }
 }
 
 #[test]

@@ -54,9 +54,16 @@ impl Workers {
     }
 
     /// Fails once a step has failed.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        self.shared.state.lock().failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Looks again after each step or pause. Fails like [`Self::check`].
     pub(super) fn wait_while(&self, is_behind: impl Fn() -> bool) -> Result<(), Error> {
         let mut state = self.shared.state.lock();
-        self.shared.stepped.wait_while(&mut state, |state| state.failure.is_none() && is_behind());
+        while state.failure.is_none() && is_behind() {
+            self.shared.stepped.wait_for(&mut state, limits::COMPACTION_PAUSE);
+        }
         state.failure.clone().map_or(Ok(()), Err)
     }
 }

@@ -4,14 +4,14 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{Query, Request};
 use axum::http::header::{AUTHORIZATION, FORWARDED, VIA};
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
@@ -27,8 +27,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::TENURE_CHECKED_EVERY;
-use crate::problem::ProblemResponse;
-use crate::serve::set_anonymous;
+use crate::serve::{Client, set_anonymous};
 
 /// The WebSocket of Automerge clients.
 pub const AUTOMERGE: &str = "/v1/sync/automerge";
@@ -40,7 +39,7 @@ pub const SYNC_EVENTS: &str = "/v1/sync/events";
 const TICKET_ROUTES: [&str; 3] = [AUTOMERGE, CHANGES, SYNC_EVENTS];
 
 /// Headers that a proxy adds.
-const PROXIED: [HeaderName; 6] = [
+static PROXIED: [HeaderName; 6] = [
     FORWARDED,
     VIA,
     HeaderName::from_static("x-forwarded-for"),
@@ -97,7 +96,12 @@ impl Principal {
     /// A user of this machine, who may do everything.
     #[must_use]
     pub fn local_operator() -> Self {
-        Self { name: "the local operator".into(), proof: Proof::Operator, rights: Arc::new(Rights::all()) }
+        static OPERATOR: LazyLock<Principal> = LazyLock::new(|| Principal {
+            name: "the local operator".into(),
+            proof: Proof::Operator,
+            rights: Arc::new(Rights::all()),
+        });
+        OPERATOR.clone()
     }
 
     /// Somebody without a token, on a route that needs none.
@@ -206,50 +210,47 @@ pub enum Access {
 /// Says what a request needs. It must not allow more than the route behind the same path and method does.
 pub type Rule = fn(&Method, &Uri) -> Result<Needed, Problem>;
 
-/// Lets a request pass if its sender may make it.
-pub(crate) async fn admit<F: Future<Output = Response>>(
+/// The sender of a request that may pass.
+pub(crate) struct Admission {
+    pub(crate) principal: Principal,
+    /// `None` if the sender has shown nothing that could be revoked.
+    pub(crate) tenure: Option<Tenure>,
+}
+
+/// Checks that the sender of a request may make it. From then on, its body fails if the sender's token is revoked.
+pub(crate) async fn admit(
     access: &Access,
     rule: Rule,
-    mut request: Request,
-    route: impl FnOnce(Request) -> F,
-) -> Response {
-    let principals = match access {
-        Access::Open => {
-            if let Err(problem) = refuse_proxied(&request) {
-                return ProblemResponse(problem).into_response();
-            }
-            request.extensions_mut().insert(Principal::local_operator());
-            return route(request).await;
-        }
-        Access::Guarded(principals) => principals,
+    request: &mut Request,
+    client: Option<&Client>,
+) -> Result<Admission, Problem> {
+    let Access::Guarded(principals) = access else {
+        refuse_proxied(request)?;
+        return Ok(Admission { principal: Principal::local_operator(), tenure: None });
     };
     let needed = rule(request.method(), request.uri());
     if let Ok(Needed::Nothing) = needed {
-        set_anonymous(&request, true);
-        request.extensions_mut().insert(Principal::unknown());
-        return route(request).await;
+        set_anonymous(client, true);
+        return Ok(Admission { principal: Principal::unknown(), tenure: None });
     }
     // Watched from before the check, so that no change is missed.
     let changes = principals.changes();
     let sender = identify(&**principals, request.method(), request.uri(), request.headers()).await;
-    set_anonymous(&request, sender.is_err());
-    let principal = match sender.and_then(|principal| authorize(principal, needed?)) {
-        Ok(principal) => principal,
-        Err(problem) => return ProblemResponse(problem).into_response(),
-    };
+    set_anonymous(client, sender.is_err());
+    let principal = authorize(sender?, needed?)?;
     let tenure =
         Tenure(Arc::new(Admitted { principals: Arc::clone(principals), principal: principal.clone(), changes }));
-    request.extensions_mut().insert(principal);
-    request.extensions_mut().insert(tenure.clone());
     if !request.body().is_end_stream() {
-        request = request.map(|body| Body::new(UntilRevoked { body, tenure: tenure.clone(), began: Instant::now() }));
+        let body = std::mem::take(request.body_mut());
+        *request.body_mut() = Body::new(UntilRevoked { body, tenure: tenure.clone(), began: Instant::now() });
     }
-    let is_read = request.method().is_safe();
-    let response = route(request).await;
+    Ok(Admission { principal, tenure: Some(tenure) })
+}
+
+/// Breaks off the response to a read once the sender's token is revoked.
+pub(crate) fn until_revoked(response: Response, tenure: Option<Tenure>) -> Response {
     // An answer of known length is complete already.
-    if !is_read || response.body().size_hint().exact().is_some() {
-        return response;
-    }
+    let Some(tenure) = tenure.filter(|_| response.body().size_hint().exact().is_none()) else { return response };
     let revoked = Box::pin(tenure.revoked());
     response.map(|body| {
         let parts = stream::unfold((body.into_data_stream(), revoked), |(mut body, mut revoked)| async {
@@ -380,7 +381,7 @@ async fn identify(
 
 /// Through a proxy on the same machine, every visitor would be a local one.
 fn refuse_proxied(request: &Request) -> Result<(), Problem> {
-    let header = PROXIED.into_iter().find(|name| request.headers().contains_key(name));
+    let header = request.headers().keys().find(|name| PROXIED.contains(name));
     let sign = match header {
         Some(name) => format!("the header {name}"),
         // nginx speaks HTTP/1.0 to its upstreams by default.

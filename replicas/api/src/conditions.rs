@@ -51,7 +51,7 @@ pub(crate) fn print(tags: &Match) -> String {
 
 /// The tag in quotes, as headers carry it.
 pub(crate) fn quoted(tag: &ETag) -> String {
-    format!("\"{}\"", tag.0)
+    ["\"", &tag.0, "\""].concat()
 }
 
 fn parse_header(headers: &HeaderMap, name: &HeaderName, by: Comparison) -> Result<Option<Match>, Problem> {

@@ -7,8 +7,9 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::{HeaderMap, HeaderValue, Uri};
 use bytes::Bytes;
+use http_body_util::Limited;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use skerry_model::document;
@@ -65,10 +66,18 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ProblemResponse> {
-        let parameters: Result<Query<T>, _> = Query::try_from_uri(&parts.uri);
-        let Query(parameters) = parameters.map_err(|error| malformed("the query", &error.body_text()))?;
-        Ok(Self(parameters))
+        Ok(Self(parse_query(&parts.uri)?))
     }
+}
+
+/// Like [`Parameters`], where all parameters are optional.
+pub(crate) fn optional_parameters<T: DeserializeOwned + Default>(uri: &Uri) -> Result<T, Problem> {
+    uri.query().map_or_else(|| Ok(T::default()), |_| parse_query(uri))
+}
+
+fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+    let Query(parameters) = Query::try_from_uri(uri).map_err(|error| malformed("the query", &error.body_text()))?;
+    Ok(parameters)
 }
 
 /// The query of a route that takes no parameters.
@@ -158,7 +167,8 @@ impl<S: Send + Sync> FromRequest<S> for Body {
     type Rejection = ProblemResponse;
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self::read(request, DOCUMENT_BODY_BYTES_MAX, "a document").await?)
+        let (head, body) = request.into_parts();
+        Ok(Self::of_document(&head.headers, body).await?)
     }
 }
 
@@ -172,10 +182,24 @@ pub(crate) struct Parsed {
 static PARSING: Semaphore = Semaphore::const_new(PARSERS);
 
 impl Body {
-    /// Reads a body. The route has the limit `bytes_max`. The error for a longer body names it as the limit for `subject`.
-    pub(crate) async fn read(request: Request, bytes_max: usize, subject: &str) -> Result<Self, Problem> {
-        let media_type = request.headers().get(CONTENT_TYPE).cloned();
-        let bytes = payload::read(request).await.map_err(|error| match error {
+    pub(crate) fn of_document(
+        headers: &HeaderMap,
+        body: axum::body::Body,
+    ) -> impl Future<Output = Result<Self, Problem>> {
+        Self::read(headers, body, DOCUMENT_BODY_BYTES_MAX, "a document")
+    }
+
+    /// Reads a body of at most `bytes_max`. The error for a longer body names that as the limit for `subject`.
+    pub(crate) async fn read(
+        headers: &HeaderMap,
+        body: axum::body::Body,
+        bytes_max: usize,
+        subject: &str,
+    ) -> Result<Self, Problem> {
+        payload::refuse_encoded(headers)?;
+        let media_type = headers.get(CONTENT_TYPE).cloned();
+        let limited = axum::body::Body::new(Limited::new(body, bytes_max));
+        let bytes = payload::read(limited).await.map_err(|error| match error {
             Unread::TooLong => {
                 let detail = format!("the body is longer than {bytes_max} bytes, the limit for {subject}");
                 Problem::new(ProblemKind::TooLarge, detail)

@@ -5,24 +5,21 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, HOST, ORIGIN,
     VARY,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 
 use skerry_model::problem::{Problem, ProblemKind};
-use tower::Layer;
-use tower_http::set_header::SetResponseHeaderLayer;
 
-use crate::access::{Access, Rule, admit};
+use crate::access::{Access, Admission, Rule, admit, until_revoked};
+use crate::dispatch::Dispatcher;
 use crate::limits::PREFLIGHT_SECONDS;
 use crate::problem::ProblemResponse;
 use crate::reconnect::Reconnecting;
@@ -94,61 +91,64 @@ pub struct Guard {
 /// [`Principal`](crate::access::Principal) in the extensions of the request. Also refuses conditions that a route would
 /// ignore, and adapts errors for [clients that reconnect](crate::reconnect).
 pub fn guard(router: Router, guard: Guard) -> Router {
-    let uncached = SetResponseHeaderLayer::if_not_present(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    let checked = middleware::from_fn_with_state(Arc::new(guard), check);
-    // Surrounds the router as a whole. `Router::layer` would surround each route, and copy it for each request.
-    Router::new().fallback_service((uncached, checked).layer(router))
+    Dispatcher::new(router, guard).into_router()
 }
 
-async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
-    let Guard { allowed, access, .. } = &*guard;
-    let client = request.extensions().get::<Client>().cloned();
-    let preflight =
-        request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
-    let judged = judge(allowed, access, &request);
-    if matches!(access, Access::Guarded(_)) && (preflight || judged.is_err()) {
-        set_anonymous(&request, true);
-    }
-    let response = match judged {
-        Ok(None) => answer(&guard, request, next).await,
-        Ok(Some(origin)) => {
-            let mut response =
-                if preflight { StatusCode::NO_CONTENT.into_response() } else { answer(&guard, request, next).await };
-            let headers = response.headers_mut();
-            let mut set = |name, value| headers.append(name, HeaderValue::from_static(value));
-            set(VARY, "origin");
-            set(ACCESS_CONTROL_EXPOSE_HEADERS, "*, authorization");
-            if preflight {
-                set(ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE");
-                set(ACCESS_CONTROL_ALLOW_HEADERS, "*, authorization");
-                headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECONDS.into());
+impl Guard {
+    /// Responds with `handle` if the request may pass.
+    pub(crate) async fn check<F: Future<Output = Response>>(
+        &self,
+        mut request: Request,
+        client: Option<&Client>,
+        handle: impl FnOnce(Request, Admission) -> F,
+    ) -> Response {
+        let is_preflight =
+            request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        let judged = judge(&self.allowed, &self.access, &request);
+        if matches!(self.access, Access::Guarded(_)) && (is_preflight || judged.is_err()) {
+            set_anonymous(client, true);
+        }
+        let mut response = match &judged {
+            Err(problem) => ProblemResponse(problem.clone()).into_response(),
+            Ok(Some(_)) if is_preflight => StatusCode::NO_CONTENT.into_response(),
+            Ok(_) => {
+                let reconnecting = Reconnecting::of(&request);
+                let admitted = admit(&self.access, self.rule, &mut request, client).await;
+                let admitted = admitted.and_then(|admission| conditions::check_supported(&request).map(|()| admission));
+                let response = match admitted {
+                    Ok(admission) => {
+                        let of_reader = admission.tenure.clone().filter(|_| request.method().is_safe());
+                        until_revoked(handle(request, admission).await, of_reader)
+                    }
+                    Err(problem) => ProblemResponse(problem).into_response(),
+                };
+                match reconnecting {
+                    Some(reconnecting) => reconnecting.adapt(response),
+                    None => response,
+                }
             }
-            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-            response
+        };
+        if let Ok(Some(origin)) = judged {
+            allow_origin(response.headers_mut(), origin, is_preflight);
         }
-        Err(problem) => ProblemResponse(problem).into_response(),
-    };
-    if let Some(problem) = response.extensions().get::<Problem>() {
-        refusals::note(problem, client.as_ref().map(|client| &*client.address));
+        if let Some(problem) = response.extensions().get::<Problem>() {
+            refusals::note(problem, client.map(|client| &*client.address));
+        }
+        response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache"));
+        response
     }
-    response
 }
 
-/// Responds to a request whose host and origin are allowed.
-async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
-    let reconnecting = Reconnecting::of(&request);
-    let route = |request: Request| async move {
-        let supported = conditions::check_supported(&request);
-        match supported {
-            Ok(()) => next.run(request).await,
-            Err(problem) => ProblemResponse(problem).into_response(),
-        }
-    };
-    let response = admit(&guard.access, guard.rule, request, route).await;
-    match reconnecting {
-        Some(client) => client.adapt(response),
-        None => response,
+fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue, is_preflight: bool) {
+    let mut set = |name, value| headers.append(name, HeaderValue::from_static(value));
+    set(VARY, "origin");
+    set(ACCESS_CONTROL_EXPOSE_HEADERS, "*, authorization");
+    if is_preflight {
+        set(ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, PATCH, POST, DELETE");
+        set(ACCESS_CONTROL_ALLOW_HEADERS, "*, authorization");
+        headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECONDS.into());
     }
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
 }
 
 /// The origin that the response must allow, when it is a configured one (Fetch standard, CORS protocol). `None` when

@@ -14,6 +14,8 @@ pub mod cli;
 pub mod client;
 #[cfg(feature = "http")]
 pub mod conditions;
+#[cfg(feature = "http")]
+pub mod dispatch;
 pub mod documents;
 #[cfg(feature = "http")]
 pub mod extract;

@@ -3,7 +3,7 @@
 //! builds, the status of every answer is compared with the description.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
@@ -21,6 +21,7 @@ use skerry_model::problem::ProblemKind;
 
 use crate::access::{Access, Needed, Rule};
 use crate::problem::{status, title};
+use crate::routes;
 use crate::wire::{ProblemBody, media};
 
 /// Problems that every route can answer with.
@@ -273,10 +274,23 @@ async fn check_status(State(document): State<Arc<Value>>, request: Request, next
     let response = next.run(request).await;
     let status = response.status();
     if let Some(path) = path.filter(|_| status != StatusCode::METHOD_NOT_ALLOWED) {
-        let named = if method == Method::HEAD { &Method::GET } else { &method };
-        let operation = &document["paths"][&path][named.as_str().to_ascii_lowercase()];
-        let is_described = operation["responses"].get(status.as_str()).is_some();
-        assert!(is_described, "{method} {path} answers {status}, which its description lacks");
+        assert_status(&document["paths"], &method, &path, status);
     }
     response
+}
+
+/// Like [`check_status`], for a request that bypasses the router.
+pub(crate) fn assert_document_status(method: &Method, status: StatusCode) {
+    static PATHS: LazyLock<Value> = LazyLock::new(|| {
+        let mut api = OpenApi::new(&Access::Open, |_, _| Ok(Needed::Nothing));
+        routes::describe_routes(&mut api);
+        Value::Object(api.paths)
+    });
+    assert_status(&PATHS, method, routes::DOCUMENT, status);
+}
+
+fn assert_status(paths: &Value, method: &Method, path: &str, status: StatusCode) {
+    let named = if method == Method::HEAD { &Method::GET } else { method };
+    let is_described = paths[path][named.as_str().to_ascii_lowercase()]["responses"].get(status.as_str()).is_some();
+    assert!(is_described, "{method} {path} answers {status}, which its description lacks");
 }

@@ -3,11 +3,12 @@
 use std::error::Error;
 
 use axum::RequestExt;
-use axum::body::HttpBody;
+use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_ENCODING;
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use http_body_util::{BodyExt, LengthLimitError};
 use serde::de::DeserializeOwned;
 use skerry_model::document;
@@ -29,7 +30,8 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, ProblemResponse> {
         let length = request.body().size_hint().exact();
-        let bytes = read(request).await.map_err(|error| match error {
+        refuse_encoded(request.headers())?;
+        let bytes = read(request.into_limited_body()).await.map_err(|error| match error {
             Unread::TooLong => {
                 let found = length.map_or_else(String::new, |length| format!(" of {length} bytes"));
                 Problem::new(ProblemKind::TooLarge, format!("the body{found} is longer than this route accepts"))
@@ -73,11 +75,9 @@ fn cause<E: Error + 'static>(error: &axum::Error) -> Option<&E> {
     causes.find_map(|cause| cause.downcast_ref())
 }
 
-/// Reads the whole body, within the length limit of the route. A large body first waits until memory is free. It may
+/// Reads a whole body, whose length the caller has limited. A large body first waits until memory is free. It may
 /// then pause for at most [`LARGE_REQUEST_SILENCE_MAX`], because other requests may wait for the same memory.
-pub(crate) async fn read(request: Request) -> Result<Bytes, Unread> {
-    refuse_encoded(request.headers())?;
-    let mut body = request.into_limited_body();
+pub(crate) async fn read(mut body: Body) -> Result<Bytes, Unread> {
     let stated = body.size_hint().exact().and_then(|length| usize::try_from(length).ok()).unwrap_or_default();
     let (mut bytes, mut room, mut reserved) = (BytesMut::new(), LARGE_REQUEST_BYTES_MIN, None::<Reserved>);
     loop {
@@ -94,7 +94,12 @@ pub(crate) async fn read(request: Request) -> Result<Bytes, Unread> {
         }
         let silence = if reserved.is_some() { LARGE_REQUEST_SILENCE_MAX } else { SILENCE_MAX };
         let paused = |_| Problem::new(ProblemKind::Malformed, "the body did not arrive in time: send it again");
-        let Some(frame) = timeout(silence, body.frame()).await.map_err(paused)? else { break };
+        // Data that has arrived needs no timer.
+        let frame = match body.frame().now_or_never() {
+            Some(frame) => frame,
+            None => timeout(silence, body.frame()).await.map_err(paused)?,
+        };
+        let Some(frame) = frame else { break };
         if let Ok(data) = frame?.into_data() {
             bytes.extend_from_slice(&data);
         }

@@ -44,7 +44,7 @@ pub(crate) fn document(read: &Read, format: Format) -> Result<Response, ProblemR
     }
     headers.insert(VARY, HeaderValue::from_static("accept"));
     headers.insert(CONTENT_TYPE, content_type(format));
-    Ok((headers, view_body(&read.view, format)?).into_response())
+    Ok(response(StatusCode::OK, headers, view_body(&read.view, format)?))
 }
 
 /// 304: the client already has this version.
@@ -62,7 +62,16 @@ pub(crate) fn written(written: &Written, format: Format) -> Result<Response, Pro
     if let Some(scn) = &written.deleted_at {
         headers.insert(headers::SCN, header_value(&headers::SCN, scn)?);
     }
-    Ok((status, headers, plain(&WrittenBody::from(written), format)).into_response())
+    headers.insert(CONTENT_TYPE, content_type(format));
+    Ok(response(status, headers, encoded(&WrittenBody::from(written), format).into()))
+}
+
+/// A tuple as a response would copy the headers into a second map.
+fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
 }
 
 pub(crate) fn conflicts(conflicts: &Conflicts, format: Format) -> Result<Response, ProblemResponse> {
@@ -128,11 +137,14 @@ pub(crate) fn content_type(format: Format) -> HeaderValue {
 }
 
 fn plain(value: &impl Serialize, format: Format) -> Response {
-    let body = match format {
+    ([(CONTENT_TYPE, content_type(format))], encoded(value, format)).into_response()
+}
+
+fn encoded(value: &impl Serialize, format: Format) -> Vec<u8> {
+    match format {
         Format::Cbor => cbor::encode(value),
         Format::Json | Format::Lines => serde_json::to_vec(value).expect("plain data serializes"),
-    };
-    ([(CONTENT_TYPE, content_type(format))], body).into_response()
+    }
 }
 
 fn view_body(view: &View, format: Format) -> Result<Body, Problem> {

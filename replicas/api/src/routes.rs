@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, Request};
+use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router, body};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,9 +28,10 @@ use skerry_model::{CollectionName, document};
 
 use crate::access::Principal;
 use crate::bodies::Settle;
+use crate::dispatch::DocumentHandler;
 use crate::documents::{DocumentReader, Documents};
-use crate::extract::{AtDocument, Body, Format, Named, Parameters, Parsed};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, PAGE_BYTES_MAX};
+use crate::extract::{AtDocument, Body, Format, Named, Parameters, Parsed, optional_parameters};
+use crate::limits::PAGE_BYTES_MAX;
 use crate::memory::{ANSWERS, Reserved};
 use crate::openapi::{OpenApi, Operation};
 use crate::problem::ProblemResponse;
@@ -43,12 +45,39 @@ use crate::{conditions, respond};
 /// The document routes of a server without transactions. After merging them with other routes, call
 /// [`with_problem_fallbacks`] on the result.
 pub fn documents<D: Documents>(documents: D) -> Router {
-    routes(documents, MaybeTransactions(None), MaybeClusters(None))
+    DocumentRoutes::new(documents).router
 }
 
 /// Like [`documents`], for a core node, which has transactions and may have linked clusters.
 pub fn of_core<D: Documents>(documents: D, transactions: impl Transactions, clusters: impl LinkedClusters) -> Router {
-    routes(documents, MaybeTransactions(Some(Arc::new(transactions))), MaybeClusters(Some(Arc::new(clusters))))
+    DocumentRoutes::of_core(documents, transactions, clusters).router
+}
+
+/// The document routes, for both the router and the [`Dispatcher`](crate::dispatch::Dispatcher) of a server.
+pub struct DocumentRoutes {
+    router: Router,
+    handler: Arc<dyn DocumentHandler>,
+}
+
+impl DocumentRoutes {
+    /// The routes of a server without transactions.
+    pub fn new(documents: impl Documents) -> Self {
+        routes(documents, MaybeTransactions(None), MaybeClusters(None))
+    }
+
+    /// The routes of a core node.
+    pub fn of_core(documents: impl Documents, transactions: impl Transactions, clusters: impl LinkedClusters) -> Self {
+        routes(documents, MaybeTransactions(Some(Arc::new(transactions))), MaybeClusters(Some(Arc::new(clusters))))
+    }
+
+    /// The routes, to be merged with the other ones of the server.
+    pub fn router(&self) -> Router {
+        self.router.clone()
+    }
+
+    pub(crate) fn handler(&self) -> Arc<dyn DocumentHandler> {
+        Arc::clone(&self.handler)
+    }
 }
 
 /// The services behind the document routes.
@@ -58,17 +87,33 @@ struct Served<D> {
     clusters: MaybeClusters,
 }
 
-fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters: MaybeClusters) -> Router {
-    let document =
-        get(get_document::<D>).put(put_document::<D>).patch(patch_document::<D>).delete(delete_document::<D>);
-    Router::new()
+fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters: MaybeClusters) -> DocumentRoutes {
+    let served = Arc::new(Served { documents, transactions: transactions.clone(), clusters: clusters.clone() });
+    let write = write_document::<D>;
+    let router = Router::new()
         .route("/v1/collections/{collection}/documents", get(scan::<D>))
-        .route(DOCUMENT, document)
+        .route(DOCUMENT, get(get_document::<D>).put(write).patch(write).delete(write))
         .route(CONFLICTS, get(conflicts::<D>).post(settle::<D>))
-        .route(OPERATIONS, post(operate::<D>))
-        .layer(DefaultBodyLimit::max(DOCUMENT_BODY_BYTES_MAX))
-        .with_state(Arc::new(Served { documents, transactions: transactions.clone(), clusters: clusters.clone() }))
-        .merge(transactions::routes::routes(transactions, clusters))
+        .route(OPERATIONS, post(write))
+        .with_state(Arc::clone(&served))
+        .merge(transactions::routes::routes(transactions, clusters));
+    DocumentRoutes { router, handler: served }
+}
+
+impl<D: Documents> DocumentHandler for Served<D> {
+    fn respond(
+        &self,
+        at: Address,
+        sender: Principal,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Response, ProblemResponse>> {
+        let sender = Some(Extension(sender));
+        if request.method() != Method::GET {
+            return Box::pin(write(self, at, sender, request));
+        }
+        let (head, _body) = request.into_parts();
+        Box::pin(read(self, at, sender, head.uri, head.headers))
+    }
 }
 
 /// The path of a document.
@@ -181,7 +226,7 @@ impl From<Level> for Consistency {
     }
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ReadParameters {
     consistency: Option<Level>,
@@ -231,7 +276,7 @@ struct ConflictParameters {
     consistency: Level,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WriteParameters {
     /// An ETag, with or without its quotes.
@@ -267,10 +312,21 @@ fn known(sender: Sender) -> Result<Principal, Problem> {
 async fn get_document<R: DocumentReader>(
     State(served): State<Arc<Served<R>>>,
     AtDocument(at): AtDocument,
-    Parameters(mut parameters): Parameters<ReadParameters>,
     sender: Sender,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
+    read(&served, at, sender, uri, headers).await
+}
+
+async fn read<R: DocumentReader>(
+    served: &Served<R>,
+    at: Address,
+    sender: Sender,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, ProblemResponse> {
+    let mut parameters: ReadParameters = optional_parameters(&uri)?;
     let conditions = conditions::parse(&headers)?;
     let read = match (parameters.transaction.take(), parameters.wanted(&headers, &served.transactions)?) {
         (None, wanted) => served.documents.read(at, wanted).await?,
@@ -294,82 +350,55 @@ async fn get_document<R: DocumentReader>(
     respond::document(&read, Format::wanted(&headers, DOCUMENT_FORMATS))
 }
 
-async fn put_document<D: Documents>(
+async fn write_document<D: Documents>(
     State(served): State<Arc<Served<D>>>,
     AtDocument(at): AtDocument,
-    Parameters(parameters): Parameters<WriteParameters>,
     sender: Sender,
-    headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let put = async {
-        let Parsed { value, memory } = body.value(&[media::JSON]).await?;
-        Ok((Write::Put(document::check(value)?), memory))
-    };
-    write(&served, sender, at, parameters, &headers, put).await
+    write(&served, at, sender, request).await
 }
 
-async fn patch_document<D: Documents>(
-    State(served): State<Arc<Served<D>>>,
-    AtDocument(at): AtDocument,
-    Parameters(parameters): Parameters<WriteParameters>,
-    sender: Sender,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ProblemResponse> {
-    let patch = async {
-        let Parsed { value, memory } = body.value(&[media::MERGE_PATCH, media::JSON]).await?;
+/// The write that a method and a body stand for, and the memory that is reserved for it. Only `DELETE` has no body.
+async fn parse_write(method: &Method, body: Option<Body>) -> Result<(Write, Option<Reserved>), Problem> {
+    let Some(body) = body else { return Ok((Write::Delete, None)) };
+    let json_types: &[&str] = if method == Method::PATCH { &[media::MERGE_PATCH, media::JSON] } else { &[media::JSON] };
+    let Parsed { value, memory } = body.value(json_types).await?;
+    let write = match *method {
+        Method::PUT => Write::Put(document::check(value)?),
         // A patch that is not an object would replace the document with a value that is not a document.
-        Ok((Write::Patch(Value::Object(document::check(value)?)), memory))
+        Method::PATCH => Write::Patch(Value::Object(document::check(value)?)),
+        // `POST` for `OPERATIONS`. In Automerge documents an operation is a splice of text.
+        _ => {
+            document::check_value(&value, &mut Vec::new())?;
+            Write::Operation(value)
+        }
     };
-    write(&served, sender, at, parameters, &headers, patch).await
-}
-
-async fn delete_document<D: Documents>(
-    State(served): State<Arc<Served<D>>>,
-    AtDocument(at): AtDocument,
-    Parameters(parameters): Parameters<WriteParameters>,
-    sender: Sender,
-    headers: HeaderMap,
-) -> Result<Response, ProblemResponse> {
-    write(&served, sender, at, parameters, &headers, async { Ok((Write::Delete, None)) }).await
-}
-
-/// Applies an operation that the policy of the collection defines. In Automerge documents that is a splice of text.
-async fn operate<D: Documents>(
-    State(served): State<Arc<Served<D>>>,
-    AtDocument(at): AtDocument,
-    Parameters(parameters): Parameters<WriteParameters>,
-    sender: Sender,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ProblemResponse> {
-    let operation = async {
-        let Parsed { value, memory } = body.value(&[media::JSON]).await?;
-        document::check_value(&value, &mut Vec::new())?;
-        Ok((Write::Operation(value), memory))
-    };
-    write(&served, sender, at, parameters, &headers, operation).await
+    Ok((write, memory))
 }
 
 /// Writes under the conditions of the request. The conditions are parsed before the body.
 async fn write<D: Documents>(
     Served { documents, transactions, clusters }: &Served<D>,
-    sender: Sender,
     at: Address,
-    parameters: WriteParameters,
-    headers: &HeaderMap,
-    wanted: impl Future<Output = Result<(Write, Option<Reserved>), Problem>>,
+    sender: Sender,
+    request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let conditions = conditions::parse(headers)?;
-    let (write, _until_answered) = wanted.await?;
+    let (head, body) = request.into_parts();
+    let parameters: WriteParameters = optional_parameters(&head.uri)?;
+    let body = if head.method == Method::DELETE { None } else { Some(Body::of_document(&head.headers, body).await?) };
+    let conditions = conditions::parse(&head.headers)?;
+    let (write, _until_answered) = parse_write(&head.method, body).await?;
+    let (key, format) = (idempotency_key(&head.headers), Format::wanted(&head.headers, DOCUMENT_FORMATS));
+    // The head is a part of the connection's read buffer. While it lives, hyper needs a new buffer to read on.
+    drop(head);
     let request = WriteRequest { write, base: parameters.base.as_deref().map(base_version).transpose()?, conditions };
     if parameters.transaction.is_some() && parameters.wait.is_some() {
         let detail = "a write in a transaction takes no parameter wait: give it to the commit";
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
-    let Marked { result, is_repeated } = match (parameters.transaction, idempotency_key(headers)?) {
+    let Marked { result, is_repeated } = match (parameters.transaction, key?) {
         (None, None) => Marked::first(documents.write(at, request).await),
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
@@ -387,7 +416,7 @@ async fn write<D: Documents>(
     let response = async {
         let written = result?;
         waiter.wait().await?;
-        respond::written(&written, Format::wanted(headers, DOCUMENT_FORMATS))
+        respond::written(&written, format)
     };
     Ok(Marked { result: response.await, is_repeated }.into_response())
 }

@@ -5,20 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
-use axum::extract::Request;
 use axum::http::header::EXPECT;
 use axum::http::{HeaderValue, StatusCode, Version};
 use axum::response::Response;
-use bytes::Bytes;
-use http_body_util::BodyExt;
-use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -28,21 +23,21 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 use tokio_util::io::InspectReader;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use tower::ServiceExt;
-use tower_http::timeout::TimeoutBody;
+use tokio_util::sync::CancellationToken;
 
-use crate::limits::{
-    ACCEPT_PAUSE, CONNECTIONS_MAX, HEAD_BYTES_MAX, OPEN_FILES_RESERVED, SILENCE_MAX, UNREAD_BYTES_MAX,
-};
+use self::bodies::{RequestBody, ResponseBody, discard};
+use crate::dispatch::Dispatcher;
+use crate::limits::{ACCEPT_PAUSE, CONNECTIONS_MAX, HEAD_BYTES_MAX, OPEN_FILES_RESERVED, SILENCE_MAX};
 use crate::listen::{Accepted, Listener};
 use crate::open_files;
 use crate::tcp::SharedTcp;
 
+mod bodies;
+
 /// Serves until `stop` is done, then finishes the requests in progress.
-pub async fn serve(listener: impl Into<Listener>, router: Router, stop: impl Future<Output = ()>) {
+pub async fn serve(listener: impl Into<Listener>, routes: impl Into<Dispatcher>, stop: impl Future<Output = ()>) {
     let listener = listener.into();
-    let server = Server::of_share(router, 1);
+    let server = Server::of_share(routes, 1);
     let mut stop = pin!(stop);
     loop {
         let accepted = async {
@@ -72,15 +67,18 @@ pub async fn serve(listener: impl Into<Listener>, router: Router, stop: impl Fut
 /// Serves HTTP on connections that something else accepts.
 #[derive(Clone)]
 pub struct Server {
-    router: Router,
+    dispatcher: Arc<Dispatcher>,
     connections: Connections,
 }
 
 impl Server {
     /// Accepts one `share`th of the connections for which the process has open files.
     #[must_use]
-    pub fn of_share(router: Router, share: usize) -> Self {
-        Self { router, connections: Connections::new((connections_max(open_files::limit()) / share).max(1)) }
+    pub fn of_share(routes: impl Into<Dispatcher>, share: usize) -> Self {
+        Self {
+            dispatcher: Arc::new(routes.into()),
+            connections: Connections::new((connections_max(open_files::limit()) / share).max(1)),
+        }
     }
 
     /// Whether there is room for one more connection. If not, closes the oldest idle one, so that there is room soon.
@@ -95,7 +93,7 @@ impl Server {
 
     /// Serves a new connection until it ends.
     fn open(&self, accepted: Accepted) -> impl Future<Output = ()> + use<> {
-        let (router, mut opened) = (self.router.clone(), self.connections.open());
+        let (dispatcher, mut opened) = (Arc::clone(&self.dispatcher), self.connections.open());
         opened.connection.tcp = accepted.tcp();
         async move {
             let close = opened.connection.close.clone();
@@ -106,7 +104,7 @@ impl Server {
                 stream = accepted.open() => stream,
             };
             match stream {
-                Ok(stream) => converse(stream, (router, client), opened).await,
+                Ok(stream) => converse(stream, (dispatcher, client), opened).await,
                 Err(error) => tracing::debug!(%error, "a TLS handshake failed"),
             }
         }
@@ -114,7 +112,7 @@ impl Server {
 
     /// Serves a connection until it ends.
     pub fn converse<S: AsyncRead + AsyncWrite + Send + 'static>(&self, stream: S) -> impl Future<Output = ()> + use<S> {
-        converse(stream, (self.router.clone(), "a cache node".into()), self.connections.open())
+        converse(stream, (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open())
     }
 }
 
@@ -218,7 +216,7 @@ impl Drop for Opened {
 /// Answers the requests of one connection.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Send + 'static,
-    (router, address): (Router, Arc<str>),
+    (dispatcher, address): (Arc<Dispatcher>, Arc<str>),
     opened: Opened,
 ) {
     let mut stream = TimeoutStream::new(stream);
@@ -227,10 +225,8 @@ async fn converse(
     let client = Client { address, is_anonymous: Arc::clone(&connection.is_anonymous) };
     let has_sent = Arc::clone(&connection.has_sent);
     let stream = InspectReader::new(stream, move |_bytes| has_sent.store(true, Ordering::Relaxed));
-    let answer = service_fn(move |mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(client.clone());
-        answer(router.clone(), request, connection.clone())
-    });
+    let conversation = Arc::new(Conversation { dispatcher, client, connection });
+    let answer = service_fn(move |request| answer(Busy::new(Arc::clone(&conversation)), request));
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(SILENCE_MAX)
@@ -254,62 +250,27 @@ async fn converse(
     }
 }
 
+/// The state that all requests of a connection share.
+struct Conversation {
+    dispatcher: Arc<Dispatcher>,
+    client: Client,
+    connection: Connection,
+}
+
 /// Marks a connection as busy until its answer is sent.
-struct Busy(Connection);
+struct Busy(Arc<Conversation>);
+
+impl Busy {
+    fn new(conversation: Arc<Conversation>) -> Self {
+        conversation.connection.is_busy.store(true, Ordering::Relaxed);
+        Self(conversation)
+    }
+}
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.has_sent.store(false, Ordering::Relaxed);
-        self.0.is_busy.store(false, Ordering::Relaxed);
-    }
-}
-
-/// The body of a request. The server shares it with the router, to see what was not read.
-#[derive(Clone)]
-struct RequestBody(Arc<Mutex<SharedBody>>);
-
-struct SharedBody {
-    incoming: Incoming,
-    /// Whether the client sends the body only after the server has asked for it.
-    is_held_back: bool,
-}
-
-impl RequestBody {
-    /// The part of the body that nobody has read. `None` if the router still has the body, if all of it was read, or if the
-    /// client waits for permission to send it.
-    fn into_unread(self) -> Option<Incoming> {
-        let SharedBody { incoming, is_held_back } = Arc::into_inner(self.0)?.into_inner();
-        (!is_held_back && !incoming.is_end_stream()).then_some(incoming)
-    }
-}
-
-impl HttpBody for RequestBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let mut body = self.0.lock();
-        body.is_held_back = false;
-        Pin::new(&mut body.incoming).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.lock().incoming.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.lock().incoming.size_hint()
-    }
-}
-
-/// Reads the rest of a body that nobody needs. If the server closed the connection instead, a client that still sends
-/// would get an error and not see the answer.
-async fn discard(mut body: Incoming) {
-    let mut bytes = 0;
-    while bytes < UNREAD_BYTES_MAX
-        && let Ok(Some(Ok(frame))) = timeout(SILENCE_MAX, body.frame()).await
-    {
-        bytes += frame.data_ref().map_or(0, Bytes::len);
+        self.0.connection.has_sent.store(false, Ordering::Relaxed);
+        self.0.connection.is_busy.store(false, Ordering::Relaxed);
     }
 }
 
@@ -323,8 +284,8 @@ pub struct Client {
 
 /// Notes whether the sender of a request lacks valid credentials. If so, the server may close the connection in the middle
 /// of the request.
-pub(crate) fn set_anonymous(request: &Request, is_anonymous: bool) {
-    if let Some(client) = request.extensions().get::<Client>() {
+pub(crate) fn set_anonymous(client: Option<&Client>, is_anonymous: bool) {
+    if let Some(client) = client {
         client.is_anonymous.store(is_anonymous, Ordering::Relaxed);
     }
 }
@@ -334,61 +295,24 @@ pub(crate) fn set_anonymous(request: &Request, is_anonymous: bool) {
 #[derive(Debug, Clone, Copy)]
 pub struct Endless;
 
-/// A body that breaks off when the server closes the connection.
-struct UntilClosed {
-    body: Body,
-    closed: Pin<Box<WaitForCancellationFutureOwned>>,
-}
-
-impl HttpBody for UntilClosed {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.closed.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Some(Err(axum::Error::new("the server is stopping"))));
-        }
-        Pin::new(&mut self.body).poll_frame(context)
+async fn answer(busy: Busy, request: hyper::Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
+    let Conversation { dispatcher, client, connection } = &*busy.0;
+    let (version, is_held_back) = (request.version(), request.headers().contains_key(EXPECT));
+    let mut shared = None;
+    let request = request.map(|incoming| match incoming.is_end_stream() {
+        true => Body::empty(),
+        false => Body::new(shared.insert(RequestBody::new(incoming, is_held_back)).clone()),
+    });
+    let mut response = dispatcher.respond(request, Some(client)).await;
+    if let Some(unread) = shared.and_then(RequestBody::into_unread) {
+        drop(tokio::spawn(connection.close.clone().run_until_cancelled_owned(discard(unread))));
     }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-async fn answer(
-    router: Router,
-    request: hyper::Request<Incoming>,
-    connection: Connection,
-) -> Result<Response, Infallible> {
-    connection.is_busy.store(true, Ordering::Relaxed);
-    let close = connection.close.clone();
-    let busy = Busy(connection);
-    let is_held_back = request.headers().contains_key(EXPECT);
-    let version = request.version();
-    let (parts, incoming) = request.into_parts();
-    let mut response = match incoming.is_end_stream() {
-        true => router.oneshot(Request::from_parts(parts, Body::new(incoming))).await?,
-        false => {
-            let shared = RequestBody(Arc::new(Mutex::new(SharedBody { incoming, is_held_back })));
-            let body = Body::new(TimeoutBody::new(SILENCE_MAX, shared.clone()));
-            let response = router.oneshot(Request::from_parts(parts, body)).await?;
-            if let Some(unread) = shared.into_unread() {
-                drop(tokio::spawn(close.clone().run_until_cancelled_owned(discard(unread))));
-            }
-            response
-        }
-    };
     let is_endless = response.extensions().get::<Endless>().is_some();
     if is_endless {
         // Without this header, nginx collects events until its buffer is full.
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
-    if let Some(tcp) = &busy.0.tcp {
+    if let Some(tcp) = &connection.tcp {
         if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             tcp.limit_unsent_bytes();
         }
@@ -397,23 +321,17 @@ async fn answer(
             tcp.reset_unless_shut_down();
         }
     }
-    Ok(response.map(|body| {
-        let body = match is_endless {
-            true => Body::new(UntilClosed { body, closed: Box::pin(close.cancelled_owned()) }),
-            false => body,
-        };
-        Body::new(body.map_frame(move |frame| {
-            let _still_busy = &busy;
-            frame
-        }))
-    }))
+    let closed = is_endless.then(|| Box::pin(connection.close.clone().cancelled_owned()));
+    Ok(response.map(|body| ResponseBody { body, closed, _busy: busy }))
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use axum::Router;
     use axum::routing::get;
+    use bytes::Bytes;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 

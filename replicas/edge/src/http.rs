@@ -11,15 +11,17 @@ use axum::routing::{get, post};
 use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed, of_shared_routes, segments};
 use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
+use skerry_api::dispatch::Dispatcher;
 use skerry_api::extract::Named;
-use skerry_api::guard::{Allowed, Guard, guard};
+use skerry_api::guard::{Allowed, Guard};
 use skerry_api::listen::Listener;
 use skerry_api::metrics::ServerMetrics;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::{Json, OPEN_METRICS};
-use skerry_api::{routes, serve};
+use skerry_api::routes::{self, DocumentRoutes};
+use skerry_api::serve;
 use skerry_channel::rights::Right;
 use skerry_channel::subscription::{BadEntry, Subscription};
 use skerry_console::{Console, Server};
@@ -48,7 +50,7 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) {
     let shared = ServerMetrics { certificates: listener.expiries().into_iter().collect() };
-    serve::serve(listener, router(edge, tokens, access, shared), shutdown).await;
+    serve::serve(listener, dispatcher(edge, tokens, access, shared), shutdown).await;
 }
 
 /// What each route needs. A route that is not named here needs the right `admin`.
@@ -66,6 +68,11 @@ fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
 
 /// All routes of an edge, behind the guard. `access` says whom the edge trusts.
 pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetrics) -> Router {
+    dispatcher(edge, tokens, access, shared).into_router()
+}
+
+fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetrics) -> Dispatcher {
+    let of_documents = DocumentRoutes::new(edge.clone());
     let own = Router::new()
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))
@@ -82,9 +89,10 @@ pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
         .merge(tokens::routes(tokens))
         .merge(stranded::routes(edge.clone()))
         .merge(metrics::routes(edge.clone(), shared))
-        .merge(routes::documents(edge.clone()));
+        .merge(of_documents.router());
     let all = with_console(with_description(all, &access), edge, &access);
-    guard(routes::with_problem_fallbacks(all), Guard { allowed: Allowed::default(), access, rule: needed })
+    let guard = Guard { allowed: Allowed::default(), access, rule: needed };
+    Dispatcher::new(routes::with_problem_fallbacks(all), guard).with_documents(&of_documents)
 }
 
 fn with_console(api: Router, edge: Edge, access: &Access) -> Router {

@@ -32,11 +32,12 @@ use axum::middleware;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use skerry_api::access::Access;
-use skerry_api::guard::{Allowed, Guard, guard};
+use skerry_api::dispatch::Dispatcher;
+use skerry_api::guard::{Allowed, Guard};
 use skerry_api::memory::Memory;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::reconnect::Reconnecting;
-use skerry_api::routes;
+use skerry_api::routes::{self, DocumentRoutes};
 use skerry_console::CoreOptions;
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem};
@@ -124,6 +125,17 @@ pub fn router(
     allowed: Allowed,
     access: Access,
 ) -> Router {
+    dispatcher(services, metrics, console, allowed, access).into_router()
+}
+
+/// Like [`router`], in the form that the node's own server takes.
+pub(crate) fn dispatcher(
+    services: &Services,
+    metrics: &Metrics,
+    console: CoreOptions,
+    allowed: Allowed,
+    access: Access,
+) -> Dispatcher {
     let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links } =
         services.clone();
     let administration = Router::new()
@@ -137,8 +149,9 @@ pub fn router(
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
+    let of_documents = DocumentRoutes::of_core(documents.clone(), transactions, links);
     let router = Router::new()
-        .merge(routes::of_core(documents.clone(), transactions, links))
+        .merge(of_documents.router())
         .merge(links::routes(services.clone()))
         .merge(history::routes(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
@@ -154,5 +167,8 @@ pub fn router(
     let router = metrics::observed(router, metrics.clone()).merge(metrics::routes(services.clone(), metrics.clone()));
     let router = openapi::with_description(router, &access);
     let router = console::with_pages(router, services.node.clone(), console, &access);
-    guard(routes::with_problem_fallbacks(router), Guard { allowed, access, rule: rights::needed })
+    let metrics = metrics.clone();
+    Dispatcher::new(routes::with_problem_fallbacks(router), Guard { allowed, access, rule: rights::needed })
+        .with_documents(&of_documents)
+        .with_observer(move |method, status, took| metrics.observe(method, Some(routes::DOCUMENT), status, took))
 }

@@ -17,7 +17,8 @@ use axum::response::Response;
 use axum::routing::{any, get};
 use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed};
-use skerry_api::guard::{Allowed, Guard, guard};
+use skerry_api::dispatch::Dispatcher;
+use skerry_api::guard::{Allowed, Guard};
 use skerry_api::limits::DOCUMENT_BODY_BYTES_MAX;
 use skerry_api::listen::{HttpOptions, Listener};
 use skerry_api::payload::RawBody;
@@ -80,7 +81,7 @@ pub async fn run(options: CacheOptions, stop: CancellationToken, ready: impl FnO
     let documents = CachedDocuments::new(core.clone(), options.bytes, &uptime);
     let allowed = Allowed::new([], options.origins);
     let rule = |_: &_, _: &_| Ok(Needed::Nothing);
-    let router = guard(router(&core, &documents), Guard { allowed, access: Access::Open, rule });
+    let dispatcher = Dispatcher::new(router(&core, &documents), Guard { allowed, access: Access::Open, rule });
     tracing::info!(http = %options.http, "serving as a cache node");
     ready();
     let patience = async {
@@ -89,7 +90,7 @@ pub async fn run(options: CacheOptions, stop: CancellationToken, ready: impl FnO
     };
     let ended = tokio::select! {
         biased;
-        () = serve(listener, router, stop.cancelled()) => Ok(()),
+        () = serve(listener, dispatcher, stop.cancelled()) => Ok(()),
         () = patience => Ok(()),
         () = core.is_another() => {
             let reason = "the cluster was restored or recovered, so the copies of this node are outdated: start it again";

@@ -190,7 +190,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     let services = running.services.clone();
     running.metrics.include(ServerMetrics { certificates });
     let router = |access| {
-        crate::api::router(
+        crate::api::dispatcher(
             &services,
             &running.metrics,
             options.console(),

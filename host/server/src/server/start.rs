@@ -264,7 +264,7 @@ pub async fn start_with(
         transactions: services.transactions.clone(),
     });
     // Cache nodes listen on loopback only.
-    let clients = api::router(&services, &metrics, CoreOptions::default(), Allowed::default(), Access::Open);
+    let clients = api::dispatcher(&services, &metrics, CoreOptions::default(), Allowed::default(), Access::Open);
     let http = HttpServers {
         are_open: options.serves_caches,
         clients: Server::of_share(clients, CACHE_CONNECTIONS_SHARE),

@@ -330,9 +330,9 @@ impl Metrics {
         let method = METHODS.into_iter().find(|known| method == known).unwrap_or("other");
         let route = route.unwrap_or("none").to_owned();
         let status = u32::from(status.as_u16());
-        let labels = PathLabels { method, route: route.clone() };
+        let labels = PathLabels { method, route };
         self.0.latency.get_or_create(&labels).observe(took.as_secs_f64());
-        self.0.requests.get_or_create(&RouteLabels { method, route, status }).inc();
+        self.0.requests.get_or_create(&RouteLabels { method, route: labels.route, status }).inc();
     }
 
     /// Counts the verdicts on an edge's changes. Callers cannot add new labels, because the kinds of refusals come from

@@ -49,7 +49,7 @@ pub(crate) const IN_TRANSACTIONS: &[ProblemKind] =
 
 pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters) -> Router {
     Router::new()
-        .route(RUN, post(run).layer(DefaultBodyLimit::max(TRANSACTION_BYTES_MAX)))
+        .route(RUN, post(run))
         .route(BEGIN, post(begin).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(COMMIT, post(commit).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(ABORT, delete(abort))
@@ -80,8 +80,10 @@ async fn run(
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     let transactions = transactions.at_core()?;
-    let key = idempotency_key(request.headers())?;
-    let body = Body::read(request, TRANSACTION_BYTES_MAX, "a transaction").await?.checking_json(check_fields);
+    let (head, body) = request.into_parts();
+    let key = idempotency_key(&head.headers)?;
+    let body =
+        Body::read(&head.headers, body, TRANSACTION_BYTES_MAX, "a transaction").await?.checking_json(check_fields);
     let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
     let transaction = Transaction::try_from(TransactionBody::from_value(value)?)?;
     check_rights(&sender, &transaction)?;

@@ -1,0 +1,136 @@
+//! Takes a request from the server through the guard to its handler.
+//!
+//! Most requests read or write one document. For these, axum's router, extractors and layers would cost more than a
+//! read itself. So a valid path of a document leads directly to the functions that the router has for it. The router
+//! gets all other requests, and explains what is wrong with a path or a method.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
+use percent_encoding::percent_decode_str;
+use skerry_model::request::Address;
+use tokio::time::Instant;
+use tower::{Service, service_fn};
+
+use crate::access::{Admission, Principal};
+use crate::guard::Guard;
+use crate::openapi::assert_document_status;
+use crate::problem::ProblemResponse;
+use crate::routes::DocumentRoutes;
+use crate::serve::Client;
+
+/// Responds to `GET`, `PUT`, `PATCH` and `DELETE` for [`DOCUMENT`](crate::routes::DOCUMENT).
+pub(crate) trait DocumentHandler: Send + Sync {
+    fn respond(
+        &self,
+        at: Address,
+        sender: Principal,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Response, ProblemResponse>>;
+}
+
+type Observer = Arc<dyn Fn(&Method, StatusCode, Duration) + Send + Sync>;
+
+/// All routes of a server, with their guard. A [`Router`] converts to a dispatcher without a guard.
+#[derive(Clone)]
+pub struct Dispatcher {
+    router: Router,
+    guard: Option<Guard>,
+    documents: Option<Arc<dyn DocumentHandler>>,
+    observer: Option<Observer>,
+}
+
+impl From<Router> for Dispatcher {
+    fn from(router: Router) -> Self {
+        // Without a state, axum builds the service of a handler again for each request.
+        Self { router: router.with_state(()), guard: None, documents: None, observer: None }
+    }
+}
+
+impl Dispatcher {
+    /// Puts the guard before every route.
+    #[must_use]
+    pub fn new(router: Router, guard: Guard) -> Self {
+        Self { guard: Some(guard), ..router.into() }
+    }
+
+    /// Passes requests for single documents from the guard directly to their handlers. The router must have the same
+    /// routes. Its layers no longer see these requests.
+    #[must_use]
+    pub fn with_documents(self, routes: &DocumentRoutes) -> Self {
+        Self { documents: Some(routes.handler()), ..self }
+    }
+
+    /// Reports the method, status and duration of each request for a document that bypasses the router.
+    #[must_use]
+    pub fn with_observer(self, observer: impl Fn(&Method, StatusCode, Duration) + Send + Sync + 'static) -> Self {
+        Self { observer: Some(Arc::new(observer)), ..self }
+    }
+
+    /// The same routes and guard, for a caller that needs a router.
+    pub fn into_router(self) -> Router {
+        let dispatcher = Arc::new(self);
+        Router::new().fallback_service(service_fn(move |request: Request| {
+            let (dispatcher, client) = (Arc::clone(&dispatcher), request.extensions().get::<Client>().cloned());
+            async move { Ok::<_, Infallible>(dispatcher.respond(request, client.as_ref()).await) }
+        }))
+    }
+
+    pub(crate) async fn respond(&self, request: Request, client: Option<&Client>) -> Response {
+        match &self.guard {
+            Some(guard) => {
+                guard.check(request, client, |request, admission| self.dispatch(request, client, admission)).await
+            }
+            None => self.route(request, client).await,
+        }
+    }
+
+    async fn dispatch(&self, mut request: Request, client: Option<&Client>, admission: Admission) -> Response {
+        let Admission { principal, tenure } = admission;
+        let Some((documents, at)) = self.documents.as_ref().and_then(|them| Some((them, document_of(&request)?)))
+        else {
+            request.extensions_mut().insert(principal);
+            if let Some(tenure) = tenure {
+                request.extensions_mut().insert(tenure);
+            }
+            return self.route(request, client).await;
+        };
+        let (method, began) = (request.method().clone(), Instant::now());
+        let response = documents.respond(at, principal, request).await.unwrap_or_else(IntoResponse::into_response);
+        if cfg!(debug_assertions) {
+            assert_document_status(&method, response.status());
+        }
+        if let Some(observer) = &self.observer {
+            observer(&method, response.status(), began.elapsed());
+        }
+        response
+    }
+
+    async fn route(&self, mut request: Request, client: Option<&Client>) -> Response {
+        if let Some(client) = client {
+            request.extensions_mut().insert(client.clone());
+        }
+        // A router is always ready.
+        let Ok(response) = self.router.clone().call(request).await;
+        response
+    }
+}
+
+/// The document of a request that a [`DocumentHandler`] takes.
+fn document_of(request: &Request) -> Option<Address> {
+    let (collection, rest) = request.uri().path().strip_prefix("/v1/collections/")?.split_once('/')?;
+    let key = rest.strip_prefix("documents/")?;
+    if key.contains('/') || !matches!(*request.method(), Method::GET | Method::PUT | Method::PATCH | Method::DELETE) {
+        return None;
+    }
+    Some(Address {
+        collection: collection.parse().ok()?,
+        key: percent_decode_str(key).decode_utf8().ok()?.parse().ok()?,
+    })
+}

@@ -34,6 +34,7 @@ POST   /v1/collections/items/documents/ab/operations    write:items/ab
 GET    /v1/collections/items/documents/ab/conflicts     read:items/ab
 POST   /v1/collections/items/documents/ab/conflicts     write:items/ab
 GET    /v1/collections/items/documents/a%62             read:items/ab
+POST   /v1/collections/items/documents                  read:items
 POST   /v1/transactions                                 some
 POST   /v1/transactions/begin                           some
 POST   /v1/transactions/none/commit                     some
@@ -143,7 +144,9 @@ fn may(rights: &str, needed: &str) -> bool {
 fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &str, token: &str) {
     for (method, path, needed) in routes(own) {
         let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
-        let is_part = path == "/v1/collections/items" && method == "GET" && rights.contains("items");
+        let takes_parts =
+            matches!((method, path), ("GET", "/v1/collections/items") | ("POST", "/v1/collections/items/documents"));
+        let is_part = takes_parts && rights.contains("items");
         let expected = may(rights, needed) || is_part;
         assert_ne!(status, 401, "{method} {path} with {rights}");
         assert_eq!(kind != "not-allowed", expected, "{method} {path} with {rights}: {status} {kind}");

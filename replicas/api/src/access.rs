@@ -442,6 +442,10 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         ["v1", "collections", collection, "documents"] if is_read => {
             Needed::Right(Right::Read(part_in_query(uri, Some(collection.parse()?))?))
         }
+        // The route checks each document that its body names.
+        ["v1", "collections", collection, "documents"] if method == Method::POST => {
+            Needed::Some(Some(collection.parse()?))
+        }
         ["v1", "collections", collection, "documents", key]
         | ["v1", "collections", collection, "documents", key, "conflicts" | "operations" | "history"] => {
             let part = Some(Entry { collection: collection.parse()?, prefix: (*key).to_owned() });

@@ -2,14 +2,17 @@
 
 use std::future::Future;
 
-use skerry_model::CollectionName;
-use skerry_model::problem::Problem;
+use futures::stream::{FuturesUnordered, StreamExt};
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{CollectionName, DocumentKey};
 // Programs for release 0.1.0 import these from here.
 #[doc(hidden)]
 pub use skerry_model::request::{
     Address, Conditions, Conflicts, Consistency, ETag, Listed, Match, OpenConflict, Page, Read, SCAN_BYTES_TARGET,
     SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX, Scan, Stamp, WriteRequest, Written,
 };
+
+use crate::limits::BULK_WRITES_IN_FLIGHT_MAX;
 
 /// The earlier name of [`skerry_model::request::VersionState`].
 #[deprecated(note = "use `skerry_model::request::VersionState`")]
@@ -39,6 +42,16 @@ pub trait Documents: Send + Sync + 'static {
     /// Writes a document. The answer comes when the write is durable: committed by the core, or fsynced at an edge.
     fn write(&self, at: Address, request: WriteRequest) -> impl Future<Output = Result<Written, Problem>> + Send;
 
+    /// Writes different documents of one collection, and returns a result for each, in the same order. Each write
+    /// succeeds or fails by itself.
+    fn write_bulk(
+        &self,
+        collection: CollectionName,
+        writes: Vec<(DocumentKey, WriteRequest)>,
+    ) -> impl Future<Output = Vec<Result<Written, Problem>>> + Send {
+        write_concurrently(self, collection, writes)
+    }
+
     /// Lists one page of the documents in a collection.
     fn scan(&self, collection: CollectionName, scan: Scan) -> impl Future<Output = Result<Page, Problem>> + Send;
 
@@ -48,4 +61,32 @@ pub trait Documents: Send + Sync + 'static {
         at: Address,
         consistency: Consistency,
     ) -> impl Future<Output = Result<Conflicts, Problem>> + Send;
+}
+
+/// Concurrent writes share their log records (group commit).
+async fn write_concurrently<D: Documents + ?Sized>(
+    documents: &D,
+    collection: CollectionName,
+    writes: Vec<(DocumentKey, WriteRequest)>,
+) -> Vec<Result<Written, Problem>> {
+    let mut results = vec![None; writes.len()];
+    let (mut waiting, mut running) = (writes.into_iter().enumerate(), FuturesUnordered::new());
+    // Without a leader, each further write would wait for its own timeout.
+    let mut is_available = true;
+    loop {
+        while is_available
+            && running.len() < BULK_WRITES_IN_FLIGHT_MAX
+            && let Some((position, (key, request))) = waiting.next()
+        {
+            let at = Address { collection: collection.clone(), key };
+            running.push(async move { (position, documents.write(at, request).await) });
+        }
+        let Some((position, result)) = running.next().await else { break };
+        is_available &= !matches!(&result, Err(problem) if problem.kind == ProblemKind::Unavailable);
+        results[position] = Some(result);
+    }
+    let skipped = || {
+        Err(Problem::unavailable(Outcome::NotProposed, "the cluster was unavailable for an earlier write: try again"))
+    };
+    results.into_iter().map(|result| result.unwrap_or_else(skipped)).collect()
 }

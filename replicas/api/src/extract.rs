@@ -172,8 +172,8 @@ impl<S: Send + Sync> FromRequest<S> for Body {
     }
 }
 
-pub(crate) struct Parsed {
-    pub(crate) value: Value,
+pub(crate) struct Parsed<T = Value> {
+    pub(crate) value: T,
     /// The memory reserved for `value`, to be kept until the request is answered. `None` for a small value.
     pub(crate) memory: Option<Reserved>,
 }
@@ -215,19 +215,28 @@ impl Body {
 
     /// Parses the body as CBOR, or as JSON when its Content-Type is one of `json_types` or missing. A large body is
     /// parsed on a thread for blocking work.
-    pub(crate) async fn value(self, json_types: &'static [&'static str]) -> Result<Parsed, Problem> {
+    pub(crate) fn value(self, json_types: &'static [&'static str]) -> impl Future<Output = Result<Parsed, Problem>> {
+        self.converted(json_types, Ok)
+    }
+
+    /// Like [`Self::value`], and converts the value on the same thread.
+    pub(crate) async fn converted<T: Send + 'static>(
+        self,
+        json_types: &'static [&'static str],
+        convert: fn(Value) -> Result<T, Problem>,
+    ) -> Result<Parsed<T>, Problem> {
         if self.bytes.len() < LARGE_REQUEST_BYTES_MIN {
             let value = self.parse(json_types)?;
             // A larger value is dropped and parsed again, so that it takes no memory while it waits.
             if memory_of(&value) <= UNRESERVED_VALUE_BYTES_MAX {
-                return Ok(Parsed { value, memory: None });
+                return Ok(Parsed { value: convert(value)?, memory: None });
             }
         }
         let _turn = PARSING.acquire().await.expect("the semaphore is never closed");
         let parsing = tokio::task::spawn_blocking(move || {
             let value = self.parse(json_types)?;
             let bytes = memory_of(&value);
-            Ok::<_, Problem>((value, bytes))
+            Ok::<_, Problem>((convert(value)?, bytes))
         });
         let (value, bytes) = parsing.await.map_err(|_panic| malformed("the body", "it cannot be parsed"))??;
         Ok(Parsed { value, memory: Some(REQUESTS.reserve(bytes).await?) })

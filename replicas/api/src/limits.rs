@@ -9,6 +9,12 @@ use skerry_model::request::SCAN_BYTES_TARGET;
 /// The longest body of a document request, in bytes. It is longer than a document, since a body may contain white space
 /// and escapes that the canonical form does not have.
 pub const DOCUMENT_BODY_BYTES_MAX: usize = 2 * DOCUMENT_BYTES_MAX;
+/// The most writes in a bulk request.
+pub const BULK_WRITES_MAX: usize = 1_000;
+/// The longest body of a bulk request, in bytes. A parsed body can take a hundred times as much memory.
+pub const BULK_BODY_BYTES_MAX: usize = DOCUMENT_BODY_BYTES_MAX;
+/// The writes of one bulk request that a core node runs at the same time.
+pub const BULK_WRITES_IN_FLIGHT_MAX: usize = 256;
 /// The most entity tags that one `If-Match` or `If-None-Match` may list.
 pub const CONDITION_TAGS_MAX: usize = 64;
 /// The deepest nesting of arrays and maps in a CBOR body. It is deeper than a document may be, so that a document that

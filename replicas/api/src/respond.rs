@@ -14,7 +14,8 @@ use skerry_model::request::{Conflicts, DocumentChange, ETag, Listed, Page, Read,
 use crate::cbor;
 use crate::conditions::quoted;
 use crate::extract::Format;
-use crate::limits::FALLBACK_BYTES_MAX;
+use crate::limits::{FALLBACK_BYTES_MAX, LARGE_REQUEST_BYTES_MIN};
+use crate::memory::ANSWERS;
 use crate::problem::ProblemResponse;
 use crate::wire::{ListedBody, PageBody, WrittenBody, headers, media};
 
@@ -64,6 +65,14 @@ pub(crate) fn written(written: &Written, format: Format) -> Result<Response, Pro
     }
     headers.insert(CONTENT_TYPE, content_type(format));
     Ok(response(status, headers, encoded(&WrittenBody::from(written), format).into()))
+}
+
+/// Reserves the memory for a large response. It has no time limit, because 429 would say that nothing was written.
+pub(crate) async fn after_write(body: Vec<u8>) -> Bytes {
+    match body.len() {
+        ..LARGE_REQUEST_BYTES_MIN => body.into(),
+        bytes => ANSWERS.reserve_patiently(bytes).await.hold(body),
+    }
 }
 
 /// A tuple as a response would copy the headers into a second map.
@@ -140,7 +149,7 @@ fn plain(value: &impl Serialize, format: Format) -> Response {
     ([(CONTENT_TYPE, content_type(format))], encoded(value, format)).into_response()
 }
 
-fn encoded(value: &impl Serialize, format: Format) -> Vec<u8> {
+pub(crate) fn encoded(value: &impl Serialize, format: Format) -> Vec<u8> {
     match format {
         Format::Cbor => cbor::encode(value),
         Format::Json | Format::Lines => serde_json::to_vec(value).expect("plain data serializes"),

@@ -42,6 +42,8 @@ use crate::wait::{LinkedClusters, MaybeClusters, Wait, WaitParameters};
 use crate::wire::{PageBody, WrittenBody, headers, media};
 use crate::{conditions, respond};
 
+mod bulk;
+
 /// The document routes of a server without transactions. After merging them with other routes, call
 /// [`with_problem_fallbacks`] on the result.
 pub fn documents<D: Documents>(documents: D) -> Router {
@@ -91,7 +93,7 @@ fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters:
     let served = Arc::new(Served { documents, transactions: transactions.clone(), clusters: clusters.clone() });
     let write = write_document::<D>;
     let router = Router::new()
-        .route("/v1/collections/{collection}/documents", get(scan::<D>))
+        .route(DOCUMENTS, get(scan::<D>).post(bulk::write::<D>))
         .route(DOCUMENT, get(get_document::<D>).put(write).patch(write).delete(write))
         .route(CONFLICTS, get(conflicts::<D>).post(settle::<D>))
         .route(OPERATIONS, post(write))
@@ -116,6 +118,8 @@ impl<D: Documents> DocumentHandler for Served<D> {
     }
 }
 
+/// The path of all documents of a collection.
+const DOCUMENTS: &str = "/v1/collections/{collection}/documents";
 /// The path of a document.
 pub const DOCUMENT: &str = "/v1/collections/{collection}/documents/{key}";
 /// The path of a document's conflicts.
@@ -138,7 +142,7 @@ pub fn describe_routes(api: &mut OpenApi) {
         operation.answers_headers(200, &[REPLAYED]).answers_headers(201, &[REPLAYED]);
         written(operation);
     };
-    let mut listed = api.get("/v1/collections/{collection}/documents", "Lists documents in the order of their keys");
+    let mut listed = api.get(DOCUMENTS, "Lists documents in the order of their keys");
     listed.query::<ScanParameters>().problems(OF_READS).problems(&[ProblemKind::CursorGone]);
     listed.answers::<PageBody>(200).answers_as(200, media::CBOR).answers_as(200, media::LINES);
     let mut read = api.get(DOCUMENT, "Reads a document");
@@ -167,6 +171,7 @@ pub fn describe_routes(api: &mut OpenApi) {
     let mut settle = api.post(CONFLICTS, "Settles open conflicts of a document");
     settle.query::<WaitParameters>().takes::<Settle>().takes_as(media::CBOR);
     written(settle);
+    bulk::describe_route(api);
     transactions::routes::describe_routes(api);
 }
 

@@ -8,7 +8,9 @@ use skerry_model::automerge_id::AutomergeId;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{DocumentChange, ETag, Written};
 
+use crate::limits::BULK_WRITES_MAX;
 use crate::problem::{status, title};
+use crate::transactions::WriteBody;
 
 /// The headers that describe the version of a document, in addition to `ETag`, and the header of repeatable requests.
 pub mod headers {
@@ -107,6 +109,44 @@ impl From<&Written> for WrittenBody {
             change: written.change,
             etag: stamp.map(|stamp| stamp.etag.clone()),
             automerge_url: stamp.and_then(|stamp| stamp.automerge.as_ref()).map(AutomergeId::url),
+        }
+    }
+}
+
+/// Independent writes to one collection.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BulkBody {
+    /// A write names its document by the key, and each key appears only once. `check` is not allowed.
+    #[schemars(length(max = BULK_WRITES_MAX))]
+    pub(crate) write: Vec<WriteBody>,
+}
+
+/// The response to a bulk request.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct BulkResultsBody {
+    /// One for each write, in the same order.
+    pub(crate) results: Vec<BulkResultBody>,
+}
+
+/// The result of one write. It has either `change` or `problem`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct BulkResultBody {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) change: Option<DocumentChange>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) etag: Option<ETag>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<ProblemBody>,
+}
+
+impl From<Result<Written, Problem>> for BulkResultBody {
+    fn from(result: Result<Written, Problem>) -> Self {
+        match result {
+            Ok(Written { change, stamp, .. }) => {
+                Self { change: Some(change), etag: stamp.map(|stamp| stamp.etag), problem: None }
+            }
+            Err(problem) => Self { change: None, etag: None, problem: Some(ProblemBody::from(&problem)) },
         }
     }
 }

@@ -4,8 +4,8 @@
 use std::io;
 
 use skerry_api::bodies::SyncStatus;
-use skerry_model::CollectionName;
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
+use skerry_model::{CollectionName, DocumentKey};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::builder::EdgeBuilder;
@@ -75,6 +75,16 @@ impl Edge {
     /// A [`skerry_model::problem::Problem`].
     pub fn write(&self, at: Address, request: impl Into<WriteRequest>) -> Answer<Written> {
         self.runtime.block_on(self.edge.write(at, request.into()))
+    }
+
+    /// Like [`edge::Edge::write_bulk`].
+    #[must_use]
+    pub fn write_bulk(
+        &self,
+        collection: CollectionName,
+        writes: Vec<(DocumentKey, WriteRequest)>,
+    ) -> Vec<Answer<Written>> {
+        self.runtime.block_on(self.edge.write_bulk(collection, writes))
     }
 
     /// Like [`edge::Edge::scan`].

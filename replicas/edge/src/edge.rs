@@ -12,7 +12,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::env::{SystemClock, SystemRandom};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
-use skerry_model::{CollectionName, Origin};
+use skerry_model::{CollectionName, DocumentKey, Origin};
 use skerry_store::disk::{DiskMonitor, DiskProbe, FolderDisk};
 use skerry_store::fjall::FjallLog;
 use skerry_store::limits::DISK_LOOK_INTERVAL;
@@ -34,6 +34,7 @@ use crate::sync_loop::{LinkState, SyncLoop};
 use crate::wire::{Http, Wire};
 use crate::{limits, plugins};
 
+mod bulk;
 #[cfg(test)]
 mod tests;
 
@@ -479,6 +480,14 @@ impl Documents for Edge {
 
     fn write(&self, at: Address, request: WriteRequest) -> impl Future<Output = Answer<Written>> + Send {
         Self::write(self, at, request)
+    }
+
+    async fn write_bulk(
+        &self,
+        collection: CollectionName,
+        writes: Vec<(DocumentKey, WriteRequest)>,
+    ) -> Vec<Answer<Written>> {
+        Self::write_bulk(self, collection, writes).await
     }
 
     async fn scan(&self, collection: CollectionName, scan: Scan) -> Answer<Page> {

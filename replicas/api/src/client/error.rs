@@ -159,6 +159,12 @@ impl Error {
         }
     }
 
+    /// Whether a write with this error has certainly not happened, and may succeed later.
+    #[must_use]
+    pub fn allows_retry(&self) -> bool {
+        self.may_be_repeated(&Method::PUT)
+    }
+
     /// Whether the request may be sent to another node: it cannot happen twice.
     pub(super) fn is_of_this_node(&self, method: &Method) -> bool {
         match self {

@@ -2,6 +2,7 @@
 //! be reached. With retries, it repeats a request that provably changed nothing. It repeats other writes only if
 //! they cannot take effect twice: commits, and transactions with a key.
 
+mod bulk;
 mod error;
 mod exchange;
 mod replicas;
@@ -31,6 +32,7 @@ use skerry_model::{CollectionName, NodeId, PluginDigest, PluginName, RestorePoin
 use skerry_tls::{ClientConfig, Trust};
 use tokio::time::{Instant, timeout};
 
+pub use self::bulk::BulkWritten;
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
 pub use self::replicas::ReplicaCommand;

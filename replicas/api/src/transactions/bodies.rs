@@ -1,6 +1,7 @@
 //! The JSON bodies of transactions, for both server and client.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -83,7 +84,9 @@ fn addresses(field: &str, names: Vec<String>) -> impl Iterator<Item = Result<Add
 }
 
 impl WriteBody {
-    fn action(self) -> Result<(Address, Action), Problem> {
+    /// The name `N` is an address in a transaction, and a key in a bulk request.
+    pub(crate) fn action<N: FromStr<Err: Into<Problem>>>(self) -> Result<(N, Action), Problem> {
+        let parsed = |name: String| -> Result<N, Problem> { name.parse::<N>().map_err(Into::into) };
         let Self { put, patch, delete, operate, check, value, if_match, if_none_match, base } = self;
         let if_none_match = if_none_match.as_deref().map(excluded).transpose()?;
         let conditions = Conditions { if_match: if_match.map(versions), if_none_match };
@@ -98,7 +101,7 @@ impl WriteBody {
                 (name, Write::Operation(value))
             }
             ((None, None, None, None, Some(name)), None) if conditions != Conditions::default() && base.is_none() => {
-                return Ok((name.parse()?, Action::Check(conditions)));
+                return Ok((parsed(name)?, Action::Check(conditions)));
             }
             (
                 (Some(_), None, None, None, None)
@@ -115,7 +118,7 @@ impl WriteBody {
             }
         };
         let base = base.as_deref().map(base_version).transpose()?;
-        Ok((name.parse()?, Action::Write(WriteRequest { write, base, conditions })))
+        Ok((parsed(name)?, Action::Write(WriteRequest { write, base, conditions })))
     }
 }
 

@@ -2,7 +2,7 @@
 //! transactions. Edges have the same routes, and refuse them.
 
 pub(crate) mod bodies;
-mod parse;
+pub(crate) mod parse;
 pub(crate) mod routes;
 
 use std::collections::BTreeSet;

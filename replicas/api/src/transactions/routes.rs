@@ -11,16 +11,14 @@ use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::transaction::{Action, Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
 
-use super::parse::check_fields;
 use super::{BeginBody, BegunBody, CommittedBody, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
 use crate::limits::LARGE_REQUEST_BYTES_MIN;
-use crate::memory::ANSWERS;
 use crate::openapi::OpenApi;
 use crate::payload::OptionalJsonBody;
 use crate::problem::ProblemResponse;
-use crate::respond::{Json, header_value, push_json};
+use crate::respond::{Json, after_write, header_value, push_json};
 use crate::wait::{MaybeClusters, WaitParameters};
 use crate::wire::{headers, media};
 
@@ -82,10 +80,11 @@ async fn run(
     let transactions = transactions.at_core()?;
     let (head, body) = request.into_parts();
     let key = idempotency_key(&head.headers)?;
-    let body =
-        Body::read(&head.headers, body, TRANSACTION_BYTES_MAX, "a transaction").await?.checking_json(check_fields);
-    let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
-    let transaction = Transaction::try_from(TransactionBody::from_value(value)?)?;
+    let body = Body::read(&head.headers, body, TRANSACTION_BYTES_MAX, "a transaction")
+        .await?
+        .checking_json(TransactionBody::check_fields);
+    let convert = |value| Transaction::try_from(TransactionBody::from_value(value)?);
+    let Parsed { value: transaction, memory: _until_answered } = body.converted(&[media::JSON], convert).await?;
     check_rights(&sender, &transaction)?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
@@ -174,10 +173,6 @@ async fn committed(Committed { scn, documents }: &Committed) -> Result<Response,
         body.push(b'}');
     }
     body.extend_from_slice(b"}}");
-    // Without a time limit, because 429 would say that the transaction has not committed.
-    let body = match body.len() {
-        ..LARGE_REQUEST_BYTES_MIN => body.into(),
-        bytes => ANSWERS.reserve_patiently(bytes).await.hold(body),
-    };
+    let body = after_write(body).await;
     Ok(([(CONTENT_TYPE, media::JSON)], [(headers::SCN, header_value(&headers::SCN, scn)?)], body).into_response())
 }

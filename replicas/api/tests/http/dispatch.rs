@@ -13,7 +13,7 @@ use skerry_api::routes::{DocumentRoutes, with_problem_fallbacks};
 use crate::memory::Memory;
 use crate::routes::answer;
 
-pub(crate) fn open(routes: &DocumentRoutes) -> Dispatcher {
+fn open(routes: &DocumentRoutes) -> Dispatcher {
     let guard = Guard { allowed: Allowed::default(), access: Access::Open, rule: |_, _| Ok(Needed::Nothing) };
     Dispatcher::new(with_problem_fallbacks(routes.router()), guard)
 }

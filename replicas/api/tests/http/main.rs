@@ -1,6 +1,8 @@
 //! Tests of the HTTP contract with documents in memory.
 
 #[cfg(test)]
+mod bulk;
+#[cfg(test)]
 mod client;
 #[cfg(test)]
 mod dispatch;

@@ -58,7 +58,7 @@ async fn with_lantern() -> Memory {
 }
 
 #[track_caller]
-fn check_problem(answer: &Answer, kind: ProblemKind, detail: &str) {
+pub(crate) fn check_problem(answer: &Answer, kind: ProblemKind, detail: &str) {
     assert_eq!(answer.status.as_u16(), status(kind), "{}", String::from_utf8_lossy(&answer.body));
     assert_eq!(answer.header("content-type"), Some("application/problem+json"));
     let body = answer.json();

@@ -128,6 +128,27 @@ fn object(value: serde_json::Value) -> serde_json::Map<String, serde_json::Value
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_writes_keep_their_order_across_commits_and_fail_alone() {
+    let World { edge, _folder, .. } = world().await;
+    until("it is ready", async || edge.is_ready()).await;
+    edge.set_online(false);
+    let put = |key: usize, n: usize| (at(&key.to_string()).key, WriteRequest::new(Write::Put(object(json!({"n": n})))));
+    let count = skerry_api::limits::BULK_WRITES_MAX;
+    let mut writes: Vec<_> = (0..count + 2).map(|n| put(n % count, n)).collect();
+    writes[2].1 = Write::Delete.into();
+    let results = edge.write_bulk(at("0").collection, writes).await;
+    let failed = results.iter().enumerate().filter_map(|(at, result)| Some((at, result.as_ref().err()?.kind)));
+    assert_eq!((results.len(), failed.collect()), (count + 2, vec![(2, ProblemKind::DocumentNotFound)]));
+    for (key, n) in [("1", count + 1), ("3", 3)] {
+        let read = edge.get(at(key)).await.unwrap();
+        assert_eq!(read.view.object().unwrap()["n"], n);
+    }
+    edge.close().await.unwrap();
+    let refused = edge.write_bulk(at("0").collection, vec![put(0, 0), put(1, 0)]).await;
+    assert!(matches!(&refused[..], [Err(_), Err(problem)] if problem.outcome == Some(Outcome::NotProposed)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_syncs_over_http() {
     let World { core, edge, client, url, _folder } = world().await;
     until("it is ready", async || edge.is_ready()).await;

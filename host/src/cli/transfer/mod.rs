@@ -1,8 +1,12 @@
 //! `skerry import` and `skerry export`: collections as lines of JSON, one document `{"key":…,"value":{…}}` per line.
 
+mod batches;
 mod export;
 mod import;
+mod input;
+mod limits;
 mod line;
+mod writer;
 
 use std::io;
 use std::path::PathBuf;

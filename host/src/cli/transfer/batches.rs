@@ -1,0 +1,160 @@
+//! Groups the lines of an import into batches, and decides when the next one may be sent. Knows no I/O.
+//!
+//! Invariant: no key is in flight twice. So the last line with a key wins, even if writes are repeated.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+use skerry_api::limits::BULK_WRITES_MAX;
+use skerry_api::transactions::WriteBody;
+use skerry_model::DocumentKey;
+
+use super::input::Line;
+use super::limits::{
+    BATCH_BYTES_MAX, BATCH_LINES_MIN, BATCH_TIME_TARGET, BATCHES_IN_FLIGHT_MAX, IN_FLIGHT_BYTES_MAX, REFUSED_MAX,
+};
+use super::line;
+
+/// Consecutive lines of the input.
+#[derive(Default)]
+pub(super) struct Batch {
+    /// The number of each line, and whether it is valid.
+    pub(super) lines: Vec<(u64, Result<(), line::Error>)>,
+    /// A put for each valid line.
+    pub(super) writes: Vec<WriteBody>,
+}
+
+#[derive(Default)]
+pub(super) struct Batcher {
+    key_field: Option<String>,
+    waiting: VecDeque<Line>,
+    waiting_bytes: usize,
+    /// The content of the first waiting line, if its key was in flight.
+    blocked: Option<(DocumentKey, Map<String, Value>)>,
+    /// The size and the keys of each batch in flight, the oldest first.
+    in_flight: VecDeque<(usize, BTreeSet<DocumentKey>)>,
+    lines_max: usize,
+    invalid: u64,
+}
+
+impl Batcher {
+    pub(super) fn new(key_field: Option<String>) -> Self {
+        Self { key_field, lines_max: BATCH_LINES_MIN, ..Self::default() }
+    }
+
+    /// Whether the waiting lines do not fill a batch.
+    pub(super) fn wants_lines(&self) -> bool {
+        self.waiting.len() < self.lines_max && self.waiting_bytes < BATCH_BYTES_MAX
+    }
+
+    pub(super) fn add(&mut self, lines: Vec<Line>) {
+        self.waiting_bytes += lines.iter().map(|line| line.bytes.len()).sum::<usize>();
+        self.waiting.extend(lines);
+    }
+
+    /// The next batch, if one may be sent now.
+    pub(super) fn take(&mut self) -> Option<Batch> {
+        let bytes: usize = self.in_flight.iter().map(|(bytes, _)| bytes).sum();
+        if self.in_flight.len() == BATCHES_IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES_MAX {
+            return None;
+        }
+        let (mut batch, mut keys, mut bytes) = (Batch::default(), BTreeSet::new(), 0);
+        while let Some(line) = self.waiting.front() {
+            let is_full = batch.lines.len() == self.lines_max || bytes + line.bytes.len() > BATCH_BYTES_MAX;
+            if (is_full && !batch.lines.is_empty()) || self.invalid == REFUSED_MAX {
+                break;
+            }
+            let parsed = match self.blocked.take() {
+                Some(parsed) => Ok(parsed),
+                None if line.is_damaged => Err(line::Error::Utf16),
+                None => line::parse(&line.bytes, self.key_field.as_deref()),
+            };
+            if let Ok((key, _)) = &parsed
+                && (self.in_flight.iter().any(|(_, keys)| keys.contains(key)) || !keys.insert(key.clone()))
+            {
+                self.blocked = parsed.ok();
+                break;
+            }
+            self.invalid += u64::from(parsed.is_err());
+            batch.lines.push((line.number, parsed.map(|(key, document)| batch.writes.push(put(&key, document)))));
+            bytes += line.bytes.len();
+            self.waiting.pop_front();
+        }
+        if batch.lines.is_empty() {
+            return None;
+        }
+        self.waiting_bytes -= bytes;
+        self.in_flight.push_back((bytes, keys));
+        Some(batch)
+    }
+
+    /// Notes that the oldest batch in flight has its results, and adapts the size of the next ones to its duration.
+    pub(super) fn finish(&mut self, batch: &Batch, took: Duration) {
+        self.in_flight.pop_front();
+        let lines = batch.lines.len();
+        let lines = if took < BATCH_TIME_TARGET { self.lines_max.max(2 * lines) } else { lines / 2 };
+        self.lines_max = lines.clamp(BATCH_LINES_MIN, BULK_WRITES_MAX);
+    }
+}
+
+fn put(key: &DocumentKey, document: Map<String, Value>) -> WriteBody {
+    WriteBody { put: Some(key.as_str().to_owned()), value: Some(Value::Object(document)), ..WriteBody::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn batcher(lines: impl IntoIterator<Item = String>) -> Batcher {
+        let mut batcher = Batcher::new(Some("id".to_owned()));
+        let line = |(number, text): (u64, String)| Line { number, bytes: text.into(), is_damaged: false };
+        batcher.add((1..).zip(lines).map(line).collect());
+        batcher
+    }
+
+    fn document(id: usize, bytes: usize) -> String {
+        format!(r#"{{"id":{id},"text":"{}"}}"#, "x".repeat(bytes))
+    }
+
+    /// The numbers of lines in all batches that may be sent now.
+    fn sizes(batcher: &mut Batcher) -> Vec<usize> {
+        std::iter::from_fn(|| batcher.take()).map(|batch| batch.lines.len()).collect()
+    }
+
+    #[test]
+    fn a_repeated_key_waits_for_its_earlier_line() {
+        let mut batcher = batcher([1, 2, 1, 3].map(|id| document(id, 0)));
+        let first = batcher.take().unwrap();
+        assert!(first.lines.len() == 2 && batcher.take().is_none());
+        batcher.finish(&first, Duration::ZERO);
+        let keys: Vec<_> = batcher.take().unwrap().writes.into_iter().filter_map(|write| write.put).collect();
+        assert_eq!(keys, ["1", "3"]);
+    }
+
+    #[test]
+    fn batches_and_bytes_in_flight_are_limited() {
+        for (bytes, expected) in [(0, &[16, 16, 16][..]), (100 << 10, &[2, 2, 2]), (1 << 20, &[1, 1])] {
+            let mut batcher = batcher((0..70).map(|id| document(id, if id < 8 { bytes } else { 0 })));
+            assert_eq!(sizes(&mut batcher), expected);
+            assert!(!batcher.wants_lines());
+        }
+    }
+
+    #[test]
+    fn batches_grow_until_the_server_is_slow() {
+        let mut batcher = batcher((0..5_000).map(|id| document(id, 0)));
+        let sizes = [0, 0, 0, 0, 0, 0, 0, 1, 1, 0].map(|seconds| {
+            let batch = batcher.take().unwrap();
+            batcher.finish(&batch, Duration::from_secs(seconds));
+            batch.lines.len()
+        });
+        assert_eq!(sizes, [16, 32, 64, 128, 256, 512, 1_000, 1_000, 500, 250]);
+    }
+
+    #[test]
+    fn no_line_is_sent_after_too_many_invalid_ones() {
+        let mut batcher = batcher((0..30).map(|id| if id < 20 { "{".to_owned() } else { document(id, 0) }));
+        assert_eq!(sizes(&mut batcher), [16, 4]);
+    }
+}

@@ -1,0 +1,23 @@
+//! Limits of an import.
+
+use std::time::Duration;
+
+/// Bytes that are read from the input at once.
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
+/// Chunks of lines that are read before they are needed.
+pub(super) const CHUNKS_AHEAD: usize = 8;
+/// Lines in the first batches. Later ones grow as long as the server responds within [`BATCH_TIME_TARGET`].
+pub(super) const BATCH_LINES_MIN: usize = 16;
+/// Keeps batches far below the timeout of a request, also with a slow plugin or on a slow line.
+pub(super) const BATCH_TIME_TARGET: Duration = Duration::from_millis(500);
+/// Bytes of the lines in a batch. A longer line is a batch by itself.
+pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
+/// The server writes one batch while it parses the next one, and a third one is on its way.
+pub(super) const BATCHES_IN_FLIGHT_MAX: usize = 3;
+/// No further batch is sent while the lines in flight total this many bytes. A parsed line can take a hundred times as
+/// much memory.
+pub(super) const IN_FLIGHT_BYTES_MAX: usize = 2 << 20;
+/// Requests in flight for a batch whose documents are written one by one.
+pub(super) const SINGLE_WRITES_IN_FLIGHT_MAX: usize = 24;
+/// Number of invalid lines at which the import stops.
+pub(super) const REFUSED_MAX: u64 = 20;

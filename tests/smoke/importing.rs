@@ -1,0 +1,102 @@
+//! `skerry import` at the core, at an edge, and at servers that need single writes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{post, put};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use skerry_api::problem::ProblemResponse;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_tests::processes::{Cluster, Edge, http, metrics, run};
+
+use super::writing::BINARIES;
+
+type Documents = BTreeMap<String, Value>;
+
+/// Imports 400 lines. Keys repeat, and lines 7 and 250 are invalid. Returns the last document for each key.
+fn import(url: &str, collection: &str) -> Documents {
+    let (mut lines, mut expected) = (String::new(), Documents::new());
+    for line in 1..=400 {
+        let key = format!("k/{}", if line % 100 < 2 { 0 } else { line % 150 });
+        let document = json!({ "id": key, "line": line });
+        if [7, 250].contains(&line) {
+            lines += "{}\n";
+        } else {
+            lines += &format!("{document}\n");
+            expected.insert(key, document);
+        }
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, lines).unwrap();
+    let said = run(BINARIES.skerry, url, &["import", collection, file.path().to_str().unwrap(), "--key-field", "id"]);
+    let said = said.unwrap_err();
+    for part in ["line 7: the document has no field", "line 250: ", "2 of 400 lines were not imported"] {
+        assert!(said.contains(part), "{said}");
+    }
+    expected
+}
+
+fn listed(url: &str, collection: &str) -> Documents {
+    let (_, page) = http(&format!("{url}/v1/collections/{collection}/documents?limit=1000"), "GET", None).unwrap();
+    let documents = page["documents"].as_array().unwrap().iter();
+    documents.map(|listed| (listed["key"].as_str().unwrap().to_owned(), listed["value"].clone())).collect()
+}
+
+#[test]
+fn the_last_line_of_a_key_wins_at_core_and_edge() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let core = cluster.url(0);
+    for (name, policy) in [("items", "strict"), ("notes", "lww"), ("counts", "counter")] {
+        cluster.cli(&["collection", "create", name, "--policy", policy]).unwrap();
+    }
+    assert_eq!(import(&core, "items"), listed(&core, "items"));
+    assert!(metrics(&core, "skerry_http_requests_total{method=\"PUT\"") < 40.0, "most lines go in batches");
+
+    let mut edge = Edge::start(&cluster, "shop");
+    edge.synced();
+    edge.restart_offline();
+    let expected = import(&edge.url(), "notes");
+    edge.process().kill();
+    edge.restart();
+    edge.synced();
+    assert_eq!(listed(&core, "notes"), expected);
+
+    // A counter refuses every put.
+    let file = cluster.folder().join("counts");
+    std::fs::write(&file, (0..100).map(|id| format!("\n{{\"id\":{id}}}\n")).collect::<String>()).unwrap();
+    let said = cluster.cli(&["import", "counts", file.to_str().unwrap(), "--key-field", "id"]).unwrap_err();
+    assert!(said.contains("stopped at line 40 after 20 invalid lines; 0 documents"), "{said}");
+}
+
+#[test]
+fn single_writes_take_over_at_an_older_or_a_busy_server() {
+    let responses: [fn(String) -> Response; 3] = [
+        |_| ProblemResponse(Problem::new(ProblemKind::MethodNotAllowed, "no POST")).into_response(),
+        |_| ProblemResponse(Problem::new(ProblemKind::NotAllowed, "this needs the right admin")).into_response(),
+        |body| {
+            let busy = json!({ "problem": { "type": "urn:skerry:problem:overloaded" } });
+            json!({ "results": vec![busy; body.matches("\"put\"").count()] }).to_string().into_response()
+        },
+    ];
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for respond in responses {
+        let stored = Arc::<Mutex<Documents>>::default();
+        let documents = Arc::clone(&stored);
+        let store = move |Path(key): Path<String>, body: String| {
+            documents.lock().insert(key, serde_json::from_str(&body).unwrap());
+            async { r#"{"change": "updated"}"# }
+        };
+        let router = Router::new()
+            .route("/v1/collections/items/documents", post(move |body: String| async move { respond(body) }))
+            .route("/v1/collections/items/documents/{key}", put(store));
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        runtime.spawn(async { axum::serve(listener, router).await.unwrap() });
+        let expected = import(&url, "items");
+        assert_eq!(*stored.lock(), expected);
+    }
+}

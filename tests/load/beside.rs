@@ -65,7 +65,7 @@ fn measure(policy: &str) {
 }
 
 #[test]
-#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load beside"]
 fn measure_beside_a_slow_plugin() {
     ["strict", "lww"].into_iter().for_each(measure);
 }

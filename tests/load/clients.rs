@@ -50,6 +50,16 @@ pub(super) fn run_with(load: Load<'_>, options: &[&str]) -> Report {
     wrk("load.lua", load.url, (load.connections, load.time), &[options, &["-t1"]].concat(), &arguments)
 }
 
+/// The requests per second of a load in which all must succeed. Each round draws other keys, so that it does not find
+/// those of the last one in a cache.
+pub(super) fn rate(load: Load<'_>, round: usize) -> f64 {
+    let arguments =
+        [load.system, load.operation, &load.keys.to_string(), &format!("of-{}-", load.keys), &round.to_string()];
+    let report = wrk("load.lua", load.url, (load.connections, load.time), &["-t1"], &arguments);
+    assert!(report.requests > 0 && report.failed == 0, "{report:?}");
+    report.per_second()
+}
+
 /// Runs wrk with one of the scripts in this folder, which gets the `arguments`.
 pub(super) fn wrk(
     script: &str,

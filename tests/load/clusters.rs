@@ -116,7 +116,7 @@ fn pglogical() -> ([Postgres; 2], [Line; 2]) {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL 15 with pglogical, a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs PostgreSQL 15 with pglogical, a release build and an idle machine: cargo xtask load clusters"]
 fn measure_increments_and_a_backlog_beside_pglogical() {
     let pair = Pair::start(Duration::ZERO);
     send(
@@ -163,7 +163,7 @@ fn measure_increments_and_a_backlog_beside_pglogical() {
 }
 
 #[test]
-#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs a release build and an idle machine: cargo xtask load clusters"]
 #[expect(clippy::disallowed_methods, reason = "the writes are apart, and the other cluster can only be polled")]
 fn measure_the_time_until_the_other_cluster_has_a_write() {
     const WRITES: usize = 200;
@@ -191,7 +191,7 @@ fn measure_the_time_until_the_other_cluster_has_a_write() {
 }
 
 #[test]
-#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load clusters"]
 fn measure_two_clusters_that_were_apart_and_the_cost_of_a_link() {
     let puts = |cluster: &Cluster, connections| {
         let (url, time) = (cluster.url(0), Duration::from_secs(8));
@@ -211,7 +211,7 @@ fn measure_two_clusters_that_were_apart_and_the_cost_of_a_link() {
 }
 
 #[test]
-#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs a release build and an idle machine: cargo xtask load clusters"]
 fn measure_how_often_a_change_reaches_each_of_five_clusters() {
     const CHANGES: u32 = 2_000;
     let mesh = Mesh::start(Binaries::release(), 5, 1);
@@ -237,7 +237,7 @@ fn measure_how_often_a_change_reaches_each_of_five_clusters() {
 }
 
 #[test]
-#[ignore = "needs 11,000 open files, a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs 11,000 open files, a release build and an idle machine: cargo xtask load clusters"]
 fn measure_a_comparison_and_the_list_of_many_edges() {
     const EDGES: usize = 10_000;
     let pair = Pair::start(Duration::ZERO);

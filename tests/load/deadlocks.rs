@@ -19,7 +19,7 @@ fn median(runs: usize, mut search: impl FnMut()) -> Duration {
 }
 
 #[test]
-#[ignore = "needs an idle machine: cargo xtask load"]
+#[ignore = "needs an idle machine: cargo xtask load deadlocks"]
 fn measure_the_search_for_deadlocks_of_transactions() {
     let mut before: Option<[Duration; 2]> = None;
     for count in [125, 250, 500, 1_000] {

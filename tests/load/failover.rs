@@ -12,7 +12,7 @@ const KILLS: usize = 50;
 const RETRY: Duration = Duration::from_millis(10);
 
 #[test]
-#[ignore = "needs an idle machine: cargo xtask load"]
+#[ignore = "needs an idle machine: cargo xtask load failover"]
 fn measure_failover() {
     let mut cluster = Cluster::start(Binaries::release(), 3, 1);
     let made = http(&format!("{}/v1/collections/load", cluster.url(0)), "PUT", Some(&json!({ "policy": "strict" })));

@@ -1,76 +1,28 @@
 //! Measures whether a replica gets slower or larger with more documents, more idle edges or more collections. Each figure is
 //! also printed as a multiple of the one in the smallest case.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use skerry_channel::subscription::Subscription;
 use skerry_tests::crowd::Crowd;
-use skerry_tests::processes::{Binaries, Cluster, Edge, Process, http, memory, until};
+use skerry_tests::processes::{Cluster, Edge, Process, http, memory, until};
 
 use super::clients::{Load, run};
-use super::processor::pause;
+use super::disk::{await_compactions, disk_bytes};
+use super::documents::{DOCUMENT_BYTES, ask, filled};
 
 /// The number of documents in the smallest case. A scan and a first copy read about as many in every case.
 const DOCUMENTS: u32 = 100_000;
-const DOCUMENT_BYTES: usize = 200;
-const TRANSACTION_DOCUMENTS: u32 = 1_000;
-const WRITERS: u32 = 4;
 const TIME: Duration = Duration::from_secs(5);
 
 /// The figures of one case, each with its name.
 type Figures = Vec<(&'static str, f64)>;
 
-fn ask(url: &str, method: &str, body: Option<&Value>) -> Value {
-    let (status, answer) = http(url, method, body).unwrap();
-    assert!(status < 300, "{status}: {answer}");
-    answer
-}
-
-/// Starts a cluster whose collection `load` has the documents that `load.lua` uses.
-fn filled(nodes: usize, policy: &str, documents: u32) -> Cluster {
-    let cluster = Cluster::start(Binaries::release(), nodes, 1);
-    let url = cluster.url(cluster.leader());
-    ask(&format!("{url}/v1/collections/load"), "PUT", Some(&json!({ "policy": policy })));
-    let value = json!({ "v": "x".repeat(DOCUMENT_BYTES - r#"{"v":""}"#.len()) });
-    let put = |number| json!({ "put": format!("load/of-{documents}-{number}"), "value": value });
-    let write = |writer| {
-        for transaction in (writer..documents / TRANSACTION_DOCUMENTS).step_by(WRITERS as usize) {
-            let writes = (1..=TRANSACTION_DOCUMENTS).map(|at| put(transaction * TRANSACTION_DOCUMENTS + at));
-            ask(&format!("{url}/v1/transactions"), "POST", Some(&json!({ "write": writes.collect::<Vec<_>>() })));
-        }
-    };
-    std::thread::scope(|scope| (0..WRITERS).for_each(|writer| drop(scope.spawn(move || write(writer)))));
-    cluster
-}
-
 /// The prefix of the keys of about [`DOCUMENTS`] documents. A digit more leaves a tenth of them.
 fn prefix(documents: u32) -> String {
     format!("of-{documents}-{}", "1".repeat((documents / DOCUMENTS).ilog10() as usize))
-}
-
-/// The space that files take. Journals are longer, because their end is reserved but not written.
-fn disk_bytes(path: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt as _;
-    match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
-        // A compaction may have deleted the file meanwhile.
-        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
-    }
-}
-
-/// Waits until the files in a folder have kept their size for two seconds.
-fn await_compactions(folder: &Path) {
-    // Heartbeats and timers keep writing a few rows.
-    const UNCHANGED_BYTES_MAX: u64 = 1 << 16;
-    loop {
-        let before = disk_bytes(folder);
-        pause(Duration::from_secs(2));
-        if disk_bytes(folder).abs_diff(before) <= UNCHANGED_BYTES_MAX {
-            return;
-        }
-    }
 }
 
 /// A core node or an edge.

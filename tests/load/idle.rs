@@ -18,7 +18,7 @@ fn shards() -> Option<Vec<Value>> {
 }
 
 #[test]
-#[ignore = "needs the ports of skerry dev and an idle machine: cargo xtask load"]
+#[ignore = "needs the ports of skerry dev and an idle machine: cargo xtask load idle"]
 fn measure_idle() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data").display().to_string();

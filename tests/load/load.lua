@@ -1,6 +1,7 @@
 -- A script for wrk that repeats one kind of request. Arguments: `skerry` or `etcd`; `put`, `get`, `get@SCN` or `patch`;
 -- the number of keys, or 0 for a new key each time; the beginning of all keys. Values have 200 bytes. `get+10` writes in
 -- 10 of 100 requests. With `get+10~` some keys are used much more often than others (Zipf, exponent 0.99).
+-- An optional fifth argument is the seed for the choice of keys.
 
 local base64 = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
@@ -74,7 +75,7 @@ function init(args)
   local system, operation, keys, prefix = args[1], args[2], tonumber(args[3]), args[4]
   local name, puts, skew = operation:match("^(%a+)%+?(%d*)(~?)")
   moment = operation:match("@(.*)") or ""
-  math.randomseed(1)
+  math.randomseed(tonumber(args[5]) or 1)
   local value = string.rep("x", 200)
   local main, put = requests[system][name](value), requests[system].put(value)
   local share = tonumber(puts) or 0

@@ -8,13 +8,21 @@ mod clients;
 #[cfg(test)]
 mod clusters;
 #[cfg(test)]
+mod couchdb;
+#[cfg(test)]
 mod deadlocks;
+#[cfg(test)]
+mod disk;
+#[cfg(test)]
+mod documents;
 #[cfg(test)]
 mod etcd;
 #[cfg(test)]
 mod failover;
 #[cfg(test)]
 mod fusion;
+#[cfg(test)]
+mod goals;
 #[cfg(test)]
 mod growth;
 #[cfg(test)]

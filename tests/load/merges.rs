@@ -35,7 +35,7 @@ fn measure(policy: &str) -> Report {
 }
 
 #[test]
-#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs wrk, a release build and an idle machine: cargo xtask load merges"]
 fn measure_merges_against_lww() {
     let (lww, stock) = (measure("lww"), measure("plugin:stock"));
     for (policy, report) in [("lww", lww), ("plugin:stock", stock)] {

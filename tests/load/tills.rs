@@ -52,7 +52,7 @@ fn measure(count: u32) -> (Vec<f64>, i64) {
 }
 
 #[test]
-#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs a release build and an idle machine: cargo xtask load tills"]
 fn measure_sales_of_one_article() {
     for count in [3, 30] {
         let (times, stock) = measure(count);

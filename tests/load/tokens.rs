@@ -13,7 +13,7 @@ const TIME: Duration = Duration::from_secs(2);
 const ROUNDS: usize = 9;
 
 #[test]
-#[ignore = "needs wrk and a release build: cargo xtask load"]
+#[ignore = "needs wrk and a release build: cargo xtask load tokens"]
 fn measure_tokens() {
     let folder = tempfile::tempdir().unwrap();
     let mut create = Command::new(Binaries::release().skerry);

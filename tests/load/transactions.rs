@@ -118,7 +118,7 @@ fn skerry(shards: u16, peers: &Peers) {
 }
 
 #[test]
-#[ignore = "needs etcd, PostgreSQL, wrk and an idle machine: cargo xtask load"]
+#[ignore = "needs etcd, PostgreSQL, wrk and an idle machine: cargo xtask load transactions"]
 fn measure_transactions() {
     let peers = peers();
     [1, 4].into_iter().for_each(|shards| skerry(shards, &peers));

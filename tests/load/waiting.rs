@@ -22,7 +22,7 @@ fn page_times(core: &str) -> (Duration, Duration) {
 }
 
 #[test]
-#[ignore = "needs a release build and an idle machine: cargo xtask load"]
+#[ignore = "needs a release build and an idle machine: cargo xtask load waiting"]
 fn measure_waiting() {
     let edge = env!("CARGO_BIN_EXE_skerry-edge-under-test");
     let cluster = Cluster::start(Binaries { edge, ..Binaries::release() }, 1, 1);

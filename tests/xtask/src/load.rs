@@ -1,6 +1,7 @@
 //! `cargo xtask load`: runs the measurements in `tests/load`, most of them beside another system. It prints the results
 //! and checks no limits.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
@@ -8,15 +9,24 @@ pub(crate) struct Arguments {
     /// The etcd binary [default: etcd on the PATH]
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
-    /// An earlier build of skerry, with its skerry-edge in the same folder. The table of speed measures it too
+    /// The start script of CouchDB [default: couchdb on the PATH]
+    #[arg(long, value_name = "FILE")]
+    couchdb: Option<PathBuf>,
+    /// An earlier build of skerry, with its skerry-edge in the same folder. `speed` measures it too
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
     /// The profile that Skerry is built with
     #[arg(long, default_value = "dist")]
     profile: String,
-    /// Run only the measurements whose names contain this: clusters, failover, fusion, growth,
-    /// idle, speed, tills, time, tokens, transactions or waiting
-    #[arg(default_value = "measure")]
+    /// Measure only this part of the table of goals: beside CouchDB, beside etcd, or with many documents
+    #[arg(long, value_parser = ["edge", "requests", "size"])]
+    part: Option<String>,
+    /// The documents for the table of goals. Its last row has a hundred times as many [default: 100000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    documents: Option<u32>,
+    /// Run the measurements whose names contain this: clusters, failover, fusion, goals, growth, idle, speed, tills,
+    /// time, tokens, transactions or waiting. `measure` runs all
+    #[arg(default_value = "goals")]
     only: String,
 }
 
@@ -31,10 +41,10 @@ pub(crate) enum Error {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
-    let Arguments { etcd, before, profile, only } = arguments;
-    let cargo = |arguments: &[&str], variables: &[(&str, &Path)]| {
+    let Arguments { etcd, couchdb, before, profile, part, documents, only } = arguments;
+    let cargo = |arguments: &[&str], variables: &[(&str, OsString)]| {
         let mut cargo = crate::cargo();
-        cargo.args(arguments).envs(variables.iter().copied()).status().map_err(Error::Cargo)
+        cargo.args(arguments).envs(variables.iter().cloned()).status().map_err(Error::Cargo)
     };
     if !cargo(&["build", "--profile", profile], &[])?.success() {
         return Err(Error::Build);
@@ -42,11 +52,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate lies two folders deep");
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     let binary = target.join(if profile == "dev" { "debug" } else { profile }).join("skerry");
-    let mut variables = vec![("SKERRY_BINARY", binary.as_path())];
-    variables.extend(etcd.as_deref().map(|etcd| ("SKERRY_ETCD", etcd)));
-    // Tests run in another working directory.
-    let before = before.as_deref().map(std::path::absolute).transpose().map_err(Error::Cargo)?;
-    variables.extend(before.as_deref().map(|before| ("SKERRY_BEFORE", before)));
+    let mut variables = vec![("SKERRY_BINARY", binary.into_os_string())];
+    variables.extend(etcd.as_ref().map(|etcd| ("SKERRY_ETCD", OsString::from(etcd))));
+    variables.extend(part.as_ref().map(|part| ("SKERRY_PART", OsString::from(part))));
+    variables.extend(documents.map(|count| ("SKERRY_DOCUMENTS", OsString::from(count.to_string()))));
+    for (name, path) in [("SKERRY_BEFORE", before), ("SKERRY_COUCHDB", couchdb)] {
+        // Tests run in another working directory.
+        let path = path.as_deref().map(std::path::absolute).transpose().map_err(Error::Cargo)?;
+        variables.extend(path.map(|path| (name, path.into_os_string())));
+    }
     let tests = ["test", "--workspace", "--test", "load", "--", "--ignored", "--nocapture", "--test-threads=1", only];
     let measured = cargo(&tests, &variables)?;
     if measured.success() { Ok("all measurements are done".to_owned()) } else { Err(Error::Failed) }

@@ -32,7 +32,7 @@ enum Command {
     Prebuilt(prebuilt::Arguments),
     /// List fifteen known flaws of databases, and the tests which show that Skerry does not have them
     Flaws,
-    /// Compare the speed of Skerry and etcd on this machine
+    /// Compare Skerry with CouchDB and etcd on this machine
     Load(load::Arguments),
     /// Run simulated clusters: many seeds, or a single one again
     Sim(sim::Arguments),

@@ -14,8 +14,8 @@ pub const QUEUE_COMMANDS_MAX: usize = 1_024;
 pub const GROUP_COMMANDS_MAX: usize = 256;
 /// The size of a commit, in bytes, from which no further command joins it.
 pub const GROUP_BYTES_TARGET: usize = 8 << 20;
-/// The most merge documents in memory, in bytes.
-pub const LIVE_DOCUMENTS_BYTES_MAX: u64 = 64 << 20;
+/// The most merge documents in memory, in bytes, unless the replica gets another limit.
+pub const LIVE_DOCUMENTS_BYTES_MAX: u64 = 8 << 20;
 /// A rough number of live documents, used only to size hash tables.
 pub const LIVE_DOCUMENTS_ESTIMATE: usize = 4_096;
 /// How many rows a scan of a whole range reads at once.
@@ -91,6 +91,12 @@ pub const WELCOME_BEHIND_MS_MAX: i64 = 60 * 1000;
 pub const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 /// The most acknowledged changes that are kept, in bytes. Beyond that, the oldest are deleted earlier.
 pub const KEPT_BYTES_MAX: u64 = 256 << 20;
+/// How long an edge holds a deleted document, in milliseconds: the default rejoin window of a core, 90 days.
+pub(crate) const TOMBSTONE_MS: u64 = 90 * 24 * 60 * 60 * 1000;
+/// The longest history that is stored in the row of its document, in bytes.
+pub(crate) const INLINE_HISTORY_BYTES_MAX: usize = 4 << 10;
+/// How many bytes of an earlier release's rows one commit converts.
+pub(crate) const CONVERSION_STEP_BYTES: usize = 2 << 20;
 /// How many timelines an edge remembers that it has left.
 pub const LEFT_TIMELINES_MAX: usize = 64;
 /// How many former names of an edge its folder remembers.

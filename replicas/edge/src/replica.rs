@@ -36,6 +36,8 @@
 //! - *stranded*: the core refused the change, or it could not be reapplied. Readers no longer see it. It is kept until
 //!   a person retries or discards it.
 //!
+//! The row of a change is written once (`keys/change.rs`). Its later states are bits in small rows that many changes share.
+//!
 //! # Installing a batch of the feed
 //!
 //! The edge ignores a batch that does not begin at its own cursor. It first evaluates all documents of the batch. If
@@ -96,6 +98,7 @@ use crate::table::Table;
 
 mod audit;
 mod base;
+mod conversion;
 mod decider;
 mod document;
 mod history;
@@ -110,9 +113,11 @@ mod push;
 mod read;
 mod rebase;
 mod shown;
+mod stored;
 mod stranded;
 mod subscribe;
 mod time;
+mod tombstones;
 mod upkeep;
 mod write;
 
@@ -314,6 +319,8 @@ pub struct Replica {
     /// The running time at which the oldest kept change was acknowledged, in milliseconds; 0 if unknown, `None` if no
     /// change is kept.
     oldest_kept_ms: Option<u64>,
+    /// No key in the queue of deleted documents has an earlier time. `None` if the queue is empty.
+    oldest_tombstone_ms: Option<u64>,
     kept_bytes_max: u64,
     stranded: u64,
 }
@@ -424,6 +431,7 @@ impl Replica {
         if let Some(stored) = stored.as_ref().filter(|stored| stored.is_of(&replica) && anew) {
             return Err(Error::SameReplica { stored: stored.replica.clone() });
         }
+        conversion::convert(table.database())?;
         let new_incarnation = |number| Incarnation { number, nonce: Nonce::from_bytes(random.id()) };
         let mut identity = match stored {
             None => Identity {
@@ -495,6 +503,7 @@ impl Replica {
             latest,
             running,
             oldest_kept_ms: Some(0),
+            oldest_tombstone_ms: Some(0),
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
         };
@@ -664,15 +673,6 @@ impl Replica {
         let is_plain = self.known.by_id(collection).is_some_and(|collection| collection.plain_writers);
         let writer = if is_plain { self.identity.replica.clone().into() } else { self.identity.author() };
         Author::new(writer, &self.identity.incarnation)
-    }
-
-    /// Updates the number of documents. `before` and `after` say whether readers find the document.
-    fn recount(&mut self, before: bool, after: bool) {
-        match (before, after) {
-            (false, true) => self.tally.documents += 1,
-            (true, false) => self.tally.documents = self.tally.documents.saturating_sub(1),
-            (true, true) | (false, false) => {}
-        }
     }
 
     fn put_waiting(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {

@@ -9,6 +9,8 @@ use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, 
 
 use crate::limits;
 
+const STEP: Limit = Limit { rows: limits::SCAN_STEP_ROWS, bytes: limits::SCAN_STEP_BYTES };
+
 pub(crate) struct Table {
     database: Arc<dyn LogDb>,
     staged: BTreeMap<Bytes, Option<Bytes>>,
@@ -36,9 +38,9 @@ impl Table {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let mut left = range.clone();
         // Staged deletes may hide stored rows, so only the first step is as short as the limit.
-        let mut most = limit.rows.clamp(1, limits::SCAN_STEP_ROWS);
+        let mut most = Limit { rows: limit.rows.clamp(1, STEP.rows), bytes: limit.bytes.clamp(1, STEP.bytes) };
         loop {
-            let (step, end) = self.step(&left, std::mem::replace(&mut most, limits::SCAN_STEP_ROWS))?;
+            let (step, end) = self.step(&left, std::mem::replace(&mut most, STEP))?;
             for row in step {
                 if rows.len() >= limit.rows || bytes >= limit.bytes {
                     return Ok(rows);
@@ -47,7 +49,9 @@ impl Table {
                 rows.push(row);
             }
             match end {
-                Some(end) if rows.len() < limit.rows => left = left.behind(end, Direction::Forward),
+                Some(end) if rows.len() < limit.rows && bytes < limit.bytes => {
+                    left = left.behind(end, Direction::Forward)
+                }
                 _ => return Ok(rows),
             }
         }
@@ -61,7 +65,7 @@ impl Table {
     ) -> Result<(), E> {
         let mut left = range;
         loop {
-            let (step, end) = self.step(&left, limits::SCAN_STEP_ROWS)?;
+            let (step, end) = self.step(&left, STEP)?;
             step.into_iter().try_for_each(|(key, value)| each(key, value))?;
             match end {
                 Some(end) => left = left.behind(end, Direction::Forward),
@@ -70,13 +74,12 @@ impl Table {
         }
     }
 
-    /// The next rows of a range, from at most `most` stored ones. Also returns the last key that was read, if there may be
+    /// The next rows of a range, from the stored ones up to `limit`. Also returns the last key that was read, if there may be
     /// more.
-    fn step(&self, range: &KeyRange, most: usize) -> Result<(Vec<Row>, Option<Bytes>), Error> {
-        let limit = Limit { rows: most, bytes: limits::SCAN_STEP_BYTES };
+    fn step(&self, range: &KeyRange, limit: Limit) -> Result<(Vec<Row>, Option<Bytes>), Error> {
         let stored = self.database.scan(range, limit, Direction::Forward)?;
         let end = limit.is_reached_by(&stored).then(|| stored.last().map(|row| row.0.clone())).flatten();
-        if self.staged.is_empty() || range.is_empty() {
+        if range.is_empty() || self.staged.range::<[u8], _>(range.bounds()).next().is_none() {
             return Ok((stored, end));
         }
         let mut rows: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();

@@ -1,8 +1,9 @@
-//! The merge state of a published document, as the engine last saved it.
+//! The merge state of a published document, as the engine last saved it. A short history is in the row of its document
+//! instead.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skerry_model::engine::Version;
+use skerry_model::engine::{Delta, Version};
 
 use super::{DocumentEpoch, RowKind, Rows};
 
@@ -11,6 +12,14 @@ pub(crate) struct Saved {
     pub(crate) document: Bytes,
     /// The version of the saved document.
     pub(crate) seen: Version,
+}
+
+/// The stored merge state of a published document.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) saved: Option<Saved>,
+    /// Deltas that came after the document was saved, oldest first.
+    pub(crate) deltas: Vec<Delta>,
 }
 
 pub(crate) const ROWS: Rows<DocumentEpoch, Saved> = Rows::new(RowKind::History, "history");

@@ -9,7 +9,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::limits::ORIGIN_CHARS_MAX;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Incarnation, Origin, Secret, Timeline, Writer};
 
-use super::{RowKind, Rows};
+use super::{Encoding, RowKind, Rows};
 use crate::limits::{FORMER_CLUSTERS_MAX, FORMER_NAMES_MAX};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,7 +150,8 @@ pub(crate) struct KnownCluster {
     pub(crate) shards: u16,
 }
 
-pub(crate) const ROWS: Rows<(), Identity> = Rows::new(RowKind::Identity, "identity");
+pub(crate) const ROWS: Rows<(), Identity> =
+    Rows { encoding: Encoding::CborWithFolderFormat, ..Rows::new(RowKind::Identity, "identity") };
 
 #[cfg(test)]
 mod tests {
@@ -184,7 +185,7 @@ mod tests {
         check_golden(&ROWS.key(()), "01");
         check_golden(
             &ROWS.encode(&identity),
-            "01a4677265706c6963616473686f706b696e6361726e6174696f6ea2666e756d62657203656e6f6e6365500909090909090909090909090909090964686f6d65a367636c757374657250010101010101010101010101010101016874696d656c696e65500202020202020202020202020202020266736861726473046f636c6f636b5f6f66667365745f6d7324",
+            "02a4677265706c6963616473686f706b696e6361726e6174696f6ea2666e756d62657203656e6f6e6365500909090909090909090909090909090964686f6d65a367636c757374657250010101010101010101010101010101016874696d656c696e65500202020202020202020202020202020266736861726473046f636c6f636b5f6f66667365745f6d7324",
         );
         assert_eq!(ROWS.decode(&ROWS.encode(&identity)).unwrap(), identity);
     }

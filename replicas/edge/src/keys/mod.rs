@@ -1,23 +1,28 @@
 //! The rows of an edge's database, one file for each kind. The first byte of a key is the row's kind. Numbers in keys
 //! are big-endian, so that they sort. The key of a document's history contains its epoch. A value is a format byte
-//! followed by CBOR, or by plain bytes if the row is a blob.
+//! followed by an [`Encoding`], or by plain bytes if the row is a blob.
 
-pub(crate) mod accepted;
 pub(crate) mod catalog;
+pub(crate) mod change;
 pub(crate) mod cursor;
 pub(crate) mod deltas;
+pub(crate) mod document;
 pub(crate) mod head;
 pub(crate) mod heard;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod kept;
+pub(crate) mod legacy;
 pub(crate) mod outbox;
+pub(crate) mod pending;
 pub(crate) mod plugin;
 pub(crate) mod provisional;
 pub(crate) mod stranded;
 pub(crate) mod subscription;
 pub(crate) mod tally;
 pub(crate) mod time;
+pub(crate) mod tombstone;
+pub(crate) mod unsettled;
 pub(crate) mod withheld;
 
 use std::borrow::Borrow;
@@ -50,19 +55,41 @@ enum RowKind {
     Cursor = 0x20,
     Heard = 0x21,
     Joining = 0x22,
-    Head = 0x30,
+    LegacyHead = 0x30,
     History = 0x31,
-    Provisional = 0x32,
+    LegacyProvisional = 0x32,
     Deltas = 0x33,
     Withheld = 0x34,
-    Outbox = 0x40,
-    Accepted = 0x41,
+    Document = 0x35,
+    Unsettled = 0x36,
+    Tombstone = 0x37,
+    LegacyWaiting = 0x40,
+    LegacyAccepted = 0x41,
     Stranded = 0x42,
-    Kept = 0x43,
+    LegacyKept = 0x43,
+    Change = 0x44,
+    Pending = 0x45,
+    Kept = 0x46,
 }
 
-/// The first byte of every value.
+#[derive(Clone, Copy)]
+enum Encoding {
+    /// With field names, so that a field with a default can be added.
+    Cbor,
+    /// The same, but the first byte is [`FOLDER_FORMAT`] or an earlier one.
+    CborWithFolderFormat,
+    /// Postcard, for the rows that exist in large numbers. It has no field names, so a new field needs a new format.
+    Compact,
+}
+
+/// The first byte of a value in CBOR, and of a blob.
 const FORMAT: u8 = 1;
+/// The first byte of a compact value.
+const COMPACT_FORMAT: u8 = 2;
+/// The first byte of the identity. Every release reads that row first, and refuses a format that it does not know.
+const FOLDER_FORMAT: u8 = 2;
+/// The initial size of the buffer for a key.
+const USUAL_KEY_BYTES: usize = 32;
 /// The initial size of the buffer for encoding a value. Most values fit.
 const USUAL_ROW_BYTES: usize = 1 << 10;
 
@@ -79,6 +106,27 @@ pub(crate) struct OutboxSlot {
     pub(crate) shard: ShardId,
     /// Counts the changes of all shards, so it is unique.
     pub(crate) position: u64,
+}
+
+/// 64 consecutive slots of a shard, named by the first one. A set of its slots is one `u64`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SlotPage(OutboxSlot);
+
+impl OutboxSlot {
+    pub(crate) fn page(self) -> SlotPage {
+        SlotPage(Self { position: self.position - self.position % u64::from(u64::BITS), ..self })
+    }
+
+    pub(crate) fn bit(self) -> u64 {
+        1 << (self.position % u64::from(u64::BITS))
+    }
+}
+
+impl SlotPage {
+    pub(crate) fn slots(self, bits: u64) -> impl Iterator<Item = OutboxSlot> {
+        let offsets = (bits.trailing_zeros()..u64::BITS).filter(move |offset| bits & (1 << offset) != 0);
+        offsets.map(move |offset| OutboxSlot { position: self.0.position + u64::from(offset), ..self.0 })
+    }
 }
 
 impl DocumentId {
@@ -106,14 +154,19 @@ pub(crate) trait KeyPart: Sized {
 /// All rows of one kind: `K` is the rest of the key behind the kind's byte, `V` is the value.
 pub(crate) struct Rows<K, V> {
     kind: RowKind,
-    /// For errors.
-    name: &'static str,
+    /// For messages.
+    pub(crate) name: &'static str,
+    encoding: Encoding,
     types: PhantomData<fn(K) -> V>,
 }
 
 impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
     const fn new(kind: RowKind, name: &'static str) -> Self {
-        Self { kind, name, types: PhantomData }
+        Self { kind, name, encoding: Encoding::Cbor, types: PhantomData }
+    }
+
+    const fn compact(kind: RowKind, name: &'static str) -> Self {
+        Self { kind, name, encoding: Encoding::Compact, types: PhantomData }
     }
 
     pub(crate) fn all(&self) -> KeyRange {
@@ -127,7 +180,8 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
 
     /// The beginning of all keys that start with this part.
     pub(crate) fn prefix(&self, part: &impl KeyPart) -> Bytes {
-        let mut key = vec![self.kind as u8];
+        let mut key = Vec::with_capacity(USUAL_KEY_BYTES);
+        key.push(self.kind as u8);
         part.write(&mut key);
         key.into()
     }
@@ -145,13 +199,21 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
         if rest.is_empty() { Ok(decoded) } else { Err(self.error("its key is too long".to_owned())) }
     }
 
-    #[expect(clippy::unused_self, reason = "the rows say which type the value has")]
     pub(crate) fn encode(&self, value: &V) -> Bytes {
-        value::encode(FORMAT, value, USUAL_ROW_BYTES)
+        match self.encoding {
+            Encoding::Cbor => value::encode(FORMAT, value, USUAL_ROW_BYTES),
+            Encoding::CborWithFolderFormat => value::encode(FOLDER_FORMAT, value, USUAL_ROW_BYTES),
+            Encoding::Compact => encode_compact(value).expect("rows have only lists of known length"),
+        }
     }
 
     pub(crate) fn decode(&self, stored: &Bytes) -> Result<V, Error> {
-        value::decode(FORMAT, stored).map_err(|error| self.error(error.to_string()))
+        let format = match self.encoding {
+            Encoding::Cbor => FORMAT,
+            Encoding::CborWithFolderFormat => stored.first().map_or(FORMAT, |found| FOLDER_FORMAT.min(*found)),
+            Encoding::Compact => return decode_compact(stored).map_err(|reason| self.error(reason)),
+        };
+        value::decode(format, stored).map_err(|error| self.error(error.to_string()))
     }
 
     fn error(&self, reason: String) -> Error {
@@ -159,7 +221,23 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
     }
 }
 
-/// Replaces the collection in a key that begins with a [`DocumentId`] or a [`DocumentEpoch`].
+/// Measures the value first. The database holds the buffer for a while, so it must have no unused memory.
+fn encode_compact(value: &impl Serialize) -> postcard::Result<Bytes> {
+    let row = (COMPACT_FORMAT, value);
+    let mut buffer = vec![0; postcard::serialize_with_flavor(&row, postcard::ser_flavors::Size::default())?];
+    postcard::to_slice(&row, &mut buffer)?;
+    Ok(buffer.into())
+}
+
+fn decode_compact<V: DeserializeOwned>(stored: &[u8]) -> Result<V, String> {
+    let encoded = value::strip_format(COMPACT_FORMAT, stored).map_err(|error| error.to_string())?;
+    match postcard::take_from_bytes(encoded).map_err(|error| format!("it cannot be decoded: {error}"))? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(value::Error::Trailing { bytes: rest.len() }.to_string()),
+    }
+}
+
+/// Replaces the collection in a key that begins with one.
 pub(crate) fn in_other_collection(key: &[u8], other: impl Fn(CollectionId) -> CollectionId) -> Result<Bytes, Error> {
     let (kind, mut rest) = key.split_at(key.len().min(1));
     let collection = CollectionId::read(&mut rest).map_err(|reason| Error { row: "document", reason })?;
@@ -283,15 +361,53 @@ impl KeyPart for OutboxSlot {
     }
 }
 
+impl KeyPart for SlotPage {
+    fn write(&self, key: &mut Vec<u8>) {
+        self.0.write(key);
+    }
+
+    fn read(rest: &mut &[u8]) -> Result<Self, String> {
+        OutboxSlot::read(rest).map(OutboxSlot::page)
+    }
+}
+
 #[cfg(test)]
 mod testing {
-    use skerry_model::{Incarnation, Nonce};
+    use skerry_model::document::View;
+    use skerry_model::engine::Version;
+    use skerry_model::{Incarnation, Nonce, Ordinal, Scn, VersionId};
 
+    use super::head::Head;
     use super::outbox::{Operation, OutboxEntry};
+    use super::provisional::Provisional;
     use super::*;
 
     pub(crate) fn entry() -> OutboxEntry {
         OutboxEntry::new(incarnation(), "frame".into(), Operation::Delete)
+    }
+
+    pub(crate) fn head() -> Head {
+        Head {
+            epoch: Epoch::new(0),
+            version: VersionId { scn: Scn::from_bits(77), ordinal: Ordinal { index: 3, position: 1 } },
+            view: Some(View::from_canonical(r#"{"a":1}"#.into())),
+            plugin: Some(PluginDigest::from_bytes([0xab; 32])),
+            conflicts: 1,
+            fallback: None,
+            seen: Some(Version("seen".into())),
+        }
+    }
+
+    pub(crate) fn provisional() -> Provisional {
+        Provisional {
+            base: Some(VersionId::ZERO),
+            view: Some(View::from_canonical(r#"{"a":1}"#.into())),
+            plugin: None,
+            conflicts: 0,
+            fallback: None,
+            seen: Version("seen".into()),
+            unsettled: false,
+        }
     }
 
     pub(crate) fn place() -> DocumentId {
@@ -317,24 +433,25 @@ mod testing {
 mod tests {
     use super::*;
 
-    const WORDS: Rows<(), String> = Rows::new(RowKind::Time, "word");
-
     #[test]
     fn damaged_rows_are_refused() {
-        let value = WORDS.encode(&"tide".to_owned());
-        assert_eq!(WORDS.decode(&value).unwrap(), "tide");
-        let longer = Bytes::from([&*value, &[0]].concat());
-        let error = WORDS.decode(&longer).unwrap_err().to_string();
-        assert_eq!(error, "a stored row of kind word cannot be read: 1 bytes follow the value");
-        assert!(WORDS.decode(&Bytes::new()).is_err());
+        for words in [Rows::<(), String>::new(RowKind::Time, "word"), Rows::compact(RowKind::Time, "word")] {
+            let value = words.encode(&"tide".to_owned());
+            assert_eq!(words.decode(&value).unwrap(), "tide");
+            let longer = Bytes::from([&*value, &[0]].concat());
+            let error = words.decode(&longer).unwrap_err().to_string();
+            assert_eq!(error, "a stored row of kind word cannot be read: 1 bytes follow the value");
+            assert!(words.decode(&Bytes::new()).is_err());
+            assert!(words.decode(&value.slice(..3)).is_err());
+        }
     }
 
     #[test]
     fn keys_of_another_kind_are_refused() {
-        let key = head::ROWS.key(testing::place());
-        assert_eq!(head::ROWS.decode_key(&key).unwrap(), testing::place());
-        assert!(provisional::ROWS.decode_key(&key).is_err());
-        assert!(outbox::ROWS.decode_key(&outbox::ROWS.prefix(&ShardId::new(1))).is_err());
-        assert!(outbox::ROWS.decode_key(&[&*outbox::ROWS.key(testing::slot()), &[0]].concat()).is_err());
+        let key = withheld::ROWS.key(testing::place());
+        assert_eq!(withheld::ROWS.decode_key(&key).unwrap(), testing::place());
+        assert!(unsettled::ROWS.decode_key(&key).is_err());
+        assert!(change::ROWS.decode_key(&change::ROWS.prefix(&ShardId::new(1))).is_err());
+        assert!(change::ROWS.decode_key(&[&*change::ROWS.key(testing::slot()), &[0]].concat()).is_err());
     }
 }

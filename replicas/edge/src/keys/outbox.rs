@@ -1,4 +1,4 @@
-//! Changes that wait for the core's verdict, with the operations that they came from.
+//! A change of this edge, with the operation that it came from. The rows of `change.rs` and `stranded.rs` contain it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use skerry_channel::push::sender::UnsentChange;
 use skerry_model::Incarnation;
 use skerry_model::document::View;
 
-use super::{DocumentId, Error, OutboxSlot, RowKind, Rows};
+use super::{DocumentId, Error, change};
 
 /// What a write was to do. An edge stores it with the change, so that it can reapply the write to newer content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,11 +120,11 @@ impl OutboxEntry {
     }
 
     pub(crate) fn change(&self) -> Result<Change, Error> {
-        Change::decode(&self.change).map_err(|error| Error { row: ROWS.name, reason: error.to_string() })
+        Change::decode(&self.change).map_err(|error| change::ROWS.error(error.to_string()))
     }
 
     pub(crate) fn with_change(self, change: &Change) -> Result<Self, Error> {
-        let change = change.encode().map_err(|error| Error { row: ROWS.name, reason: error.to_string() })?;
+        let change = change.encode().map_err(|error| change::ROWS.error(error.to_string()))?;
         Ok(Self { change, ..self })
     }
 
@@ -140,11 +140,10 @@ impl OutboxEntry {
     }
 }
 
-pub(crate) const ROWS: Rows<OutboxSlot, OutboxEntry> = Rows::new(RowKind::Outbox, "outbox");
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::legacy::WAITING as ROWS;
     use crate::keys::testing::{check_golden, incarnation, slot};
 
     #[track_caller]

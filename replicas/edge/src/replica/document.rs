@@ -8,17 +8,17 @@ use skerry_channel::pull::Position;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::{StateEngine, Unavailable, built_in};
-use skerry_model::engine::{self, Engine, MergeDocument, Viewed};
+use skerry_model::engine::{self, Engine, MergeDocument, Version, Viewed};
 use skerry_model::policy::{Chooser, EngineKind, MergePolicy};
-use skerry_model::{DocumentKey, Epoch, PluginDigest, ShardId, VersionId};
+use skerry_model::{DocumentKey, Epoch, PluginDigest, ShardId};
 
 use super::decider::Decider;
-use super::shown::Shown;
-use super::{Error, PendingChange, PendingPhase, Replica, stored_value};
+use super::stored::StoredDocument;
+use super::{Error, PendingChange, PendingPhase, Replica};
+use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::provisional::Provisional;
-use crate::keys::{self, DocumentId};
 
 /// A view, and how it was computed.
 pub(super) struct EvaluatedView {
@@ -61,32 +61,25 @@ impl Replica {
         built_in(&collection.policy).or_else(|| collection.plugin.map(of_plugin))
     }
 
-    pub(super) fn head(&self, place: &DocumentId) -> Result<Option<Head>, Error> {
-        stored_value(&self.table, &keys::head::ROWS, place)
-    }
-
-    pub(super) fn provisional(&self, place: &DocumentId) -> Result<Option<Provisional>, Error> {
-        stored_value(&self.table, &keys::provisional::ROWS, place)
-    }
-
-    /// What readers see once the staged rows are committed.
-    pub(super) fn shown(&self, place: &DocumentId) -> Result<Option<Shown>, Error> {
-        match self.provisional(place)? {
-            Some(provisional) => Ok(Some(provisional.into())),
-            None => Ok(Shown::of(None, self.head(place)?)),
-        }
-    }
-
     /// The head and the merge state of a document as the core has published them.
     pub(super) fn published(
         &self,
         place: &DocumentId,
         engine: &dyn Engine,
     ) -> Result<(Option<Head>, Box<dyn MergeDocument>), Error> {
-        let Some(head) = self.head(place)? else { return Ok((None, engine.empty())) };
+        let stored = self.stored(place)?;
+        let document = self.load_published(place, &stored, engine)?;
+        Ok((stored.head, document))
+    }
+
+    pub(super) fn load_published(
+        &self,
+        place: &DocumentId,
+        stored: &StoredDocument,
+        engine: &dyn Engine,
+    ) -> Result<Box<dyn MergeDocument>, Error> {
         let damaged = |source| Error::History { collection: place.collection, key: place.key.clone(), source };
-        let document = self.history(place, head.epoch)?.load(engine).map_err(damaged)?;
-        Ok((Some(head), document))
+        self.history(place, stored)?.load(engine).map_err(damaged)
     }
 
     /// A copy of the document as readers see it, to evaluate a write on.
@@ -180,7 +173,11 @@ impl Replica {
 
     /// The pending changes of a document with their rows, in order.
     pub(super) fn pending_of(&self, place: &DocumentId) -> Result<Vec<(PendingChange, OutboxEntry)>, Error> {
-        self.outbox.of(place).iter().map(|pending| Ok((*pending, pending.entry(&self.table)?))).collect()
+        self.outbox
+            .of(place)
+            .iter()
+            .map(|pending| Ok((*pending, self.outbox.entry(&self.table, pending.slot)?)))
+            .collect()
     }
 
     /// The view of a merged document under the collection's policy.
@@ -233,24 +230,24 @@ impl Replica {
         EvaluatedView { viewed: Viewed { fallback: reason, ..viewed }, plugin: None, unsettled }
     }
 
-    /// Computes the view of a document from its published state and its pending changes, and stages it. Pending changes
+    /// Computes the view of a document from its published state and its pending changes, and stages its row. Pending changes
     /// that the published state contains become covered.
     pub(super) fn update_view(
         &mut self,
         collection: &Collection,
         place: &DocumentId,
-        was_visible: bool,
-        head: Option<&Head>,
+        mut stored: StoredDocument,
         mut document: Box<dyn MergeDocument>,
     ) -> Result<(), Error> {
         // A document with unsent changes keeps its view until all of a restored core's content has arrived. Then the
         // changes are reapplied, and the view is computed again.
         let is_held = self.is_held(place);
-        if is_held && self.provisional(place)?.is_some() {
+        if is_held && stored.provisional.is_some() {
+            self.put_document(place, stored);
             return Ok(());
         }
         self.changed.insert(place.clone());
-        let epoch = head.map(|head| head.epoch);
+        let epoch = stored.head.as_ref().map(|head| head.epoch);
         let (mut adds, mut tried, mut is_key_taken) = (false, false, false);
         let mut waiting = self.pending_of(place)?.into_iter();
         let unconditional = waiting.len() - up_to_last_creation(waiting.as_slice());
@@ -269,7 +266,7 @@ impl Replica {
                         break;
                     }
                 }
-                PendingMerge::Had => self.mark_covered(place, pending, entry),
+                PendingMerge::Had => self.mark_covered(place, pending, &entry)?,
                 // The plugin cannot run. The view lacks this change until it is computed again.
                 PendingMerge::NotNow => adds = true,
                 PendingMerge::Refused => {}
@@ -277,31 +274,31 @@ impl Replica {
         }
         self.stale.remove(place);
         self.unsettled.remove(place);
-        if !adds && !is_held {
-            self.table.delete(keys::provisional::ROWS.key(place));
-            self.recount(was_visible, head.is_some_and(|head| head.view.is_some()));
-            self.live.refresh(place, document);
-            return Ok(());
+        if adds || is_held {
+            let outcome = self.outcome_or_fallback(collection, &place.key, document.as_ref(), stored.head.as_ref());
+            self.put_provisional(place, stored, document.version(), outcome);
+        } else {
+            stored.provisional = None;
+            self.put_document(place, stored);
         }
-        let outcome = self.outcome_or_fallback(collection, &place.key, document.as_ref(), head);
-        self.recount(was_visible, outcome.viewed.view.is_some());
-        self.put_provisional(place, head.map(|head| head.version), document.as_ref(), outcome);
         self.live.refresh(place, document);
         Ok(())
     }
 
+    /// Stages a document with a new provisional view. `seen` is the version of the merge document.
     pub(super) fn put_provisional(
         &mut self,
         place: &DocumentId,
-        base: Option<VersionId>,
-        document: &dyn MergeDocument,
+        mut stored: StoredDocument,
+        seen: Version,
         outcome: EvaluatedView,
     ) -> Provisional {
         let EvaluatedView { viewed: Viewed { view, conflicts, fallback, .. }, plugin, unsettled } = outcome;
         self.changed.insert(place.clone());
-        let seen = document.version();
+        let base = stored.head.as_ref().map(|head| head.version);
         let provisional = Provisional { base, view, plugin, conflicts, fallback, seen, unsettled };
-        self.table.put(keys::provisional::ROWS.key(place), keys::provisional::ROWS.encode(&provisional));
+        stored.provisional = Some(provisional.clone());
+        self.put_document(place, stored);
         if unsettled {
             self.unsettled.insert(place.clone());
         }
@@ -310,15 +307,21 @@ impl Replica {
 
     /// The published state contains this change. An accepted change is then no longer pending; a waiting one stays in
     /// the outbox until its verdict.
-    pub(super) fn mark_covered(&mut self, place: &DocumentId, pending: PendingChange, entry: OutboxEntry) {
+    pub(super) fn mark_covered(
+        &mut self,
+        place: &DocumentId,
+        pending: PendingChange,
+        entry: &OutboxEntry,
+    ) -> Result<(), Error> {
         match pending.phase {
-            PendingPhase::Accepted => self.keep(place, pending.slot, &entry),
+            PendingPhase::Accepted => self.keep(place, pending.slot, entry)?,
             // While a restored core is copied, the published state may still be the lost core's.
             PendingPhase::Waiting if !entry.covered && !self.is_returning(pending.slot.shard) => {
-                self.put_waiting(place, pending.slot, &OutboxEntry { covered: true, ..entry });
+                self.outbox.set_state(&mut self.table, place, pending, true);
             }
             PendingPhase::Waiting => {}
         }
+        Ok(())
     }
 
     pub(super) fn is_returning(&self, shard: ShardId) -> bool {
@@ -358,9 +361,9 @@ impl Replica {
         let known = self.known.clone();
         let Some(collection) = known.by_id(place.collection) else { return Ok(()) };
         let Some(engine) = self.engines.get(&place.collection).cloned() else { return Ok(()) };
-        let was_visible = self.shown(place)?.is_some_and(|shown| shown.view.is_some());
-        let (head, document) = self.published(place, engine.as_ref())?;
-        self.update_view(collection, place, was_visible, head.as_ref(), document)
+        let stored = self.stored(place)?;
+        let document = self.load_published(place, &stored, engine.as_ref())?;
+        self.update_view(collection, place, stored, document)
     }
 }
 

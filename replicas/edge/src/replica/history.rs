@@ -2,23 +2,25 @@
 //! stored beside the saved document, and merged only when the document is needed or has many of them.
 
 use skerry_channel::message;
-use skerry_model::Epoch;
 use skerry_model::engine::{self, Delta, Engine, MergeDocument, Version};
 
+use super::stored::StoredDocument;
 use super::{Error, Replica, stored_value};
-use crate::keys::history::Saved;
+use crate::keys::document::HistoryPlace;
+use crate::keys::head::Head;
+use crate::keys::history::{History, Saved};
 use crate::keys::{self, DocumentId};
 use crate::limits;
 
-/// The stored merge state of a published document.
-#[derive(Debug, Default)]
-pub(super) struct History {
-    saved: Option<Saved>,
-    /// Deltas that came after the document was saved, oldest first.
-    deltas: Vec<Delta>,
-}
-
 impl History {
+    pub(super) fn of(document: &dyn MergeDocument) -> Self {
+        Self { saved: Some(Saved { document: document.save(), seen: document.version() }), deltas: Vec::new() }
+    }
+
+    fn delta_bytes(&self) -> usize {
+        self.deltas.iter().map(|delta| delta.0.len()).sum()
+    }
+
     /// Adds deltas at the end.
     pub(super) fn with_deltas(mut self, deltas: &[Delta]) -> Self {
         self.deltas.extend_from_slice(deltas);
@@ -27,8 +29,7 @@ impl History {
 
     /// Whether there are so many unmerged deltas that they must be merged now.
     pub(super) fn is_long(&self) -> bool {
-        let bytes: usize = self.deltas.iter().map(|delta| delta.0.len()).sum();
-        self.deltas.len() > limits::DELTAS_APART_MAX || bytes > limits::DELTAS_APART_BYTES_MAX
+        self.deltas.len() > limits::DELTAS_APART_MAX || self.delta_bytes() > limits::DELTAS_APART_BYTES_MAX
     }
 
     /// Whether a delta is among the unmerged ones.
@@ -61,19 +62,45 @@ impl From<&message::SavedDocument> for History {
 }
 
 impl Replica {
-    pub(super) fn history(&self, place: &DocumentId, epoch: Epoch) -> Result<History, Error> {
-        let place = place.at_epoch(epoch);
+    pub(super) fn history(&self, place: &DocumentId, stored: &StoredDocument) -> Result<History, Error> {
+        let place = match (&stored.head, &stored.history) {
+            (None, _) => return Ok(History::default()),
+            (Some(_), HistoryPlace::Inline(history)) => return Ok(history.clone()),
+            (Some(head), HistoryPlace::OwnRows) => place.at_epoch(head.epoch),
+        };
         let saved = stored_value(&self.table, &keys::history::ROWS, &place)?;
         let deltas = stored_value(&self.table, &keys::deltas::ROWS, &place)?.unwrap_or_default();
         Ok(History { saved, deltas })
     }
 
-    /// Stages the unmerged deltas. If `whole`, stages the saved document too.
-    pub(super) fn put_history(&mut self, place: &DocumentId, epoch: Epoch, history: &History, whole: bool) {
-        if let Some(saved) = history.saved.as_ref().filter(|_| whole) {
-            self.table.put(keys::history::ROWS.key(place.at_epoch(epoch)), keys::history::ROWS.encode(saved));
+    /// Gives a document its next published version. `only_adds` says that `history` is the stored one with more deltas.
+    pub(super) fn set_published(
+        &mut self,
+        place: &DocumentId,
+        stored: &mut StoredDocument,
+        head: Head,
+        history: History,
+        only_adds: bool,
+    ) {
+        let bytes = history.delta_bytes() + history.saved.as_ref().map_or(0, |saved| saved.document.len());
+        let is_short = bytes <= limits::INLINE_HISTORY_BYTES_MAX;
+        if is_short || !only_adds {
+            self.forget_history(place, stored);
         }
-        self.table.put(keys::deltas::ROWS.key(place.at_epoch(epoch)), keys::deltas::ROWS.encode(&history.deltas));
+        stored.history = if is_short {
+            HistoryPlace::Inline(history)
+        } else {
+            let place = place.at_epoch(head.epoch);
+            if let Some(saved) = history.saved.filter(|_| stored.history != HistoryPlace::OwnRows) {
+                self.table.put(keys::history::ROWS.key(&place), keys::history::ROWS.encode(&saved));
+            }
+            self.table.put(keys::deltas::ROWS.key(&place), keys::deltas::ROWS.encode(&history.deltas));
+            HistoryPlace::OwnRows
+        };
+        if head.view.is_none() {
+            self.queue_tombstone(head.version.scn.millis(), place.clone(), head.version);
+        }
+        stored.head = Some(head);
     }
 
     /// Makes a document read-only at this edge for a reason, or writable again if there is none.
@@ -95,22 +122,17 @@ impl Replica {
         }
     }
 
-    /// Stages a merged document, which replaces the saved one and all deltas.
-    pub(super) fn save(&mut self, place: &DocumentId, epoch: Epoch, document: &dyn MergeDocument) {
-        let saved = Saved { document: document.save(), seen: document.version() };
-        self.table.put(keys::history::ROWS.key(place.at_epoch(epoch)), keys::history::ROWS.encode(&saved));
-        self.table.delete(keys::deltas::ROWS.key(place.at_epoch(epoch)));
+    fn forget_history(&mut self, place: &DocumentId, stored: &mut StoredDocument) {
+        if let (HistoryPlace::OwnRows, Some(head)) = (std::mem::take(&mut stored.history), &stored.head) {
+            self.table.delete(keys::history::ROWS.key(place.at_epoch(head.epoch)));
+            self.table.delete(keys::deltas::ROWS.key(place.at_epoch(head.epoch)));
+        }
     }
 
-    pub(super) fn forget_history(&mut self, place: &DocumentId, epoch: Epoch) {
-        self.table.delete(keys::history::ROWS.key(place.at_epoch(epoch)));
-        self.table.delete(keys::deltas::ROWS.key(place.at_epoch(epoch)));
-    }
-
-    /// Deletes everything that is stored of a published document.
-    pub(super) fn forget_published(&mut self, place: &DocumentId, epoch: Epoch) {
-        self.table.delete(keys::head::ROWS.key(place));
-        self.forget_history(place, epoch);
+    /// Takes the published version and its history from a document.
+    pub(super) fn forget_published(&mut self, place: &DocumentId, stored: &mut StoredDocument) {
+        self.forget_history(place, stored);
+        stored.head = None;
         self.withhold(place, None);
     }
 }

@@ -11,12 +11,12 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
 use skerry_model::ids::shard_of;
 use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
-use skerry_store::{KeyRange, Limit};
 
-use super::history::History;
+use super::stored::StoredDocument;
 use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::head::Head;
+use crate::keys::history::History;
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::provisional::Provisional;
@@ -67,9 +67,8 @@ struct EvaluatedDocument {
     place: DocumentId,
     collection: Arc<Collection>,
     head: Head,
-    before: Option<Head>,
-    /// The provisional view before the batch.
-    provisional: Option<Provisional>,
+    /// The document before the batch.
+    stored: StoredDocument,
     content: Content,
     /// Why the document cannot be written here; `None` if it can.
     withheld: Option<String>,
@@ -99,10 +98,8 @@ impl Content {
 struct UnmergedDocument {
     /// The saved document and all unmerged deltas, including those of the batch.
     history: History,
-    /// Whether `history` replaces everything that was stored of the document.
-    replaces: bool,
-    /// Whether the core sent the document in saved form.
-    was_saved: bool,
+    /// Whether `history` is the stored one with more deltas.
+    only_adds: bool,
     /// Pending changes that the published state now contains.
     covered: Vec<(PendingChange, OutboxEntry)>,
     /// The provisional view to keep, if other changes are still pending.
@@ -284,26 +281,11 @@ impl Replica {
         let shard = standing.cursor.shard;
         // All manifests of a pull share the limit, so that the frame stays within its own limit.
         let most = (MANIFEST_ENTRIES_MAX / usize::from(home.shards.max(1))).max(1);
-        let (mut held, mut last) = (Vec::new(), after);
-        loop {
-            let limit = Limit { rows: limits::SCAN_STEP_ROWS, bytes: limits::SCAN_STEP_BYTES };
-            let rows = self.table.scan(&between(last.as_ref(), None), limit)?;
-            let Some((key, _)) = rows.last() else { return Ok(Some(Manifest { shard, held, more: false })) };
-            last = Some(keys::head::ROWS.decode_key(key)?);
-            for (key, row) in rows {
-                let place = keys::head::ROWS.decode_key(&key)?;
-                let is_of = |collection: &Arc<Collection>| {
-                    shard_of(&collection.name, &place.key, home.shards) == shard
-                        && subscription.covers(&collection.name, &place.key)
-                };
-                if self.known.by_id(place.collection).is_some_and(is_of) {
-                    held.push((place.collection, place.key, keys::head::ROWS.decode(&row)?.version));
-                }
-                if held.len() >= most {
-                    return Ok(Some(Manifest { shard, held, more: true }));
-                }
-            }
-        }
+        let held = self.published_versions((after.as_ref(), None), most, |collection, key| {
+            shard_of(&collection.name, key, home.shards) == shard && subscription.covers(&collection.name, key)
+        })?;
+        let held: Vec<_> = held.into_iter().map(|(place, version)| (place.collection, place.key, version)).collect();
+        Ok(Some(Manifest { shard, more: held.len() == most, held }))
     }
 
     /// Handles the answer to a pull, except for its batches. Returns `false` if the core is on another timeline: its
@@ -458,19 +440,18 @@ impl Replica {
             return Ok(());
         }
         self.set_position(CursorRole::Main, id, FeedPosition { accepted: None, ..standing });
-        for place in self.outbox.documents_with_accepted(id) {
-            let accepted = self.outbox.of(&place).iter().filter(|pending| pending.phase == PendingPhase::Accepted);
-            for pending in accepted.copied().collect::<Vec<_>>() {
-                self.release_change(&place, pending)?;
-            }
+        for place in self.outbox.documents_with_accepted(&self.table, id)? {
+            self.keep_accepted(&place)?;
             self.rebuild(&place)?;
         }
         Ok(())
     }
 
-    /// Removes an accepted change from the pending ones, and keeps its operation for a while.
-    pub(super) fn release_change(&mut self, place: &DocumentId, pending: PendingChange) -> Result<(), Error> {
-        self.keep(place, pending.slot, &pending.entry(&self.table)?);
+    /// Removes the accepted changes of a document from the pending ones, and keeps their operations for a while.
+    pub(super) fn keep_accepted(&mut self, place: &DocumentId) -> Result<(), Error> {
+        for pending in self.outbox.of(place).into_iter().filter(|pending| pending.phase == PendingPhase::Accepted) {
+            self.keep(place, pending.slot, &self.outbox.entry(&self.table, pending.slot)?)?;
+        }
         Ok(())
     }
 
@@ -500,24 +481,20 @@ impl Replica {
             // The catalog is never older than the batch. So if it lacks the collection, that has been deleted.
             let Some(collection) = self.known.by_id(document.collection).cloned() else { continue };
             let place = DocumentId { collection: document.collection, key: document.key.clone() };
-            let before = self.head(&place)?;
+            let stored = self.stored(&place)?;
             // The feed may repeat documents that the copy has brought in a newer version. A copy of joining documents
             // may repeat some that the main feed has brought.
-            let is_fresh = before.as_ref().is_none_or(|before| before.version < document.version);
+            let is_fresh = stored.head.as_ref().is_none_or(|before| before.version < document.version);
             if !(is_fresh || replaces_equal) {
                 continue;
             }
-            let document = &*self.with_whole_state(&place, before.as_ref(), document)?;
+            let document = &*self.with_whole_state(&place, stored.head.as_ref(), document)?;
             let mut withheld = document.withheld.clone();
-            let provisional = self.provisional(&place)?;
             let (content, seen) = match (&document.merge, self.engines.get(&document.collection)) {
                 (Some(state), Some(engine)) => {
                     let apart = match is_repair {
                         true => None,
-                        false => {
-                            let stored = (before.as_ref(), provisional.as_ref());
-                            self.try_unmerged(&place, document, stored, state, engine.as_ref(), is_copy)?
-                        }
+                        false => self.try_unmerged(&place, document, &stored, state, engine.as_ref(), is_copy)?,
                     };
                     match apart {
                         Some((apart, seen)) => (Content::Apart(Box::new(apart)), Some(seen)),
@@ -563,7 +540,7 @@ impl Replica {
                 fallback: document.fallback.clone(),
                 seen,
             };
-            evaluated.push(EvaluatedDocument { place, collection, head, before, provisional, content, withheld });
+            evaluated.push(EvaluatedDocument { place, collection, head, stored, content, withheld });
         }
         Ok(evaluated)
     }
@@ -603,17 +580,18 @@ impl Replica {
         &self,
         place: &DocumentId,
         document: &Document,
-        (before, provisional): (Option<&Head>, Option<&Provisional>),
+        stored: &StoredDocument,
         state: &MergeState,
         engine: &dyn Engine,
         copying: bool,
     ) -> Result<Option<(UnmergedDocument, Version)>, Error> {
+        let (before, provisional) = (stored.head.as_ref(), stored.provisional.as_ref());
         let of_epoch = before.filter(|before| before.epoch == document.epoch);
         let is_whole = copying || state.saved.is_some();
         let onto = of_epoch.filter(|_| !is_whole);
         let history = match (&state.saved, onto) {
             (Some(saved), _) => saved.into(),
-            (None, Some(onto)) => self.history(place, onto.epoch)?,
+            (None, Some(_)) => self.history(place, stored)?,
             (None, None) => History::default(),
         };
         let history = history.with_deltas(&state.deltas);
@@ -629,7 +607,7 @@ impl Replica {
         }
         let (mut covered, mut came, mut stays) = (Vec::new(), 0, false);
         for pending in self.outbox.of(place) {
-            let entry = pending.entry(&self.table)?;
+            let entry = self.outbox.entry(&self.table, pending.slot)?;
             if entry.replayed {
                 return Ok(None);
             }
@@ -637,7 +615,7 @@ impl Replica {
             came += usize::from(state.deltas.contains(&delta));
             // The saved state may contain a covered change already, and then its delta is no longer listed.
             if history.has_unmerged(&delta) || (entry.covered && !copying) {
-                covered.push((*pending, entry));
+                covered.push((pending, entry));
                 continue;
             }
             stays = true;
@@ -656,9 +634,8 @@ impl Replica {
         if stays && !shows {
             return Ok(None);
         }
-        let (replaces, stays) = (is_whole && of_epoch.is_some(), provisional.filter(|_| stays).cloned());
-        let was_saved = state.saved.is_some();
-        Ok(Some((UnmergedDocument { history, replaces, was_saved, covered, stays, shows }, seen)))
+        let stays = provisional.filter(|_| stays).cloned();
+        Ok(Some((UnmergedDocument { history, only_adds: onto.is_some(), covered, stays, shows }, seen)))
     }
 
     /// The document into which the deltas of a batch are merged. If the core sent the document in saved form, that is
@@ -690,69 +667,51 @@ impl Replica {
     }
 
     fn install_document(&mut self, evaluated: EvaluatedDocument) -> Result<(), Error> {
-        let EvaluatedDocument { place, collection, head, before, provisional, content, withheld } = evaluated;
+        let EvaluatedDocument { place, collection, head, mut stored, content, withheld } = evaluated;
         self.withhold(&place, withheld);
-        let was_visible = match &provisional {
-            Some(provisional) => provisional.view.is_some(),
-            None => before.as_ref().is_some_and(|before| before.view.is_some()),
-        };
         // Unsent changes to a document that the core has never sent are of the first epoch.
-        let begins_epoch = before.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
+        let begins_epoch = stored.head.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
         if begins_epoch {
-            self.mark_replaced(&place, |engine| content.load(engine))?;
-            self.restate_unsent(&collection, &place, head.view.as_ref())?;
+            self.leave_epoch(&collection, &place, head.view.as_ref(), |engine| content.load(engine))?;
         }
-        let is_strict = matches!(content, Content::Strict);
-        if let Some(before) = before.filter(|before| before.epoch != head.epoch || is_strict) {
-            self.forget_history(&place, before.epoch);
+        if self.audit_is_due(&collection, &head)
+            && let Some(document) = self.engines.get(&place.collection).and_then(|engine| content.load(engine.as_ref()))
+        {
+            self.audit(&collection, &place, &head, document.as_ref());
         }
-        self.table.put(keys::head::ROWS.key(&place), keys::head::ROWS.encode(&head));
-        let is_audited = self.audit_is_due(&collection, &head);
         match content {
             Content::Merged(document) => {
-                self.save(&place, head.epoch, document.as_ref());
-                if is_audited {
-                    self.audit(&collection, &place, &head, document.as_ref());
-                }
-                if begins_epoch && self.awaits_verdicts(&place) && provisional.is_some() {
+                self.set_published(&place, &mut stored, head, History::of(document.as_ref()), false);
+                if begins_epoch && self.awaits_verdicts(&place) && stored.provisional.is_some() {
                     // The document may contain the unsent changes or not. The view is computed when the core has answered.
+                    self.put_document(&place, stored);
                     return Ok(());
                 }
-                return self.update_view(&collection, &place, was_visible, Some(&head), document);
+                return self.update_view(&collection, &place, stored, document);
             }
             Content::Apart(apart) => {
-                let UnmergedDocument { history, replaces, was_saved, covered, shows, stays } = *apart;
+                let UnmergedDocument { history, only_adds, covered, shows, stays } = *apart;
                 for (pending, entry) in covered {
-                    self.mark_covered(&place, pending, entry);
+                    self.mark_covered(&place, pending, &entry)?;
                 }
-                if replaces {
-                    self.forget_history(&place, head.epoch);
-                }
-                self.put_history(&place, head.epoch, &history, was_saved);
                 if !shows {
                     self.live.forget(&place);
                 }
-                if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|_| is_audited) {
-                    let (_, document) = self.published(&place, engine.as_ref())?;
-                    self.audit(&collection, &place, &head, document.as_ref());
+                if stays.is_none() {
+                    self.stale.remove(&place);
+                    self.unsettled.remove(&place);
                 }
-                if let Some(provisional) = stays {
-                    // The view does not change; only the published version below it is newer.
-                    let provisional = Provisional { base: Some(head.version), ..provisional };
-                    self.table.put(keys::provisional::ROWS.key(&place), keys::provisional::ROWS.encode(&provisional));
-                    self.changed.insert(place);
-                    return Ok(());
-                }
-                self.stale.remove(&place);
-                self.unsettled.remove(&place);
+                // A view that stays does not change; only the published version below it is newer.
+                stored.provisional = stays.map(|stays| Provisional { base: Some(head.version), ..stays });
+                self.set_published(&place, &mut stored, head, history, only_adds);
             }
-            Content::Strict => {}
+            Content::Strict => {
+                stored.provisional = None;
+                self.set_published(&place, &mut stored, head, History::default(), false);
+            }
         }
-        if provisional.is_some() {
-            self.table.delete(keys::provisional::ROWS.key(&place));
-        }
+        self.put_document(&place, stored);
         self.changed.insert(place);
-        self.recount(was_visible, head.view.is_some());
         Ok(())
     }
 
@@ -786,50 +745,29 @@ impl Replica {
             Position::Copy { after, .. } => Some(place(after)),
             Position::Start | Position::Feed { .. } => None,
         };
-        let mut gone = Vec::new();
-        self.table.for_each(between(after.as_ref(), up_to.as_ref()), |key, _| {
-            let place = keys::head::ROWS.decode_key(&key)?;
-            let is_covered = self.known.by_id(place.collection).is_some_and(|collection| {
-                shard_of(&collection.name, &place.key, home.shards) == batch.to.shard
-                    && subscription.is_some_and(|subscription| subscription.covers(&collection.name, &place.key))
-            });
-            if is_covered && !kept.contains(&place) {
-                gone.push(place);
-            }
-            Ok::<_, Error>(())
+        let held = self.published_versions((after.as_ref(), up_to.as_ref()), usize::MAX, |collection, key| {
+            shard_of(&collection.name, key, home.shards) == batch.to.shard
+                && subscription.is_some_and(|subscription| subscription.covers(&collection.name, key))
         })?;
-        Ok(gone)
+        Ok(held.into_keys().filter(|place| !kept.contains(place)).collect())
     }
 
     /// Deletes what is stored of a document that the core no longer has. Pending changes of this edge are kept, on an
     /// empty document, until the core judges them.
     fn drop_published(&mut self, place: &DocumentId) -> Result<(), Error> {
-        let was_visible = self.shown(place)?.is_some_and(|shown| shown.view.is_some());
-        if let Some(head) = self.head(place)? {
-            self.forget_published(place, head.epoch);
-        }
+        let mut stored = self.stored(place)?;
+        self.forget_published(place, &mut stored);
         self.live.forget(place);
         let known = self.known.clone();
         match (known.by_id(place.collection), self.engines.get(&place.collection).cloned()) {
-            (Some(collection), Some(engine)) => self.update_view(collection, place, was_visible, None, engine.empty()),
+            (Some(collection), Some(engine)) => self.update_view(collection, place, stored, engine.empty()),
             _ => {
                 self.changed.insert(place.clone());
-                self.recount(was_visible, false);
+                self.put_document(place, stored);
                 Ok(())
             }
         }
     }
-}
-
-/// The heads of all documents after `after`, up to and including `up_to`.
-fn between(after: Option<&DocumentId>, up_to: Option<&DocumentId>) -> KeyRange {
-    use std::ops::Bound;
-    let all = keys::head::ROWS.all();
-    let (first, last) = all.bounds();
-    let owned = |bound: Bound<&[u8]>| bound.map(bytes::Bytes::copy_from_slice);
-    let start = after.map_or_else(|| owned(first), |place| Bound::Excluded(keys::head::ROWS.key(place)));
-    let end = up_to.map_or_else(|| owned(last), |place| Bound::Included(keys::head::ROWS.key(place)));
-    KeyRange::new((start, end))
 }
 
 /// Whether the deltas are the whole history of the version that the core has.

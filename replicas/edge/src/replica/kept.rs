@@ -3,12 +3,11 @@
 
 use bytes::Bytes;
 use skerry_channel::change::Change;
-use skerry_model::ShardId;
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
-use skerry_store::{Direction, KeyRange, Limit};
+use skerry_store::Limit;
 
-use super::{Error, Replica};
+use super::{Error, Replica, stored_value};
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits;
@@ -25,14 +24,18 @@ pub(super) struct RunningTime {
 
 impl RunningTime {
     pub(super) fn load(table: &Table, clock: &dyn Clock) -> Result<Self, Error> {
-        let newest = table.database().scan(&keys::kept::ROWS.all(), Limit::rows(1), Direction::Backward)?.pop();
+        let newest = table.database().last(&keys::kept::ROWS.all())?;
         let newest = newest.map(|(key, _)| keys::kept::ROWS.decode_key(&key)).transpose()?;
         Ok(Self { before_ms: newest.map_or(0, |(ran_ms, _)| ran_ms), opened_ms: clock.counted_ms() })
     }
+}
 
-    fn at(self, counted_ms: u64) -> u64 {
-        self.before_ms.saturating_add(counted_ms.saturating_sub(self.opened_ms))
-    }
+/// Names a kept change.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct KeptSlot {
+    /// The running time at which the core acknowledged the change.
+    pub(super) ran_ms: u64,
+    pub(super) slot: OutboxSlot,
 }
 
 impl Replica {
@@ -41,67 +44,102 @@ impl Replica {
         self.kept_bytes_max = bytes.min(limits::KEPT_BYTES_MAX);
     }
 
+    fn running_ms(&self) -> u64 {
+        self.running.before_ms.saturating_add(self.clock.counted_ms().saturating_sub(self.running.opened_ms))
+    }
+
     /// Takes an acknowledged change out of the outbox, and keeps its operation so that it can be reapplied.
-    pub(super) fn keep(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {
-        self.outbox.remove(&mut self.table, place, slot);
-        let now = self.running.at(self.clock.counted_ms());
+    pub(super) fn keep(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) -> Result<(), Error> {
+        let kept = KeptSlot { ran_ms: self.running_ms(), slot };
+        self.oldest_kept_ms.get_or_insert(kept.ran_ms);
         // The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges
         // with later changes instead of replacing them.
         let names_base = self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything());
-        let row = keys::kept::ROWS.encode(&OutboxEntry {
-            change: if names_base { entry.change.clone() } else { without_delta(entry) },
+        match self.outbox.release(&mut self.table, place, slot) {
+            _ if !names_base => self.put_kept(kept, &OutboxEntry { change: without_delta(entry), ..entry.clone() }),
+            None => self.put_kept(kept, entry),
+            Some(row_bytes) => {
+                self.tally.kept_bytes += row_bytes as u64;
+                mark_kept(&mut self.table, kept, true)
+            }
+        }
+    }
+
+    pub(super) fn put_kept(&mut self, kept: KeptSlot, entry: &OutboxEntry) -> Result<(), Error> {
+        let row = keys::change::encode(entry);
+        self.tally.kept_bytes += row.len() as u64;
+        self.table.put(keys::change::ROWS.key(kept.slot), row);
+        mark_kept(&mut self.table, kept, true)
+    }
+
+    /// The oldest kept changes, at most `most`.
+    pub(super) fn kept_slots(&self, most: usize) -> Result<Vec<KeptSlot>, Error> {
+        let (rows, mut slots) = (keys::kept::ROWS, Vec::new());
+        // A scan from the first key would pass all rows that were deleted lately.
+        let range = rows.all().starting_at(rows.prefix(&self.oldest_kept_ms.unwrap_or(0)));
+        for (key, row) in self.table.scan(&range, Limit::rows(most))? {
+            let (ran_ms, page) = rows.decode_key(&key)?;
+            slots.extend(page.slots(rows.decode(&row)?).map(|slot| KeptSlot { ran_ms, slot }).take(most - slots.len()));
+        }
+        Ok(slots)
+    }
+
+    /// A kept change, without the notes that were for its way to the core.
+    pub(super) fn kept_entry(&self, KeptSlot { slot, .. }: KeptSlot) -> Result<OutboxEntry, Error> {
+        let entry = self.outbox.entry(&self.table, slot)?;
+        Ok(OutboxEntry {
             covered: true,
             replayed: false,
             withdrawn: None,
             lost_creation: None,
             replaced: false,
-            ..entry.clone()
-        });
-        self.tally.kept_bytes += row.len() as u64;
-        self.table.put(keys::kept::ROWS.key((now, slot)), row);
-        self.oldest_kept_ms.get_or_insert(now);
+            ..entry
+        })
     }
 
     /// Deletes some of the kept changes that are too old or exceed the limit in bytes. Returns `true` if more may have
     /// to be deleted.
     pub(super) fn delete_old_kept(&mut self) -> Result<bool, Error> {
-        let now = self.running.at(self.clock.counted_ms());
-        let is_old = |at: u64| now.saturating_sub(at) >= limits::KEPT_MS;
-        let bytes_max = self.kept_bytes_max;
-        let too_many = |tally: &keys::tally::RowCounts| tally.kept_bytes > bytes_max;
-        if !self.oldest_kept_ms.is_some_and(is_old) && !too_many(&self.tally) {
+        if !self.oldest_kept_ms.is_some_and(|oldest| self.must_delete(oldest)) {
             return Ok(false);
         }
-        let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
-        let rows = self.table.scan(&kept_since(self.oldest_kept_ms.unwrap_or(0)), limit)?;
-        let (mut first_remaining, mut last_deleted) = (None, None);
-        for (key, row) in &rows {
-            let (at, _) = keys::kept::ROWS.decode_key(key)?;
-            if !is_old(at) && !too_many(&self.tally) {
-                first_remaining = Some(at);
+        let (oldest, bytes_before) = (self.kept_slots(limits::UPKEEP_STEPS_MAX)?, self.tally.kept_bytes);
+        self.oldest_kept_ms = None;
+        for kept in oldest {
+            self.oldest_kept_ms = Some(kept.ran_ms);
+            if !self.must_delete(kept.ran_ms) {
+                return Ok(false);
+            }
+            self.forget_kept(kept)?;
+            if bytes_before - self.tally.kept_bytes >= limits::SCAN_STEP_BYTES as u64 {
                 break;
             }
-            self.forget_kept(key.clone(), row);
-            last_deleted = Some(at);
         }
-        self.oldest_kept_ms = first_remaining.or(last_deleted);
-        Ok(last_deleted.is_some() && first_remaining.is_none())
+        Ok(self.oldest_kept_ms.is_some())
     }
 
-    pub(super) fn forget_kept(&mut self, key: Bytes, row: &Bytes) {
+    fn must_delete(&self, oldest_ms: u64) -> bool {
+        self.running_ms().saturating_sub(oldest_ms) >= limits::KEPT_MS || self.tally.kept_bytes > self.kept_bytes_max
+    }
+
+    pub(super) fn forget_kept(&mut self, kept: KeptSlot) -> Result<(), Error> {
+        let key = keys::change::ROWS.key(kept.slot);
+        let row_bytes = self.table.get(&key)?.map_or(0, |row| row.len());
+        self.tally.kept_bytes = self.tally.kept_bytes.saturating_sub(row_bytes as u64);
         self.table.delete(key);
-        self.tally.kept_bytes = self.tally.kept_bytes.saturating_sub(row.len() as u64);
+        mark_kept(&mut self.table, kept, false)
     }
 }
 
-/// The keys of the changes that were kept at this running time or later. A scan from the first key would pass all rows that
-/// were deleted lately.
-fn kept_since(ms: u64) -> KeyRange {
-    let last = OutboxSlot { shard: ShardId::new(u16::MAX), position: u64::MAX };
-    match ms.checked_sub(1) {
-        Some(before) => keys::kept::ROWS.all().behind(keys::kept::ROWS.key((before, last)), Direction::Forward),
-        None => keys::kept::ROWS.all(),
+/// Sets or clears the bit of a kept change.
+pub(super) fn mark_kept(table: &mut Table, KeptSlot { ran_ms, slot }: KeptSlot, is_kept: bool) -> Result<(), Error> {
+    let (rows, key) = (keys::kept::ROWS, (ran_ms, slot.page()));
+    let bits = stored_value(table, &rows, key)?.unwrap_or(0);
+    match if is_kept { bits | slot.bit() } else { bits & !slot.bit() } {
+        0 => table.delete(rows.key(key)),
+        bits => table.put(rows.key(key), rows.encode(&bits)),
     }
+    Ok(())
 }
 
 /// The change's frame without its delta: the core has it already, or has lost the version that it builds on.

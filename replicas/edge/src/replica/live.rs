@@ -5,10 +5,10 @@ use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use skerry_model::engine::MergeDocument;
 
+use super::Replica;
 use crate::keys::DocumentId;
 use crate::limits;
 
-/// The cache, bounded by [`limits::LIVE_DOCUMENTS_BYTES_MAX`].
 pub(crate) struct LiveDocuments(Cache<DocumentId, Live, ByMemory>);
 
 struct Live {
@@ -22,6 +22,13 @@ struct ByMemory;
 impl Weighter<DocumentId, Live> for ByMemory {
     fn weight(&self, _place: &DocumentId, live: &Live) -> u64 {
         live.memory_bytes
+    }
+}
+
+impl Replica {
+    /// Sets the size of the cache of merge documents, in bytes, until the replica is opened again.
+    pub fn limit_live_documents(&mut self, bytes: u64) {
+        self.live.0.set_capacity(bytes);
     }
 }
 

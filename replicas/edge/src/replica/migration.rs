@@ -1,5 +1,5 @@
 //! Migrates the folder of an edge of release 0.1.0. The migration only stages rows, and the first commit stores all of
-//! them or none.
+//! them or none. `conversion.rs` has given the rows their present layout before.
 //!
 //! Change frames keep their bytes and their numbers. So the chain continues, and the core recognizes the changes that it
 //! has taken before, even if the edge never got the response.
@@ -52,7 +52,8 @@ pub(super) fn begin(table: &mut Table) -> Result<Option<OldIdentity>, Error> {
         }
         table.put(keys::catalog::ROWS.key(()), keys::catalog::ROWS.encode(&catalog));
     }
-    Ok(value::decode(FORMAT, &row).ok())
+    // An interrupted start may have raised the format of the row.
+    Ok(value::decode(row[0], &row).ok())
 }
 
 impl Replica {
@@ -61,7 +62,7 @@ impl Replica {
         tracing::info!(unsent = self.counts().unsent, stranded = self.stranded, "migrating from release 0.1.0");
         self.convert_marks()?;
         self.forget_kept_before(old.named_from)?;
-        let documents: Vec<_> = self.outbox.documents().cloned().collect();
+        let documents = self.outbox.documents(&self.table, |_| true)?;
         documents.iter().try_for_each(|place| self.complete_patches(place))
     }
 
@@ -93,14 +94,11 @@ impl Replica {
     /// A copied folder did not store its former name, so it could not ask a restored core about the changes that were
     /// acknowledged under that name. The original folder keeps them.
     fn forget_kept_before(&mut self, incarnation: u32) -> Result<(), Error> {
-        let mut rows = Vec::new();
-        self.table.for_each(keys::kept::ROWS.all(), |key, row| {
-            if keys::kept::ROWS.decode(&row)?.incarnation.number < incarnation {
-                rows.push((key, row));
+        for kept in self.kept_slots(usize::MAX)? {
+            if self.kept_entry(kept)?.incarnation.number < incarnation {
+                self.forget_kept(kept)?;
             }
-            Ok::<_, Error>(())
-        })?;
-        rows.into_iter().for_each(|(key, row)| self.forget_kept(key, &row));
+        }
         Ok(())
     }
 

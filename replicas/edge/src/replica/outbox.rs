@@ -1,15 +1,19 @@
-//! The outbox: the rows of all waiting and accepted changes, and their index in memory.
-//! Invariant: only this module writes these rows, so the index and the counts always match them.
+//! The outbox: all waiting and accepted changes. Memory holds their states and an index by document, which takes about 50
+//! bytes for each change. The changes themselves stay on the disk.
+//!
+//! Invariant: only this module changes the rows of pending changes, so the index and the counts always match them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::push::sender::UnsentChange;
 use skerry_model::ShardId;
-use skerry_store::{Direction, Limit};
+use skerry_store::Limit;
 
 use super::{Error, stored_value};
 use crate::keys::outbox::OutboxEntry;
-use crate::keys::{self, DocumentId, OutboxSlot, Rows};
+use crate::keys::pending::PendingBits;
+use crate::keys::{self, DocumentId, OutboxSlot, SlotPage};
+use crate::limits;
 use crate::table::Table;
 
 pub(super) const EVERYTHING: Limit = Limit { rows: usize::MAX, bytes: usize::MAX };
@@ -34,49 +38,74 @@ impl PendingChange {
         Self { slot, phase: PendingPhase::Waiting }
     }
 
-    pub(super) fn entry(self, table: &Table) -> Result<OutboxEntry, Error> {
-        let entry = stored_value(table, &self.phase.rows(), self.slot)?;
-        Ok(entry.expect("a pending change has its row: both are staged together"))
-    }
-}
-
-impl PendingPhase {
-    fn rows(self) -> Rows<OutboxSlot, OutboxEntry> {
-        match self {
-            Self::Waiting => keys::outbox::ROWS,
-            Self::Accepted => keys::accepted::ROWS,
+    /// Sets the bits of this change in its page.
+    pub(super) fn mark(self, bits: &mut PendingBits, covered: bool) {
+        match self.phase {
+            PendingPhase::Waiting => bits.waiting |= self.slot.bit(),
+            PendingPhase::Accepted => bits.accepted |= self.slot.bit(),
+        }
+        if covered {
+            bits.covered |= self.slot.bit();
         }
     }
 }
 
-#[derive(Default)]
+impl PendingPhase {
+    pub(super) const ALL: [Self; 2] = [Self::Accepted, Self::Waiting];
+
+    fn of(self, bits: &PendingBits) -> u64 {
+        match self {
+            Self::Waiting => bits.waiting,
+            Self::Accepted => bits.accepted,
+        }
+    }
+}
+
+#[derive(Clone, Default)]
 pub(super) struct Outbox {
-    /// Each list is in the order of writing, and is not empty.
-    by_document: BTreeMap<DocumentId, Vec<PendingChange>>,
-    by_shard: BTreeMap<ShardId, ShardChanges>,
+    /// The rows of `keys/pending.rs`.
+    pages: BTreeMap<SlotPage, PendingBits>,
+    /// By document and position.
+    index: BTreeMap<(DocumentDigest, u64), IndexedChange>,
+    waiting_counts: BTreeMap<ShardId, u64>,
     waiting_bytes: usize,
 }
 
-/// The pending changes of a shard, by position.
-#[derive(Default)]
-struct ShardChanges {
-    /// The size of each row's value, in bytes.
-    waiting: BTreeMap<u64, usize>,
-    accepted: BTreeMap<u64, DocumentId>,
+/// Stands for a document, however long its key is. 128 bits of BLAKE3 do not collide.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct DocumentDigest(u64, u64);
+
+impl DocumentDigest {
+    fn of(place: &DocumentId) -> Self {
+        let hash = blake3::hash(&[&place.collection.get().to_be_bytes(), place.key.as_str().as_bytes()].concat());
+        let (words, _) = hash.as_bytes().as_chunks();
+        Self(u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1]))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct IndexedChange {
+    shard: ShardId,
+    row_bytes: u32,
 }
 
 impl Outbox {
     pub(super) fn load(table: &Table) -> Result<Self, Error> {
+        let (mut states, rows) = (Self::default(), keys::pending::ROWS);
+        table.for_each(rows.all(), |key, row| {
+            states.pages.insert(rows.decode_key(&key)?, rows.decode(&row)?);
+            Ok::<_, Error>(())
+        })?;
         let mut outbox = Self::default();
-        for phase in [PendingPhase::Accepted, PendingPhase::Waiting] {
-            let rows = phase.rows();
-            table.for_each(rows.all(), |key, row| {
-                outbox.index(
-                    &rows.decode(&row)?.place()?,
-                    PendingChange { slot: rows.decode_key(&key)?, phase },
-                    row.len(),
+        for phase in PendingPhase::ALL {
+            states.read(table, states.all_slots(phase), usize::MAX, |slot, entry, row_bytes| {
+                outbox.add(
+                    DocumentDigest::of(&entry.place()?),
+                    PendingChange { slot, phase },
+                    entry.covered,
+                    row_bytes,
                 );
-                Ok::<_, Error>(())
+                Ok(())
             })?;
         }
         Ok(outbox)
@@ -84,47 +113,70 @@ impl Outbox {
 
     /// Adds a change, or replaces the one in its slot.
     pub(super) fn put(&mut self, table: &mut Table, place: &DocumentId, pending: PendingChange, entry: &OutboxEntry) {
-        let rows = pending.phase.rows();
-        let row = rows.encode(entry);
-        if let Some(replaced) = self.index(place, pending, row.len()).filter(|replaced| *replaced != pending) {
-            table.delete(replaced.phase.rows().key(replaced.slot));
-        }
-        table.put(rows.key(pending.slot), row);
+        let (document, row) = (DocumentDigest::of(place), keys::change::encode(entry));
+        self.take(document, pending.slot);
+        self.add(document, pending, entry.covered, row.len());
+        self.stage_page(table, pending.slot.page());
+        table.put(keys::change::ROWS.key(pending.slot), row);
+    }
+
+    /// Changes the state of a pending change, and leaves its row as it is.
+    pub(super) fn set_state(&mut self, table: &mut Table, place: &DocumentId, pending: PendingChange, covered: bool) {
+        let document = DocumentDigest::of(place);
+        let row_bytes = self.take(document, pending.slot).expect("the change is pending");
+        self.add(document, pending, covered, row_bytes);
+        self.stage_page(table, pending.slot.page());
+    }
+
+    /// Takes a change out of the outbox, and leaves its row to the caller. Returns the size of the row, or `None` if the slot
+    /// has no pending change.
+    pub(super) fn release(&mut self, table: &mut Table, place: &DocumentId, slot: OutboxSlot) -> Option<usize> {
+        let row_bytes = self.take(DocumentDigest::of(place), slot)?;
+        self.stage_page(table, slot.page());
+        Some(row_bytes)
     }
 
     /// Does nothing if the slot has no pending change.
     pub(super) fn remove(&mut self, table: &mut Table, place: &DocumentId, slot: OutboxSlot) {
-        let Some(list) = self.by_document.get_mut(place) else { return };
-        let Ok(at) = find(list, slot) else { return };
-        table.delete(list.remove(at).phase.rows().key(slot));
-        if list.is_empty() {
-            self.by_document.remove(place);
+        if self.release(table, place, slot).is_some() {
+            table.delete(keys::change::ROWS.key(slot));
         }
-        self.uncount(slot);
     }
 
     /// The pending changes of a document, in order.
-    pub(super) fn of(&self, place: &DocumentId) -> &[PendingChange] {
-        self.by_document.get(place).map_or(&[], Vec::as_slice)
+    pub(super) fn of(&self, place: &DocumentId) -> Vec<PendingChange> {
+        if self.index.is_empty() { Vec::new() } else { self.indexed(DocumentDigest::of(place)).collect() }
     }
 
-    /// The documents with pending changes.
-    pub(super) fn documents(&self) -> impl Iterator<Item = &DocumentId> {
-        self.by_document.keys()
+    pub(super) fn last_of(&self, place: &DocumentId) -> Option<PendingChange> {
+        self.indexed(DocumentDigest::of(place)).next_back()
     }
 
-    /// All changes in a phase, ordered by document.
-    pub(super) fn all(&self, phase: PendingPhase) -> impl Iterator<Item = (&DocumentId, PendingChange)> {
-        let all = self.by_document.iter().flat_map(|(place, list)| list.iter().map(move |pending| (place, *pending)));
-        all.filter(move |(_, pending)| pending.phase == phase)
+    pub(super) fn entry(&self, table: &Table, slot: OutboxSlot) -> Result<OutboxEntry, Error> {
+        let row = stored_value(table, &keys::change::ROWS, slot)?.ok_or_else(|| keys::change::missing(slot))?;
+        Ok(self.with_state(slot, row.0))
     }
 
-    pub(super) fn documents_with_accepted(&self, shard: ShardId) -> BTreeSet<DocumentId> {
-        self.by_shard.get(&shard).into_iter().flat_map(|changes| changes.accepted.values().cloned()).collect()
+    /// The `wanted` documents that have pending changes. Reads all these changes.
+    pub(super) fn documents(
+        &self,
+        table: &Table,
+        wanted: impl Fn(&DocumentId) -> bool,
+    ) -> Result<BTreeSet<DocumentId>, Error> {
+        self.documents_in(table, PendingPhase::ALL.into_iter().flat_map(|phase| self.all_slots(phase)), wanted)
+    }
+
+    pub(super) fn documents_with_accepted(&self, table: &Table, shard: ShardId) -> Result<BTreeSet<DocumentId>, Error> {
+        self.documents_in(table, self.slots(shard, PendingPhase::Accepted), |_| true)
+    }
+
+    /// The slots of all changes in a phase.
+    pub(super) fn all_slots(&self, phase: PendingPhase) -> impl Iterator<Item = OutboxSlot> {
+        self.pages.iter().flat_map(move |(page, bits)| page.slots(phase.of(bits)))
     }
 
     pub(super) fn waiting_count(&self, shard: ShardId) -> u64 {
-        self.by_shard.get(&shard).map_or(0, |changes| changes.waiting.len() as u64)
+        self.waiting_counts.get(&shard).copied().unwrap_or(0)
     }
 
     /// The size of the waiting changes of all shards.
@@ -139,52 +191,131 @@ impl Outbox {
         shard: ShardId,
         limit: Limit,
     ) -> Result<Vec<(OutboxSlot, OutboxEntry)>, Error> {
-        let first = self.by_shard.get(&shard).and_then(|changes| changes.waiting.keys().next());
-        let Some(first) = first else { return Ok(Vec::new()) };
-        let rows = keys::outbox::ROWS;
-        let mut range = rows.within(&shard);
-        // A database is slow to skip deleted rows.
-        if let Some(position) = first.checked_sub(1) {
-            range = range.behind(rows.key(OutboxSlot { shard, position }), Direction::Forward);
-        }
-        table.scan(&range, limit)?.iter().map(|(key, row)| Ok((rows.decode_key(key)?, rows.decode(row)?))).collect()
+        let mut found = Vec::new();
+        self.read(table, self.slots(shard, PendingPhase::Waiting).take(limit.rows), limit.bytes, |slot, entry, _| {
+            found.push((slot, entry));
+            Ok(())
+        })?;
+        Ok(found)
     }
 
     /// The same changes, in the form that the channel sends.
     pub(super) fn unsent(&self, table: &Table, shard: ShardId, limit: Limit) -> Result<Vec<UnsentChange>, Error> {
-        self.waiting(table, shard, limit)?.iter().map(|(_, entry)| Ok(entry.waiting()?)).collect()
+        self.unsent_after(table, shard, 0, limit)
     }
 
-    /// Returns the change that had the slot before.
-    fn index(&mut self, place: &DocumentId, pending: PendingChange, row_bytes: usize) -> Option<PendingChange> {
-        let PendingChange { slot, phase } = pending;
-        self.uncount(slot);
-        let changes = self.by_shard.entry(slot.shard).or_default();
-        match phase {
-            PendingPhase::Accepted => drop(changes.accepted.insert(slot.position, place.clone())),
-            PendingPhase::Waiting => {
-                changes.waiting.insert(slot.position, row_bytes);
-                self.waiting_bytes += row_bytes;
+    /// Like [`Self::unsent`], but begins after the first `skip` changes.
+    pub(super) fn unsent_after(
+        &self,
+        table: &Table,
+        shard: ShardId,
+        skip: usize,
+        limit: Limit,
+    ) -> Result<Vec<UnsentChange>, Error> {
+        let (mut found, slots) = (Vec::new(), self.slots(shard, PendingPhase::Waiting).skip(skip).take(limit.rows));
+        self.read(table, slots, limit.bytes, |_, entry, _| {
+            found.push(entry.waiting()?);
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    fn slots(&self, shard: ShardId, phase: PendingPhase) -> impl Iterator<Item = OutboxSlot> {
+        let page = |position| OutboxSlot { shard, position }.page();
+        let pages = self.pages.range(page(0)..=page(u64::MAX));
+        pages.flat_map(move |(page, bits)| page.slots(phase.of(bits)))
+    }
+
+    fn indexed(&self, document: DocumentDigest) -> impl DoubleEndedIterator<Item = PendingChange> {
+        self.index.range((document, 0)..=(document, u64::MAX)).map(|((_, position), change)| {
+            let slot = OutboxSlot { shard: change.shard, position: *position };
+            let is_waiting = self.bits(slot.page()).waiting & slot.bit() != 0;
+            PendingChange { slot, phase: if is_waiting { PendingPhase::Waiting } else { PendingPhase::Accepted } }
+        })
+    }
+
+    fn documents_in(
+        &self,
+        table: &Table,
+        slots: impl Iterator<Item = OutboxSlot>,
+        wanted: impl Fn(&DocumentId) -> bool,
+    ) -> Result<BTreeSet<DocumentId>, Error> {
+        let mut found = BTreeSet::new();
+        self.read(table, slots, usize::MAX, |_, entry, _| {
+            found.extend(Some(entry.place()?).filter(&wanted));
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Calls `each` with the changes in these slots and the sizes of their rows, until these add up to `bytes`. Pending changes
+    /// are mostly neighbours, so they are read with scans.
+    fn read(
+        &self,
+        table: &Table,
+        mut slots: impl Iterator<Item = OutboxSlot>,
+        mut bytes: usize,
+        mut each: impl FnMut(OutboxSlot, OutboxEntry, usize) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (rows, mut step) = (keys::change::ROWS, Vec::new());
+        while bytes > 0 {
+            step.extend(slots.by_ref().take(limits::SCAN_STEP_ROWS - step.len()));
+            let Some(&first) = step.first() else { break };
+            let limit = Limit { rows: step.len(), bytes: bytes.min(limits::SCAN_STEP_BYTES) };
+            let mut done = 0;
+            for (key, row) in table.scan(&rows.within(&first.shard).starting_at(rows.key(first)), limit)? {
+                let slot = rows.decode_key(&key)?;
+                if step.get(done) == Some(&slot) {
+                    each(slot, self.with_state(slot, rows.decode(&row)?.0), row.len())?;
+                    (done, bytes) = (done + 1, bytes.saturating_sub(key.len() + row.len()));
+                }
             }
-        }
-        let list = self.by_document.entry(place.clone()).or_default();
-        match find(list, slot) {
-            Ok(at) => Some(std::mem::replace(&mut list[at], pending)),
-            Err(at) => {
-                list.insert(at, pending);
-                None
+            if done == 0 {
+                return Err(keys::change::missing(first).into());
             }
+            step.drain(..done);
         }
+        Ok(())
     }
 
-    fn uncount(&mut self, slot: OutboxSlot) {
-        if let Some(changes) = self.by_shard.get_mut(&slot.shard) {
-            changes.accepted.remove(&slot.position);
-            self.waiting_bytes -= changes.waiting.remove(&slot.position).unwrap_or(0);
+    fn with_state(&self, slot: OutboxSlot, entry: OutboxEntry) -> OutboxEntry {
+        OutboxEntry { covered: self.bits(slot.page()).covered & slot.bit() != 0, ..entry }
+    }
+
+    fn bits(&self, page: SlotPage) -> PendingBits {
+        self.pages.get(&page).copied().unwrap_or_default()
+    }
+
+    fn add(&mut self, document: DocumentDigest, pending: PendingChange, covered: bool, row_bytes: usize) {
+        let OutboxSlot { shard, position } = pending.slot;
+        pending.mark(self.pages.entry(pending.slot.page()).or_default(), covered);
+        if pending.phase == PendingPhase::Waiting {
+            *self.waiting_counts.entry(shard).or_default() += 1;
+            self.waiting_bytes += row_bytes;
+        }
+        let row_bytes = u32::try_from(row_bytes).expect("a change has a few MiB at most");
+        self.index.insert((document, position), IndexedChange { shard, row_bytes });
+    }
+
+    /// Undoes [`Self::add`], and returns the size of the row.
+    fn take(&mut self, document: DocumentDigest, slot: OutboxSlot) -> Option<usize> {
+        let row_bytes = self.index.remove(&(document, slot.position))?.row_bytes as usize;
+        let PendingBits { waiting, accepted, covered } = self.pages.entry(slot.page()).or_default();
+        if *waiting & slot.bit() != 0 {
+            *self.waiting_counts.entry(slot.shard).or_default() -= 1;
+            self.waiting_bytes -= row_bytes;
+        }
+        [waiting, accepted, covered].into_iter().for_each(|bits| *bits &= !slot.bit());
+        Some(row_bytes)
+    }
+
+    fn stage_page(&mut self, table: &mut Table, page: SlotPage) {
+        let (key, bits) = (keys::pending::ROWS.key(page), self.bits(page));
+        if bits == PendingBits::default() {
+            self.pages.remove(&page);
+            table.delete(key);
+        } else {
+            table.put(key, keys::pending::ROWS.encode(&bits));
         }
     }
-}
-
-fn find(list: &[PendingChange], slot: OutboxSlot) -> Result<usize, usize> {
-    list.binary_search_by_key(&slot.position, |pending| pending.slot.position)
 }

@@ -37,12 +37,13 @@ impl Replica {
             stranded += usize::from(keys::stranded::ROWS.decode(&row)?.entry.place()? == place);
             Ok::<_, Error>(())
         })?;
+        let document = self.stored(&place)?;
         Ok(Progress {
             stored,
             acknowledged: pending.len() - stored,
             stranded,
-            provisional: self.provisional(&place)?.is_some(),
-            published: self.head(&place)?.map(|head| head.version),
+            provisional: document.provisional.is_some(),
+            published: document.head.map(|head| head.version),
         })
     }
 }

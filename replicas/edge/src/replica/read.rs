@@ -1,19 +1,18 @@
 //! Reads. They use only committed rows, directly from the database, so no read waits for a write or an fsync.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use skerry_channel::message::Collection;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Listed, Page, Read, SCAN_BYTES_TARGET, Scan};
-use skerry_model::{CollectionId, CollectionName, DocumentKey};
-use skerry_store::{Direction, KeyRange, Limit, LogDb, Row};
+use skerry_model::{CollectionName, DocumentKey};
+use skerry_store::{Direction, KeyRange, Limit, LogDb};
 
 use super::known::{ClusterView, SharedClusterView};
 use super::shown::Shown;
 use super::{Answer, Error, RequestError};
-use crate::keys::{DocumentId, head, provisional};
+use crate::keys::DocumentId;
+use crate::keys::document::{self, Presence};
 
 /// Reads documents of an edge from any thread. Each call may access the disk.
 #[derive(Clone)]
@@ -67,15 +66,9 @@ impl Reader {
         Ok(read)
     }
 
-    /// A document as readers see it. The provisional row is read first. If a commit between the two reads replaces it
-    /// by a newer head, the reader still sees one of the two, because a head that is read second is never older than
-    /// the provisional row.
     fn shown(&self, place: &DocumentId) -> Result<Option<Shown>, Error> {
-        if let Some(row) = self.database.get(&provisional::ROWS.key(place))? {
-            return Ok(Some(provisional::ROWS.decode(&row)?.into()));
-        }
-        let row = self.database.get(&head::ROWS.key(place))?;
-        Ok(row.map(|row| head::ROWS.decode(&row)).transpose()?.map(Shown::from))
+        let row = self.database.get(&document::key(place, Presence::Visible))?;
+        Ok(row.map_or(Ok(None), |row| Shown::decode(&row))?)
     }
 
     /// A page of a collection's documents, in the order of their keys.
@@ -95,70 +88,40 @@ impl Reader {
         known: &ClusterView,
         collection: &Collection,
         scan: &Scan,
-        mut after: Option<DocumentKey>,
+        after: Option<DocumentKey>,
     ) -> Result<Page, Error> {
         let limit = usize::try_from(scan.limit).unwrap_or(usize::MAX).max(1);
+        let visible = (collection.id, Presence::Visible);
+        let mut left = KeyRange::prefix([&document::ROWS.prefix(&visible), scan.prefix.as_bytes()].concat());
+        if let Some(after) = after {
+            left = left.behind(document::ROWS.key((visible, after)), Direction::Forward);
+        }
         let (mut documents, mut bytes) = (Vec::new(), 0);
         loop {
-            let step = self.step(collection.id, &scan.prefix, after.as_ref(), limit - documents.len())?;
-            for (key, shown) in step.shown {
-                after = Some(key.clone());
-                if let (Some(view), Some(etag)) = (shown.view.clone(), shown.etag(known)) {
+            let step = Limit { rows: limit - documents.len(), bytes: SCAN_BYTES_TARGET };
+            let rows = self.database.scan(&left, step, Direction::Forward)?;
+            for (key, row) in &rows {
+                if let Some(shown) = Shown::decode(row)?
+                    && let (Some(etag), Some(view)) = (shown.etag(known), shown.view)
+                {
                     bytes += view.bytes().len();
-                    documents.push(Listed { key, etag, conflicts: shown.conflicts, view });
+                    documents.push(Listed {
+                        key: document::decode_key(key)?.key,
+                        etag,
+                        conflicts: shown.conflicts,
+                        view,
+                    });
                 }
                 if documents.len() >= limit || bytes >= SCAN_BYTES_TARGET {
-                    return Ok(Page { documents, cursor: after.as_ref().map(encode_cursor) });
+                    return Ok(Page { cursor: documents.last().map(|last| encode_cursor(&last.key)), documents });
                 }
             }
-            match step.end {
-                Some(end) => after = Some(end),
+            match rows.last().filter(|_| step.is_reached_by(&rows)) {
+                Some((last, _)) => left = left.behind(last.clone(), Direction::Forward),
                 None => return Ok(Page { documents, cursor: None }),
             }
         }
     }
-
-    /// The next documents, including deleted ones, up to the last key for which both kinds of rows have been read.
-    fn step(
-        &self,
-        collection: CollectionId,
-        prefix: &str,
-        after: Option<&DocumentKey>,
-        rows: usize,
-    ) -> Result<PageStep, Error> {
-        let limit = Limit { rows: rows.max(1), bytes: SCAN_BYTES_TARGET };
-        let read = |start: Bytes| {
-            let mut range = KeyRange::prefix([&start, prefix.as_bytes()].concat());
-            if let Some(after) = after {
-                range = range.behind([&start, after.as_str().as_bytes()].concat().into(), Direction::Forward);
-            }
-            self.database.scan(&range, limit, Direction::Forward)
-        };
-        // Provisional rows come first, as in `shown`.
-        let provisional_rows = read(provisional::ROWS.prefix(&collection))?;
-        let head_rows = read(head::ROWS.prefix(&collection))?;
-        let last = |rows: &[Row]| rows.last().filter(|_| limit.is_reached_by(rows)).map(|(key, _)| key.clone());
-        let ends = [
-            last(&provisional_rows).map(|key| provisional::ROWS.decode_key(&key)).transpose()?,
-            last(&head_rows).map(|key| head::ROWS.decode_key(&key)).transpose()?,
-        ];
-        let end = ends.into_iter().flatten().map(|place| place.key).min();
-        let mut shown = BTreeMap::new();
-        for (key, value) in head_rows {
-            shown.insert(head::ROWS.decode_key(&key)?.key, Shown::from(head::ROWS.decode(&value)?));
-        }
-        for (key, value) in provisional_rows {
-            shown.insert(provisional::ROWS.decode_key(&key)?.key, Shown::from(provisional::ROWS.decode(&value)?));
-        }
-        let within = |key: &DocumentKey| end.as_ref().is_none_or(|end| key <= end);
-        Ok(PageStep { shown: shown.into_iter().filter(|(key, _)| within(key)).collect(), end })
-    }
-}
-
-struct PageStep {
-    shown: Vec<(DocumentKey, Shown)>,
-    /// The last key for which both kinds of rows have been read; `None` at the end of the collection.
-    end: Option<DocumentKey>,
 }
 
 pub(super) fn document_not_found(at: &Address) -> Problem {

@@ -1,5 +1,6 @@
 //! A document as readers see it: the core's view, or a provisional one while this edge has pending changes.
 
+use bytes::Bytes;
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::Version;
@@ -8,6 +9,7 @@ use skerry_model::request::{ETag, Read, Stamp, VersionState};
 use skerry_model::{Origin, PluginDigest, VersionId};
 
 use super::known::{ClusterView, policy_text};
+use crate::keys;
 use crate::keys::head::Head;
 use crate::keys::provisional::Provisional;
 use crate::limits::TAG_SEEN_BYTES_MAX;
@@ -56,9 +58,13 @@ impl From<Provisional> for Shown {
 }
 
 impl Shown {
-    /// The document that results from these rows. The provisional row comes first.
-    pub(crate) fn of(provisional: Option<Provisional>, head: Option<Head>) -> Option<Self> {
-        provisional.map(Self::from).or_else(|| head.map(Self::from))
+    /// The document in a row of `keys/document.rs`.
+    pub(crate) fn decode(row: &Bytes) -> Result<Option<Self>, keys::Error> {
+        let mut row = keys::document::ROWS.decode(row)?;
+        match row.provisional {
+            Some(provisional) => Ok(Some(provisional.into())),
+            None => Ok(row.take_head()?.map(Self::from)),
+        }
     }
 
     /// The document's ETag; `None` if there is no document. At one edge, equal content has equal ETags. No core node

@@ -186,9 +186,8 @@ impl Replica {
 
     /// Sets [`OutboxEntry::lost_creation`] in the changes from `position` up to the next create-only write.
     fn mark_lost_creation(&mut self, place: &DocumentId, position: u64) -> Result<(), Error> {
-        let later = self.outbox.of(place).iter().filter(|pending| pending.slot.position > position);
-        for pending in later.copied().collect::<Vec<_>>() {
-            let entry = pending.entry(&self.table)?;
+        for pending in self.outbox.of(place).into_iter().filter(|pending| pending.slot.position > position) {
+            let entry = self.outbox.entry(&self.table, pending.slot)?;
             if entry.create_only {
                 break;
             }
@@ -199,9 +198,10 @@ impl Replica {
 
     /// Strands all unsent changes of some documents.
     pub(super) fn strand_unsent(&mut self, of: impl Fn(&DocumentId) -> bool, reason: &Refusal) -> Result<(), Error> {
-        let unsent = self.outbox.all(PendingPhase::Waiting).filter(|(place, _)| of(place));
-        for pending in unsent.map(|(_, pending)| pending).collect::<Vec<_>>() {
-            self.strand(pending.slot, pending.entry(&self.table)?, reason.clone())?;
+        for place in self.outbox.documents(&self.table, of)? {
+            for pending in self.outbox.of(&place).into_iter().filter(|pending| pending.phase == PendingPhase::Waiting) {
+                self.strand(pending.slot, self.outbox.entry(&self.table, pending.slot)?, reason.clone())?;
+            }
         }
         Ok(())
     }

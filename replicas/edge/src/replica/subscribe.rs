@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::rights::Rights;
 use skerry_channel::subscription::Subscription;
@@ -20,8 +21,8 @@ use crate::limits;
 /// The search for documents outside the subscription.
 #[derive(Debug, Default)]
 pub(super) struct UnwantedDocuments {
-    /// The last document that was checked.
-    after: Option<DocumentId>,
+    /// The key of the last row that was checked.
+    after: Option<Bytes>,
 }
 
 impl Shard {
@@ -204,28 +205,26 @@ impl Replica {
     /// Deletes some of the documents outside the subscription. Returns `true` if there are more to check.
     pub(super) fn delete_unwanted(&mut self) -> Result<bool, Error> {
         let Some(UnwantedDocuments { after }) = self.leaving.take() else { return Ok(false) };
-        let all = keys::head::ROWS.all();
-        let range = match &after {
-            Some(after) => all.behind(keys::head::ROWS.key(after), Direction::Forward),
+        let all = keys::document::ROWS.all();
+        let range = match after {
+            Some(after) => all.behind(after, Direction::Forward),
             None => all,
         };
         let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
         let rows = self.table.scan(&range, limit)?;
         let mut last = None;
         for (key, _) in rows {
-            let place = keys::head::ROWS.decode_key(&key)?;
-            self.delete_if_unwanted(&place)?;
-            last = Some(place);
+            self.delete_if_unwanted(&keys::document::decode_key(&key)?)?;
+            last = Some(key);
         }
         if last.is_some() {
             self.leaving = Some(UnwantedDocuments { after: last });
             return Ok(true);
         }
-        // Documents that the core has never published have no head.
-        for place in self.outbox.documents().cloned().collect::<Vec<_>>() {
-            self.delete_if_unwanted(&place)?;
-        }
-        if !self.outbox.documents().any(|place| self.is_unwanted(place)) {
+        // A document with pending changes may have no row.
+        let unwanted = self.outbox.documents(&self.table, |place| self.is_unwanted(place))?;
+        unwanted.iter().try_for_each(|place| self.delete_if_unwanted(place))?;
+        if unwanted.iter().all(|place| self.outbox.last_of(place).is_none()) {
             self.subscribed.leaving = false;
             self.put_subscribed();
         }
@@ -234,24 +233,13 @@ impl Replica {
 
     /// Deletes a document if it is outside the subscription and has no unsent changes.
     pub(super) fn delete_if_unwanted(&mut self, place: &DocumentId) -> Result<(), Error> {
-        let pending = self.outbox.of(place).to_vec();
+        let pending = self.outbox.of(place);
         if !self.is_unwanted(place) || pending.iter().any(|pending| pending.phase == PendingPhase::Waiting) {
             return Ok(());
         }
-        for accepted in pending {
-            self.release_change(place, accepted)?;
-        }
-        let was_visible = self.shown(place)?.is_some_and(|shown| shown.view.is_some());
-        if let Some(head) = self.head(place)? {
-            self.forget_published(place, head.epoch);
-        }
-        self.table.delete(keys::provisional::ROWS.key(place));
-        self.live.forget(place);
-        self.stale.remove(place);
-        self.unsettled.remove(place);
+        self.keep_accepted(place)?;
         self.changed.insert(place.clone());
-        self.recount(was_visible, false);
-        Ok(())
+        self.forget_document(place)
     }
 
     pub(super) fn is_unwanted(&self, place: &DocumentId) -> bool {

@@ -2,11 +2,13 @@
 //! and merges with the same engine.
 
 mod bases;
+mod conversion;
 pub(crate) mod core;
 mod durability;
 mod forks;
 mod plugins;
 mod random;
+mod rows;
 mod script;
 mod stranded;
 mod subscribe;

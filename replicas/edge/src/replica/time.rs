@@ -40,6 +40,11 @@ impl Replica {
         own.saturating_add(self.identity.clock_offset_ms).max(self.latest.at(self.clock.counted_ms()))
     }
 
+    /// The latest time that is certain, whatever the edge's own clock says.
+    pub(super) fn certain_ms(&self) -> u64 {
+        u64::try_from(self.latest.at(self.clock.counted_ms())).unwrap_or_default()
+    }
+
     /// The feed has reached a change that was made at this time. If that is far ahead, it is ignored: a single wrong
     /// clock in the core must not make the edge believe that a year has passed.
     pub(super) fn note_change_time(&mut self, change_ms: u64) {

@@ -5,28 +5,22 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use skerry_channel::message::Catalog;
 use skerry_model::policy::Policy;
 use skerry_model::{CollectionId, PluginDigest, PluginName};
 use skerry_store::{Direction, KeyRange, Limit};
 
 use super::known::ClusterView;
-use super::{Error, PendingPhase, Replica};
-use crate::keys::{self, DocumentId, Rows};
+use super::{Error, Replica};
+use crate::keys::{self, document};
 use crate::limits;
 
 /// Where the deletion of a collection's rows continues. A scan from the beginning would have to skip all deleted rows again.
-pub(super) enum RowsLeft {
-    /// These provisional views, and then all heads.
-    Provisional(KeyRange),
-    Heads(KeyRange),
-}
+pub(super) struct RowsLeft(KeyRange);
 
 impl RowsLeft {
     pub(super) fn all(collection: CollectionId) -> Self {
-        Self::Provisional(keys::provisional::ROWS.within(&collection))
+        Self(document::ROWS.within(&collection))
     }
 }
 
@@ -38,30 +32,25 @@ impl Replica {
             components.insert(keys::plugin::ROWS.decode_key(&key)?);
             Ok::<_, Error>(())
         })?;
-        self.table.for_each(keys::provisional::ROWS.all(), |key, value| {
-            if keys::provisional::ROWS.decode(&value)?.unsettled {
-                stale.insert(keys::provisional::ROWS.decode_key(&key)?);
-            }
+        self.table.for_each(keys::unsettled::ROWS.all(), |key, _| {
+            stale.insert(keys::unsettled::ROWS.decode_key(&key)?);
             Ok::<_, Error>(())
         })?;
         (self.components, self.stale) = (components, stale);
-        let mut vanished = self.collections_in(&keys::head::ROWS)?;
-        vanished.extend(self.collections_in(&keys::provisional::ROWS)?);
+        let mut vanished = self.stored_collections()?;
         vanished.retain(|collection| self.known.by_id(*collection).is_none());
         self.vanished = vanished.into_iter().map(|id| (id, RowsLeft::all(id))).collect();
         Ok(())
     }
 
-    /// The collections that have rows of one kind. The search skips from one collection to the next.
-    fn collections_in<V: Serialize + DeserializeOwned>(
-        &self,
-        rows: &Rows<DocumentId, V>,
-    ) -> Result<BTreeSet<CollectionId>, Error> {
+    /// The collections that have documents. The search skips from one collection to the next.
+    fn stored_collections(&self) -> Result<BTreeSet<CollectionId>, Error> {
+        let rows = document::ROWS;
         let all = rows.all();
         let end = all.bounds().1.map(Bytes::copy_from_slice);
         let (mut held, mut range) = (BTreeSet::new(), all);
         while let Some((key, _)) = self.table.scan(&range, Limit::rows(1))?.pop() {
-            let collection = rows.decode_key(&key)?.collection;
+            let collection = document::decode_key(&key)?.collection;
             held.insert(collection);
             let Some(next) = collection.get().checked_add(1) else { break };
             range = KeyRange::new((Bound::Included(rows.prefix(&CollectionId::new(next))), end.clone()));
@@ -78,14 +67,18 @@ impl Replica {
             (Some(old), Some(new)) => {
                 old.policy != new.policy || old.plugin != new.plugin || old.profile != new.profile
             }
-            (None, _) | (_, None) => false,
+            (_, None) => true,
+            (None, Some(_)) => false,
         };
-        self.stale.extend(self.outbox.documents().filter(|place| changed(place.collection)).cloned());
-        // The core has deleted accepted changes with their collection, and will refuse the waiting ones.
-        let orphans =
-            self.outbox.all(PendingPhase::Accepted).filter(|(place, _)| known.by_id(place.collection).is_none());
-        for (place, pending) in orphans.map(|(place, pending)| (place.clone(), pending)).collect::<Vec<_>>() {
-            self.release_change(&place, pending)?;
+        if before.collections().any(|collection| changed(collection.id)) {
+            for place in self.outbox.documents(&self.table, |place| changed(place.collection))? {
+                if known.by_id(place.collection).is_some() {
+                    self.stale.insert(place);
+                } else {
+                    // The core has deleted accepted changes with their collection, and will refuse the waiting ones.
+                    self.keep_accepted(&place)?;
+                }
+            }
         }
         let wanted: BTreeSet<_> = known.collections().filter_map(|collection| collection.plugin).collect();
         for digest in self.components.iter().filter(|digest| !wanted.contains(digest)) {
@@ -163,44 +156,22 @@ impl Replica {
             self.rebuild(&place)?;
         }
         if let Some((collection, left)) = self.vanished.pop_first()
-            && let Some(left) = self.drop_rows(collection, left)?
+            && let Some(left) = self.drop_rows(left)?
         {
             self.vanished.insert(collection, left);
         }
         let (kept, leaving) = (self.delete_old_kept()?, self.delete_unwanted()?);
-        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving)
+        let tombstones = self.forget_old_tombstones()?;
+        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || tombstones)
     }
 
     /// Deletes some rows of a deleted collection. Returns `None` if there were none left.
-    pub(super) fn drop_rows(&mut self, collection: CollectionId, left: RowsLeft) -> Result<Option<RowsLeft>, Error> {
+    pub(super) fn drop_rows(&mut self, RowsLeft(range): RowsLeft) -> Result<Option<RowsLeft>, Error> {
         let limit = Limit { rows: limits::UPKEEP_STEPS_MAX, bytes: limits::SCAN_STEP_BYTES };
-        let (RowsLeft::Provisional(range) | RowsLeft::Heads(range)) = &left;
-        let rows = self.table.scan(range, limit)?;
-        let rest = rows.last().map(|(last, _)| range.clone().behind(last.clone(), Direction::Forward));
-        match left {
-            RowsLeft::Provisional(_) => {
-                for (key, value) in rows {
-                    let place = keys::provisional::ROWS.decode_key(&key)?;
-                    let beneath = self.head(&place)?.is_some_and(|head| head.view.is_some());
-                    self.recount(keys::provisional::ROWS.decode(&value)?.view.is_some(), beneath);
-                    self.live.forget(&place);
-                    self.stale.remove(&place);
-                    self.unsettled.remove(&place);
-                    self.table.delete(key);
-                }
-                Ok(Some(rest.map_or(RowsLeft::Heads(keys::head::ROWS.within(&collection)), RowsLeft::Provisional)))
-            }
-            RowsLeft::Heads(_) => {
-                for (key, value) in rows {
-                    let (place, head) = (keys::head::ROWS.decode_key(&key)?, keys::head::ROWS.decode(&value)?);
-                    self.recount(head.view.is_some(), false);
-                    self.live.forget(&place);
-                    // Head and history are deleted together. Otherwise a later collection with the same id could build on an
-                    // old history.
-                    self.forget_published(&place, head.epoch);
-                }
-                Ok(rest.map(RowsLeft::Heads))
-            }
+        let mut rows = self.table.scan(&range, limit)?;
+        for (key, _) in &rows {
+            self.forget_document(&document::decode_key(key)?)?;
         }
+        Ok(rows.pop().map(|(last, _)| RowsLeft(range.behind(last, Direction::Forward))))
     }
 }

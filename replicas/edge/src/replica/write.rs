@@ -10,9 +10,11 @@ use skerry_channel::change::{self, Change};
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Settlement, Version, Write, WriteContext};
+use skerry_model::engine::{
+    self, Basis, Delta, Engine, FirstVersion, MergeDocument, Settlement, Version, Viewed, Write, WriteContext,
+};
 use skerry_model::ids::shard_of;
-use skerry_model::policy::EngineKind;
+use skerry_model::policy::{Chooser, EngineKind};
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
 use skerry_model::request::{
     Address, Conflicts, DocumentChange, ETag, Match, OpenConflict, VersionState, WriteRequest, Written,
@@ -25,6 +27,7 @@ use super::known::policy_text;
 use super::read::document_not_found;
 use super::rebase::restate::{named_view, whole_seen};
 use super::shown::Shown;
+use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
 use crate::keys::head::Head;
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -39,9 +42,34 @@ pub(super) struct WriteTarget {
     shard: ShardId,
 }
 
+/// A document after a write.
+enum WrittenDocument {
+    Merged(Box<dyn MergeDocument>),
+    /// The engine has found the first version without building a merge document.
+    First(View, Version),
+}
+
+impl WrittenDocument {
+    fn view(&self, chooser: Chooser<'_>) -> Result<Viewed, engine::Error> {
+        match self {
+            Self::Merged(document) => document.view(chooser),
+            Self::First(view, _) => {
+                Ok(Viewed { view: Some(view.clone()), conflicts: 0, fallback: None, failed: false })
+            }
+        }
+    }
+
+    fn version(&self) -> Version {
+        match self {
+            Self::Merged(document) => document.version(),
+            Self::First(_, version) => version.clone(),
+        }
+    }
+}
+
 /// A write that has been evaluated, but not staged.
 struct EvaluatedWrite {
-    document: Box<dyn MergeDocument>,
+    document: WrittenDocument,
     /// `None` when it changes nothing.
     delta: Option<Delta>,
     operation: Operation,
@@ -58,13 +86,15 @@ impl Replica {
     /// [`RequestError`].
     pub fn write(&mut self, at: &Address, request: &WriteRequest) -> Result<Written, RequestError> {
         let target = self.target(at)?;
-        let shown = self.shown(&target.place)?;
+        let stored = self.stored(&target.place)?;
+        let shown = stored.shown();
         let etag = shown.as_ref().and_then(|shown| shown.etag(&self.known));
         request.conditions.check(etag.as_ref())?;
         if request.write == Write::Delete && etag.is_none() {
             return Err(document_not_found(at).into());
         }
-        let scratch = self.scratch(&target.place, target.engine.as_ref())?;
+        let is_new = shown.is_none() && self.outbox.last_of(&target.place).is_none();
+        let scratch = if is_new { target.engine.empty() } else { self.scratch(&target.place, target.engine.as_ref())? };
         let past = request.base.as_ref().filter(|base| Some(*base) != etag.as_ref());
         let base = past.map(|past| self.past_version(&target, scratch.as_ref(), past)).transpose()?;
         let (seen, is_decided) = match (&base, &shown) {
@@ -76,9 +106,15 @@ impl Replica {
         let basis = decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core());
         self.skip_used_numbers(target.shard, &target.place, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
-        let evaluated = self.evaluate(&target, scratch, &request.write, version, seen, basis);
+        let evaluated = self.evaluate(&target, (scratch, is_new), &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
-        self.stage_write(&target, shown.as_ref(), evaluated, request.conditions.if_none_match == Some(Match::Any))
+        self.stage_write(
+            &target,
+            stored,
+            shown.as_ref(),
+            evaluated,
+            request.conditions.if_none_match == Some(Match::Any),
+        )
     }
 
     /// Only the core can replace a long history. So a history that unsent changes have filled needs a sync.
@@ -130,7 +166,7 @@ impl Replica {
     fn evaluate(
         &self,
         target: &WriteTarget,
-        mut document: Box<dyn MergeDocument>,
+        (mut document, is_new): (Box<dyn MergeDocument>, bool),
         write: &Write,
         base: Option<&Version>,
         seen: Option<&View>,
@@ -146,7 +182,10 @@ impl Replica {
             base,
             seen: fields.as_ref(),
         };
-        let delta = document.apply_seen(write, &context, basis)?;
+        let (delta, document) = match is_new.then(|| target.engine.first_write(write, &context, basis)).flatten() {
+            Some(FirstVersion { view, seen, delta }) => (Some(delta), WrittenDocument::First(view, seen)),
+            None => (document.apply_seen(write, &context, basis)?, WrittenDocument::Merged(document)),
+        };
         let seen = whole_seen(&operation, seen, basis);
         Ok(EvaluatedWrite { document, delta, operation, seen, time_ms })
     }
@@ -155,6 +194,7 @@ impl Replica {
     fn stage_write(
         &mut self,
         target: &WriteTarget,
+        stored: StoredDocument,
         shown: Option<&Shown>,
         evaluated: EvaluatedWrite,
         create_only: bool,
@@ -165,14 +205,13 @@ impl Replica {
             let stamp = shown.and_then(|shown| shown.stamp(&self.known, &target.collection));
             return Ok(Written::new(DocumentChange::Unchanged, stamp));
         };
-        let head = self.head(&target.place)?;
-        let present = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
+        let present = stored.head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         // A write to a committed view builds on no unsent change.
         let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
         let epoch = self.past_epoch(&target.place)?.filter(|_| !is_committed).unwrap_or(present);
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
-        let outcome = self.outcome(&target.collection, &target.place.key, document.as_ref())?;
+        let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
         let operation = match (operation, &outcome.viewed.view) {
             // The change will be reapplied, and positions in texts may have changed by then.
             (Operation::Operate { .. }, Some(document)) if epoch != present && !target.engine.delta_is_everything() => {
@@ -180,7 +219,7 @@ impl Replica {
             }
             (operation, _) => operation,
         };
-        let recreates = self.recreates(&target.place, head.as_ref(), shown)?;
+        let recreates = self.recreates(&target.place, stored.head.as_ref(), shown)?;
         let entry = OutboxEntry {
             seen,
             recreates,
@@ -188,10 +227,14 @@ impl Replica {
             ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
         self.enqueue(target.shard, &target.place, &entry);
-        let base = head.map(|head| head.version);
-        let provisional = self.put_provisional(&target.place, base, document.as_ref(), outcome);
-        self.recount(was_visible, provisional.view.is_some());
-        self.live.keep(target.place.clone(), document);
+        let provisional = self.put_provisional(&target.place, stored, document.version(), outcome);
+        match document {
+            // Most new documents get no second write soon, and neither do deleted ones.
+            WrittenDocument::Merged(document) if shown.is_some() && provisional.view.is_some() => {
+                self.live.keep(target.place.clone(), document);
+            }
+            WrittenDocument::Merged(_) | WrittenDocument::First(..) => self.live.forget(&target.place),
+        }
         let change = match (was_visible, provisional.view.is_some()) {
             (false, true) => DocumentChange::Created,
             (true, false) => DocumentChange::Deleted,
@@ -203,9 +246,12 @@ impl Replica {
     /// The epoch of the last unsent change to a document. A later change builds on it, and belongs to the same epoch, even if
     /// the document has come in the next one. Then the core refuses both, and both are reapplied.
     fn past_epoch(&self, place: &DocumentId) -> Result<Option<Epoch>, Error> {
-        let last = self.outbox.of(place).last();
+        let last = self.outbox.last_of(place);
         let last = last.filter(|pending| pending.phase == PendingPhase::Waiting);
-        let entry = last.map(|pending| pending.entry(&self.table)).transpose()?.filter(|entry| !entry.covered);
+        let entry = last
+            .map(|pending| self.outbox.entry(&self.table, pending.slot))
+            .transpose()?
+            .filter(|entry| !entry.covered);
         Ok(entry.map(|entry| entry.change()).transpose()?.map(|change| change.epoch))
     }
 
@@ -215,8 +261,11 @@ impl Replica {
         if head.view.is_none() || shown.is_none_or(|shown| shown.view.is_none()) {
             return Ok(true);
         }
-        let before = self.outbox.of(place).last();
-        Ok(before.map(|before| before.entry(&self.table)).transpose()?.is_some_and(|before| before.recreates))
+        let before = self.outbox.last_of(place);
+        Ok(before
+            .map(|before| self.outbox.entry(&self.table, before.slot))
+            .transpose()?
+            .is_some_and(|before| before.recreates))
     }
 
     pub(super) fn next_sequence(&self, shard: ShardId) -> u64 {
@@ -240,7 +289,7 @@ impl Replica {
     pub fn conflicts(&self, at: &Address) -> Result<Conflicts, RequestError> {
         let collection = self.known.collection(&at.collection)?;
         let place = DocumentId { collection: collection.id, key: at.key.clone() };
-        let found = self.shown(&place)?;
+        let found = self.stored(&place)?.shown();
         let shown = found.filter(|shown| shown.view.is_some()).ok_or_else(|| document_not_found(at))?;
         let document = match self.engines.get(&collection.id) {
             Some(engine) => Some(self.scratch(&place, engine.as_ref())?),

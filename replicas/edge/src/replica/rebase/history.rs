@@ -7,7 +7,7 @@ use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::{Engine, MergeDocument};
 use skerry_model::problem::ProblemKind;
-use skerry_model::{ShardId, VersionId};
+use skerry_model::{DocumentKey, ShardId, VersionId};
 use skerry_store::Limit;
 
 use super::restate::needs_whole_document;
@@ -15,7 +15,7 @@ use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::stranded::refusal;
-use crate::replica::{Error, PendingPhase, PushOutcome, Replica};
+use crate::replica::{Error, PendingChange, PendingPhase, PushOutcome, Replica};
 
 impl Replica {
     /// Applies the operations of refused changes to new documents, because the core has forgotten the deleted ones. The
@@ -30,8 +30,10 @@ impl Replica {
         for place in purged {
             // A newer document may have arrived since the core has answered. It stays.
             let is_old = |head: &Head| head.view.is_none() || published.is_none_or(|newest| head.version <= newest);
-            if let Some(left) = self.head(place)?.filter(is_old) {
-                self.forget_published(place, left.epoch);
+            let mut stored = self.stored(place)?;
+            if stored.head.as_ref().is_some_and(is_old) {
+                self.forget_published(place, &mut stored);
+                self.put_document(place, stored);
             }
         }
         match self.reapply_unsent(id)? {
@@ -65,67 +67,67 @@ impl Replica {
         self.reapply_after(id, published)
     }
 
-    /// Marks the unsent edits of a document if the `next` epoch holds another document. A merge by content would blend
-    /// the two.
-    pub(in crate::replica) fn mark_replaced(
+    /// Prepares the unsent changes of a document for its next epoch, before the history that they belong to is deleted. `view`
+    /// is the view in that epoch, and `load` loads its merge document.
+    pub(in crate::replica) fn leave_epoch(
         &mut self,
+        collection: &Collection,
         place: &DocumentId,
-        next: impl FnOnce(&dyn Engine) -> Option<Box<dyn MergeDocument>>,
+        view: Option<&View>,
+        load: impl FnOnce(&dyn Engine) -> Option<Box<dyn MergeDocument>>,
     ) -> Result<(), Error> {
-        let edits = self.pending_of(place)?.into_iter().take_while(|(_, entry)| !entry.recreates);
-        let edits: Vec<_> = edits.filter(|(pending, _)| pending.phase == PendingPhase::Waiting).collect();
-        let Some(engine) = self.engines.get(&place.collection).filter(|_| !edits.is_empty()) else { return Ok(()) };
-        let (Ok((Some(_), mut old)), Some(mut next)) = (self.published(place, engine.as_ref()), next(engine.as_ref()))
-        else {
-            return Ok(());
-        };
-        if next.as_json().zip(old.as_json()).is_some_and(|(next, old)| next.replaces(old)) {
-            for (pending, entry) in edits {
-                let entry = match entry.operation {
-                    Operation::Delete | Operation::Nothing => {
-                        OutboxEntry { operation: Operation::Nothing, seen: None, ..entry }
-                    }
-                    _ => OutboxEntry { replaced: true, ..entry },
-                };
-                self.put_waiting(place, pending.slot, &entry);
+        let stored = self.pending_of(place)?;
+        let has_unsent = stored.iter().any(|(pending, _)| pending.phase == PendingPhase::Waiting);
+        let Some(engine) = self.engines.get(&place.collection).filter(|_| has_unsent) else { return Ok(()) };
+        // If the old document is damaged, the operations are applied as they are.
+        let Ok((head, mut old)) = self.published(place, engine.as_ref()) else { return Ok(()) };
+        let mut changes = stored.clone();
+        if let Some(mut next) = head.and_then(|_| load(engine.as_ref()))
+            && next.as_json().zip(old.as_json()).is_some_and(|(next, old)| next.replaces(old))
+        {
+            mark_replaced(&mut changes);
+        }
+        self.restate(collection, &place.key, old, view, &mut changes)?;
+        for ((pending, entry), (_, before)) in changes.iter().zip(&stored) {
+            if pending.phase == PendingPhase::Waiting && entry != before {
+                self.put_waiting(place, pending.slot, entry);
             }
         }
         Ok(())
     }
 
-    /// Restates unsent operations before the history that they belong to is deleted. `next` is the view in the next epoch.
+    /// Restates the operations of the pending changes to the old `document`. `next` is the view in the next epoch.
     /// Edits of texts become PUTs, because their positions would mean nothing there. A patch inside a removed object
     /// becomes a PUT too, so that the whole object comes back. If others have changed the document, a delete has no effect,
     /// because it must not remove changes that its writer has not seen.
-    pub(in crate::replica) fn restate_unsent(
-        &mut self,
+    fn restate(
+        &self,
         collection: &Collection,
-        place: &DocumentId,
+        key: &DocumentKey,
+        mut document: Box<dyn MergeDocument>,
         next: Option<&View>,
+        changes: &mut [(PendingChange, OutboxEntry)],
     ) -> Result<(), Error> {
-        let Some(engine) = self.engines.get(&place.collection).cloned() else { return Ok(()) };
+        let is_json = document.as_json().is_some();
         let is_restated = |entry: &OutboxEntry, next: Option<&View>| match entry.operation {
-            Operation::Operate { .. } => !engine.delta_is_everything(),
+            Operation::Operate { .. } => is_json,
             Operation::Delete => true,
             _ => needs_whole_document(&entry.operation, next),
         };
-        let pending = self.pending_of(place)?;
-        if !pending.iter().any(|(_, entry)| is_restated(entry, next)) {
+        if !changes.iter().any(|(_, entry)| is_restated(entry, next)) {
             return Ok(());
         }
-        // If the old document is damaged, the operations are applied as they are.
-        let Ok((_, mut document)) = self.published(place, engine.as_ref()) else { return Ok(()) };
         // The view after the last patch that became a PUT. Later patches to the same objects stay patches.
         let mut brought_back = None;
-        for (pending, entry) in pending {
+        for (_, entry) in changes {
             let is_restated =
-                is_restated(&entry, next) && (brought_back.is_none() || is_restated(&entry, brought_back.as_ref()));
-            let view = |document: &dyn MergeDocument| self.outcome(collection, &place.key, document).ok()?.viewed.view;
+                is_restated(entry, next) && (brought_back.is_none() || is_restated(entry, brought_back.as_ref()));
+            let view = |document: &dyn MergeDocument| self.outcome(collection, key, document).ok()?.viewed.view;
             let seen = if is_restated { view(document.as_ref()) } else { None };
             // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
             // document what the writer saw.
             let is_new = document.merge(&entry.change()?.delta).unwrap_or(false);
-            let operation = match entry.operation {
+            entry.operation = match entry.operation {
                 Operation::Delete if seen.as_ref() != next => Operation::Nothing,
                 Operation::Operate { .. } | Operation::Patch { .. } if is_new && is_restated => {
                     let Some(document) = view(document.as_ref()) else { continue };
@@ -136,10 +138,18 @@ impl Replica {
                 }
                 _ => continue,
             };
-            if pending.phase == PendingPhase::Waiting {
-                self.put_waiting(place, pending.slot, &OutboxEntry { operation, ..entry });
-            }
         }
         Ok(())
+    }
+}
+
+/// Marks the unsent edits of a document whose key has another document now. A merge by content would blend the two.
+fn mark_replaced(changes: &mut [(PendingChange, OutboxEntry)]) {
+    let edits = changes.iter_mut().take_while(|(_, entry)| !entry.recreates);
+    for (_, entry) in edits.filter(|(pending, _)| pending.phase == PendingPhase::Waiting) {
+        match entry.operation {
+            Operation::Delete | Operation::Nothing => (entry.operation, entry.seen) = (Operation::Nothing, None),
+            _ => entry.replaced = true,
+        }
     }
 }

@@ -67,25 +67,21 @@ impl Replica {
             let place = DocumentId { collection, key };
             if outdated.contains(&place) {
                 // Stranding an earlier change may have marked this one.
-                entry.lost_creation = PendingChange::waiting(slot).entry(&self.table)?.lost_creation;
+                entry.lost_creation = self.outbox.entry(&self.table, slot)?.lost_creation;
             }
             match fate {
                 // The document has come in a later epoch, which contains the change.
                 Fate::InCore if self.head(&place)?.is_some_and(|head| head.epoch != epoch) => {
-                    self.keep(&place, slot, &entry);
+                    self.keep(&place, slot, &entry)?;
                     outdated.insert(place);
                 }
                 Fate::InCore if entry.covered || self.known.by_id(collection).is_none() => {
-                    self.keep(&place, slot, &entry)
+                    self.keep(&place, slot, &entry)?;
                 }
                 // Readers see the change until the feed brings it.
                 Fate::InCore => {
-                    self.outbox.put(
-                        &mut self.table,
-                        &place,
-                        PendingChange { slot, phase: PendingPhase::Accepted },
-                        &entry,
-                    );
+                    let accepted = PendingChange { slot, phase: PendingPhase::Accepted };
+                    self.outbox.set_state(&mut self.table, &place, accepted, false);
                 }
                 Fate::Refused(refusal) => {
                     self.strand(slot, entry, refusal)?;
@@ -141,7 +137,7 @@ impl Replica {
             let place = entry.place()?;
             self.outbox.remove(&mut self.table, &place, *slot);
             self.live.forget(&place);
-            documents.entry(place).or_default();
+            documents.entry(place).or_default().last_position = slot.position;
         }
         self.restart_numbers(id, &entries, documents.keys())?;
         // The state in an unsent change may contain an operation that a restore has lost. Another copy of the folder may
@@ -170,6 +166,10 @@ impl Replica {
                     }
                     self.strand(slot, entry, refusal)?;
                 }
+            }
+            if slot.position == earlier.last_position {
+                // A merge document takes many times the memory of its content.
+                *earlier = EarlierChanges::default();
             }
         }
         documents.into_keys().try_for_each(|place| self.rebuild(&place))?;
@@ -210,7 +210,7 @@ impl Replica {
         let local = self.local(slot, entry)?;
         let result = match classify(&local, Evidence::Notes) {
             Fate::InCore | Fate::Renumbered => {
-                self.keep(place, slot, entry);
+                self.keep(place, slot, entry)?;
                 return Ok(ReapplyResult::Moot);
             }
             Fate::Unknown => {

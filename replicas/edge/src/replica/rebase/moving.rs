@@ -24,6 +24,7 @@ use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::stranded::Stranded;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
+use crate::replica::kept::KeptSlot;
 use crate::replica::known::ClusterView;
 use crate::replica::outbox::EVERYTHING;
 use crate::replica::{Error, PendingChange, PendingPhase, Replica};
@@ -65,8 +66,8 @@ impl Replica {
         let ids = IdTranslation::new(&self.known, catalog, found.shards);
         self.forget_ended_epochs()?;
         self.translate_changes(&ids)?;
-        self.translate_documents(&keys::head::ROWS.all(), &ids)?;
-        self.translate_documents(&keys::provisional::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::document::ROWS.all(), &ids)?;
+        self.translate_documents(&keys::unsettled::ROWS.all(), &ids)?;
         self.translate_documents(&keys::withheld::ROWS.all(), &ids)?;
         self.translate_documents(&keys::history::ROWS.all(), &ids)?;
         self.translate_documents(&keys::deltas::ROWS.all(), &ids)?;
@@ -93,30 +94,29 @@ impl Replica {
     /// Forgets the kept changes to documents that have begun a new epoch since. These documents contain the changes, but can
     /// no longer tell.
     fn forget_ended_epochs(&mut self) -> Result<(), Error> {
-        for (key, row) in self.table.scan(&keys::kept::ROWS.all(), EVERYTHING)? {
-            let entry = keys::kept::ROWS.decode(&row)?;
+        for kept in self.kept_slots(usize::MAX)? {
+            let entry = self.kept_entry(kept)?;
             let epoch = entry.change()?.epoch;
             if self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
-                self.forget_kept(key, &row);
+                self.forget_kept(kept)?;
             }
         }
         Ok(())
     }
 
     fn translate_changes(&mut self, ids: &IdTranslation) -> Result<(), Error> {
-        let phases = [PendingPhase::Accepted, PendingPhase::Waiting].into_iter();
-        for pending in phases.flat_map(|phase| self.outbox.all(phase)).map(|(_, it)| it).collect::<Vec<_>>() {
-            let entry = pending.entry(&self.table)?;
-            self.outbox.remove(&mut self.table, &entry.place()?, pending.slot);
-            let (slot, entry) = self.translated(pending.slot, entry, ids)?;
-            self.outbox.put(&mut self.table, &entry.place()?, PendingChange { slot, ..pending }, &entry);
+        for phase in PendingPhase::ALL {
+            for slot in self.outbox.all_slots(phase).collect::<Vec<_>>() {
+                let entry = self.outbox.entry(&self.table, slot)?;
+                self.outbox.remove(&mut self.table, &entry.place()?, slot);
+                let (slot, entry) = self.translated(slot, entry, ids)?;
+                self.outbox.put(&mut self.table, &entry.place()?, PendingChange { slot, phase }, &entry);
+            }
         }
-        self.tally.kept_bytes = 0;
-        for ((ran_ms, slot), entry) in self.take_rows(&keys::kept::ROWS)? {
-            let (slot, entry) = self.translated(slot, entry, ids)?;
-            let row = keys::kept::ROWS.encode(&entry);
-            self.tally.kept_bytes += row.len() as u64;
-            self.table.put(keys::kept::ROWS.key((ran_ms, slot)), row);
+        for kept in self.kept_slots(usize::MAX)? {
+            let (slot, entry) = self.translated(kept.slot, self.kept_entry(kept)?, ids)?;
+            self.forget_kept(kept)?;
+            self.put_kept(KeptSlot { slot, ..kept }, &entry)?;
         }
         for (slot, stranded) in self.take_rows(&keys::stranded::ROWS)? {
             let (slot, entry) = self.translated(slot, stranded.entry, ids)?;

@@ -50,6 +50,8 @@ pub(super) struct EarlierChanges {
     replaced: Option<Problem>,
     /// See [`OutboxEntry::lost_creation`].
     pub(super) lost_creation: Option<u64>,
+    /// The position of the last unsent change to the document.
+    pub(super) last_position: u64,
 }
 
 impl EarlierChanges {

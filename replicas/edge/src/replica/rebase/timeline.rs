@@ -21,15 +21,15 @@ use skerry_channel::pull::{Cursor, Position};
 use skerry_model::engine::Version;
 use skerry_model::request::Address;
 use skerry_model::{CollectionId, ShardId};
-use skerry_store::Row;
 
 use super::classify::{BeforeRestore, ChangeId, Evidence, Fate, Findings, RestoredCore, classify};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::{OutboxEntry, Withdrawal};
 use crate::keys::stranded::Stranded;
-use crate::keys::{self, DocumentId, OutboxSlot};
+use crate::keys::{DocumentId, OutboxSlot};
 use crate::limits;
+use crate::replica::kept::KeptSlot;
 use crate::replica::known::ClusterView;
 use crate::replica::outbox::EVERYTHING;
 use crate::replica::stranded::{COLLECTION_GONE, RESTORED, refusal};
@@ -48,7 +48,7 @@ struct StoredChange {
 enum StoredAs {
     Waiting(BeforeRestore),
     Accepted,
-    Kept(Row),
+    Kept(KeptSlot),
     Stranded,
 }
 
@@ -160,7 +160,7 @@ impl Replica {
             self.set_position(CursorRole::Main, id, FeedPosition { returning: true, ..begins });
         }
         let mut lost = lost_collections(&before, &catalog);
-        lost.extend(self.reused_ids(&catalog));
+        lost.extend(self.reused_ids(&catalog)?);
         let detail = "the core was restored or is another one, and does not have the collection";
         self.strand_unsent(|place| lost.contains(&place.collection), &refusal(COLLECTION_GONE, detail))?;
         self.replace_catalog(&catalog)?;
@@ -170,7 +170,7 @@ impl Replica {
         // Their rows are deleted at once, because their ids may now belong to other collections.
         for id in lost {
             let mut left = RowsLeft::all(id);
-            while let Some(rest) = self.drop_rows(id, left)? {
+            while let Some(rest) = self.drop_rows(left)? {
                 left = rest;
             }
         }
@@ -202,18 +202,12 @@ impl Replica {
                 changes.push(StoredChange { slot, entry, row: StoredAs::Stranded });
             }
         }
-        for (_, accepted) in self.outbox.all(PendingPhase::Accepted) {
-            changes.push(StoredChange {
-                slot: accepted.slot,
-                entry: accepted.entry(&self.table)?,
-                row: StoredAs::Accepted,
-            });
+        for slot in self.outbox.all_slots(PendingPhase::Accepted) {
+            changes.push(StoredChange { slot, entry: self.outbox.entry(&self.table, slot)?, row: StoredAs::Accepted });
         }
-        self.table.for_each(keys::kept::ROWS.all(), |key, row| {
-            let ((_, slot), entry) = (keys::kept::ROWS.decode_key(&key)?, keys::kept::ROWS.decode(&row)?);
-            changes.push(StoredChange { slot, entry, row: StoredAs::Kept((key, row)) });
-            Ok::<_, Error>(())
-        })?;
+        for kept in self.kept_slots(usize::MAX)? {
+            changes.push(StoredChange { slot: kept.slot, entry: self.kept_entry(kept)?, row: StoredAs::Kept(kept) });
+        }
         changes.sort_by_key(|change| change.slot.position);
         let mut own: BTreeSet<_> = changes.iter().map(|change| change.entry.incarnation).collect();
         own.extend(self.shards.values().filter_map(|shard| Some(shard.sender.heard().confirmed?.incarnation)));
@@ -248,8 +242,8 @@ impl Replica {
                 (StoredAs::Accepted | StoredAs::Kept(_), Fate::InCore) => continue,
                 // The acknowledgement no longer holds, so the change waits again.
                 (acknowledged, fate) => {
-                    if let StoredAs::Kept((key, row)) = acknowledged {
-                        self.forget_kept(key, &row);
+                    if let StoredAs::Kept(kept) = acknowledged {
+                        self.forget_kept(kept)?;
                     }
                     (entry.covered, entry.replayed) = (false, true);
                     self.put_waiting(&place, slot, &entry);
@@ -281,15 +275,15 @@ impl Replica {
     }
 
     /// Ids of deleted collections with pending changes, which a restored core may have given to other collections.
-    fn reused_ids(&self, catalog: &Catalog) -> BTreeSet<CollectionId> {
+    fn reused_ids(&self, catalog: &Catalog) -> Result<BTreeSet<CollectionId>, Error> {
         let is_restored = |id: &CollectionId| {
             catalog
                 .collections
                 .iter()
                 .any(|found| found.id == *id && self.identity.deleted.get(id) == Some(&found.name))
         };
-        let ids = self.outbox.documents().map(|place| place.collection);
-        ids.filter(|id| self.known.by_id(*id).is_none() && !is_restored(id)).collect()
+        let orphans = self.outbox.documents(&self.table, |place| self.known.by_id(place.collection).is_none())?;
+        Ok(orphans.into_iter().map(|place| place.collection).filter(|id| !is_restored(id)).collect())
     }
 }
 

@@ -50,6 +50,8 @@ pub(crate) struct Core {
     watermarks: BTreeMap<(Origin, ShardId), Watermark>,
     reapplied: BTreeMap<(Origin, ShardId), Vec<Reapplied>>,
     documents: BTreeMap<Place, CoreDocument>,
+    /// The versions in which a document is deleted.
+    deletes: Vec<VersionId>,
 }
 
 struct CoreDocument {
@@ -82,6 +84,7 @@ impl Core {
             watermarks: BTreeMap::new(),
             reapplied: BTreeMap::new(),
             documents: BTreeMap::new(),
+            deletes: Vec::new(),
         };
         core.set_collection(1, "items", Policy::Lww, None);
         core.set_collection(2, "ledger", Policy::Strict, None);
@@ -133,6 +136,7 @@ impl Core {
             watermarks: self.watermarks.clone(),
             reapplied: self.reapplied.clone(),
             documents: self.documents.iter().map(|(place, document)| (place.clone(), held(document))).collect(),
+            deletes: self.deletes.clone(),
             ..*self
         }
     }
@@ -231,6 +235,7 @@ impl Core {
         let version = VersionId { scn, ordinal: Ordinal { index: self.last, position: 0 } };
         let (epoch, mut log) = self.documents.remove(&place).map(|held| (held.epoch, held.log)).unwrap_or_default();
         log.push((version, delta));
+        self.deletes.extend(document.view(Chooser::Lww).unwrap().view.is_none().then_some(version));
         self.documents.insert(place, CoreDocument { document, epoch, version, log });
     }
 
@@ -403,6 +408,10 @@ impl Core {
             _ => Chooser::Lww,
         };
         let viewed = held.document.view(chooser).unwrap();
+        // An edge may lack a document that was deleted at its cursor.
+        let before = held.log.iter().rfind(|(version, _)| *version <= after);
+        let was_deleted = before.is_some_and(|(version, _)| self.deletes.contains(version));
+        let after = if was_deleted { VersionId::ZERO } else { after };
         let deltas = held.log.iter().filter(|(version, _)| *version > after).map(|(_, delta)| delta.clone()).collect();
         Document {
             collection: place.0,

@@ -14,7 +14,7 @@ use super::{Machine, enrolled};
 
 impl Machine {
     /// Learns of the restore, copies the core's content, and sends the unsent changes.
-    fn come_back(&mut self, core: &mut Core) {
+    pub(super) fn come_back(&mut self, core: &mut Core) {
         assert_eq!(self.hello(core), Welcomed::Returning);
         assert!(self.replica().counts().returning);
         assert_eq!(self.replica().ready_shards(), [], "nothing is sent before the core's content is here");

@@ -6,11 +6,11 @@ use skerry_model::request::VersionState;
 
 use super::core::Core;
 use super::{Machine, enrolled};
-use crate::keys::{self, DocumentId};
+use crate::keys::DocumentId;
 use crate::limits::DELTAS_APART_MAX;
 
 impl Machine {
-    fn place(&mut self, key: &str) -> DocumentId {
+    pub(super) fn place(&mut self, key: &str) -> DocumentId {
         let collection = self.replica().known.collection(&"items".parse().unwrap()).unwrap().id;
         DocumentId { collection, key: key.parse().unwrap() }
     }
@@ -23,8 +23,7 @@ impl Machine {
         let (head, published) = replica.published(place, engine.as_ref()).unwrap();
         let head = head.unwrap();
         assert_eq!(head.seen, Some(published.version()));
-        let deltas = replica.table.get(&keys::deltas::ROWS.key(place.at_epoch(head.epoch))).unwrap();
-        deltas.map_or(0, |row| keys::deltas::ROWS.decode(&row).unwrap().len())
+        replica.history(place, &replica.stored(place).unwrap()).unwrap().deltas.len()
     }
 }
 

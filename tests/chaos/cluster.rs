@@ -6,7 +6,7 @@ use std::time::Duration;
 use skerry_api::client::Client;
 use skerry_host::consensus::log_store::{LogContents, LoggedEntry, inspect};
 use skerry_model::ShardId;
-use skerry_store::fjall::FjallLog;
+use skerry_store::fjall::FjallRaftLog;
 use skerry_tests::processes::Process;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -149,7 +149,7 @@ impl Cluster {
     /// Returns the number of compared entries, or the first difference.
     pub(super) fn stop_and_compare_logs(&mut self) -> Result<usize, String> {
         self.nodes.iter_mut().for_each(Node::stop);
-        let logs = self.nodes.iter().map(|node| FjallLog::open(&node.log()));
+        let logs = self.nodes.iter().map(|node| FjallRaftLog::open(&node.log()));
         let logs = logs.collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
         let mut compared = 0;
         for shard in (0..SHARDS).map(ShardId::new) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skerry_host::consensus::identity::{Identities, Identity};
 use skerry_model::Timeline;
-use skerry_store::fjall::FjallLog;
+use skerry_store::fjall::FjallRaftLog;
 use skerry_store::{LogDb, LogWriter, Mode};
 use skerry_tests::processes::{Cluster, Edge, http, until};
 
@@ -175,7 +175,7 @@ fn showing_a_folder_does_not_change_it() {
 
 /// Leaves a folder in the state of a recovery that was killed after it had begun.
 fn cut_short(folder: &Path, timeline: Timeline) {
-    let log: Arc<dyn LogDb> = Arc::new(FjallLog::open(&folder.join("log")).unwrap());
+    let log: Arc<dyn LogDb> = Arc::new(FjallRaftLog::open(&folder.join("log")).unwrap());
     let identities = Identities::new(Arc::clone(&log), Arc::new(LogWriter::start(log, Mode::Thread).unwrap()));
     let identity = identities.own().unwrap().unwrap();
     let begun = Identity { recovering: Some(timeline), ..identity };

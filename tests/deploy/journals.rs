@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use serde_json::json;
-use skerry_store::fjall::FjallLog;
-use skerry_store::{Batch, Durability, LogDb as _};
+use skerry_store::fjall::{FjallLog, FjallRaftLog};
+use skerry_store::{Batch, Durability, LogDb};
 use skerry_tests::processes::{Cluster, Edge, Process, http};
 
 use super::guarded::BINARIES;
@@ -39,7 +39,10 @@ fn erase(database: &Path, text: &[u8]) {
 
 /// Adds two unsynced batches, of which only the second has reached the disk completely.
 fn tear(database: &Path) {
-    let log = FjallLog::open(database).unwrap();
+    let log: Box<dyn LogDb> = match database.ends_with("log") {
+        true => Box::new(FjallRaftLog::open(database).unwrap()),
+        false => Box::new(FjallLog::open(database).unwrap()),
+    };
     for value in ["a lost page", "a written page"] {
         let mut batch = Batch::new();
         batch.put("unsynced", value);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use skerry_api::documents::Documents;
 use skerry_host::consensus::snapshot::Thresholds;
+use skerry_host::documents::sweep::Retention;
 use skerry_host::node::Node;
 use skerry_model::request::{Address, Consistency};
 use skerry_tests::simulation::faults::Flaw;
@@ -131,6 +132,24 @@ fn a_large_log_is_purged_even_if_it_has_few_entries() {
     world.set_isolated(away, false);
     await_caught_up(&mut world, away).unwrap();
     assert!(generation(&world, away) > 0);
+}
+
+/// One document is overwritten with 9 MiB. Its old versions expire, and nobody writes any more.
+#[test]
+fn the_log_of_a_quiet_node_shrinks_with_its_state() {
+    let retention = Retention { history: SOON, read: SOON, ..Retention::default() };
+    let mut world =
+        World::new(&Setup { thresholds: Thresholds::default(), retention, ..Setup::small(1, 1, Flaw::None) });
+    world.start_all();
+    world.found().unwrap();
+    let log_bytes = |world: &World| world.machines[0].node().unwrap().shards()[0].log.bytes();
+    for letter in 'a'..='r' {
+        let value = json!({ "text": letter.to_string().repeat(512 << 10) });
+        world.put(0, SOON, address(0), &value).unwrap().unwrap().unwrap();
+    }
+    assert!(log_bytes(&world) > 9 << 20);
+    world.pass(Duration::from_secs(45)).unwrap();
+    assert!((3 << 20..5 << 20).contains(&log_bytes(&world)), "{}", log_bytes(&world));
 }
 
 /// The node loses its power several times while it catches up. It must start each time and continue.

@@ -15,6 +15,7 @@ use ::fjall::{CompressionType, Database};
 
 pub use self::log::FjallLog;
 use self::options::Compression;
+pub use self::raft_log::FjallRaftLog;
 pub use self::state::FjallState;
 use self::workers::Stop;
 use crate::Error;
@@ -26,6 +27,7 @@ mod garbage;
 mod keyspace;
 mod log;
 mod options;
+mod raft_log;
 mod repair;
 mod state;
 #[cfg(test)]

@@ -14,6 +14,7 @@
 
 #![allow(missing_docs, reason = "nobody else builds on this crate, and most names speak for themselves")]
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -106,6 +107,24 @@ pub trait LogDb: OrderedStore {
     /// The rows as they are now, between two commits. `None` if the database has no snapshots.
     fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
         None
+    }
+
+    /// Declares that these keys will never be read or written again. The database deletes their rows at any time and in
+    /// any order, but a crash never keeps a deletion without the commits before this call. Call it again after a start.
+    ///
+    /// # Errors
+    /// The same as [`Self::commit`], and [`Error::Read`].
+    fn discard(&self, keys: Range<Bytes>) -> Result<(), Error> {
+        let keys = KeyRange::new(keys);
+        loop {
+            let rows = self.scan(&keys, Limit::bytes(limits::RAFT_LOG_STEP_BYTES), Direction::Forward)?;
+            if rows.is_empty() {
+                return Ok(());
+            }
+            let mut batch = Batch::with_capacity(rows.len());
+            rows.into_iter().for_each(|(key, _)| batch.delete(key));
+            self.commit(batch, Durability::Buffered)?;
+        }
     }
 }
 

@@ -7,6 +7,30 @@ pub const READER_THREADS_MAX: usize = 16;
 /// Each time a batch of reads has taken this long, its threads are doubled and its finished reads are answered.
 pub const READ_BATCH_SLOW: Duration = Duration::from_millis(1);
 
+/// The memory of the Raft log's database, unless its user gives another size.
+pub const RAFT_LOG_MEMORY_BYTES: usize = 16 << 20;
+/// The least and the largest size of its memtable, which is also the size of a file of entries.
+pub const RAFT_LOG_MEMTABLE_BYTES: (u64, u64) = (256 << 10, 16 << 20);
+/// Its values of this size and more are stored in blob files. That includes all entries with a record.
+pub const RAFT_LOG_BLOB_BYTES_MIN: u32 = 64;
+/// If this share of a blob file is discarded, the other entries are moved. Otherwise a shard with few writes would keep
+/// the files of all shards.
+pub const RAFT_LOG_BLOB_GARBAGE_MAX: f32 = 0.75;
+/// Discarded entries are deleted once they take this share of the log's files, since that rewrites all keys.
+pub const RAFT_LOG_GARBAGE_PERCENT_MAX: u64 = 20;
+/// The size of one file of its keys.
+pub const RAFT_LOG_TABLE_BYTES: u64 = 16 << 20;
+/// Its files that stay open between reads.
+pub const RAFT_LOG_FILES_CACHED: usize = 32;
+/// Bytes of rows that are read at once to be copied or deleted.
+pub const RAFT_LOG_STEP_BYTES: usize = 1 << 20;
+/// How long discarded entries wait for those of other shards before they are deleted.
+pub const RAFT_LOG_RECLAIM_PAUSE: Duration = Duration::from_secs(5);
+/// A log that gets fewer bytes during that pause is quiet.
+pub const RAFT_LOG_QUIET_BYTES_MAX: u64 = 256 << 10;
+/// A quiet log replaces a larger journal.
+pub const RAFT_LOG_QUIET_JOURNAL_BYTES_MAX: u64 = 4 << 20;
+
 /// The longest key that fjall takes.
 pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 /// Bytes of all batches that [`crate::LogWriter`] has queued. When the queue is full, callers wait.

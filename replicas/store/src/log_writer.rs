@@ -78,6 +78,7 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Wakes the thread when the queue has something to sync, or is closed.
     wake: Condvar,
+    queue_bytes: usize,
     /// Bytes that still fit into the queue.
     room: Semaphore,
     failure: Failure,
@@ -106,12 +107,22 @@ impl LogWriter {
     /// # Errors
     /// [`Error::Thread`] if the operating system cannot start a thread.
     pub fn start(database: Arc<dyn LogDb>, mode: Mode) -> Result<Self, Error> {
+        Self::start_within(database, mode, LOG_QUEUE_BYTES_MAX)
+    }
+
+    /// Like [`Self::start`], with a queue of `queue_bytes`, but at most [`LOG_QUEUE_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// The same as [`Self::start`].
+    pub fn start_within(database: Arc<dyn LogDb>, mode: Mode, queue_bytes: usize) -> Result<Self, Error> {
+        let queue_bytes = queue_bytes.clamp(1, LOG_QUEUE_BYTES_MAX);
         let shared = Arc::new(Shared {
             database,
             mode,
             queue: Mutex::default(),
             wake: Condvar::new(),
-            room: Semaphore::new(LOG_QUEUE_BYTES_MAX),
+            queue_bytes,
+            room: Semaphore::new(queue_bytes),
             failure: Failure::new(),
             counters: LogWriterCounters::default(),
             committing_since: Mutex::new(None),
@@ -130,7 +141,7 @@ impl LogWriter {
     /// Queues a batch and returns before it is written. `callback` receives the result when the batch is as durable as
     /// requested. If a call returns before the next one begins, their batches are written in this order.
     ///
-    /// Waits while the queue holds [`LOG_QUEUE_BYTES_MAX`] bytes. Waiting callers are served in order, and a larger
+    /// Waits while the queue is full. Waiting callers are served in order, and a larger
     /// batch waits until the queue is empty.
     ///
     /// A `Buffered` batch is written with the next `Synced` one, or alone after [`LOG_BUFFERED_INTERVAL`]. After the
@@ -141,7 +152,8 @@ impl LogWriter {
         durability: Durability,
         callback: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) {
-        let room = u32::try_from(batch.memory_bytes().min(LOG_QUEUE_BYTES_MAX)).expect("limits.rs checks that it fits");
+        let room =
+            u32::try_from(batch.memory_bytes().min(self.shared.queue_bytes)).expect("limits.rs checks that it fits");
         if self.shared.take_room(room).await.is_err() {
             return callback(Err(self.shared.refusal()));
         }

@@ -7,6 +7,7 @@
 //! - A vote or a truncation is on the disk when the call returns, an append when its callback is called.
 //! - Entries can be read as soon as `append` returns.
 //! - Purges and `committed` reach the disk with the next sync. If a crash loses them, the node only has to repeat work.
+//! - A purge writes one row. The database may still have any of the purged entries, so no read begins below that row.
 //! - After a crash the log is as it was at the last callback or at some moment after it.
 //!
 //! The log is generic over openraft's type config only for openraft's test suite, which needs numbers as node ids.
@@ -48,11 +49,8 @@ mod tests;
 pub const APPEND_BYTES_MAX: usize = 1 << 20;
 /// Limit for the encoded entries that are read at once to be applied.
 pub const APPLY_STEP_BYTES: usize = 4 << 20;
-/// Limit for the encoded entries of one shard that are kept in memory, for replication and apply. Only entries that are
-/// not on the disk yet may exceed it, up to 64 MiB.
+/// Default limit for the encoded entries of one shard that are kept in memory, for replication and apply.
 pub const RECENT_BYTES_MAX: usize = 16 << 20;
-/// Rows that one batch of a purge deletes.
-const PURGE_STEP_ROWS: usize = 10_000;
 
 /// Tells the operator what to do when nodes contradict each other.
 pub const OLDER_FOLDERS: &str = "some nodes run on older copies of their data folders. To keep the data of this node, \
@@ -92,8 +90,8 @@ pub struct LogStore<C: RaftTypeConfig = TypeConfig> {
     log: Arc<Log<C>>,
 }
 
-/// Reads the log of one shard, to replicate and to apply entries. Entries that are not in memory are read from the disk
-/// on the caller's thread.
+/// Reads the log of one shard, to replicate and to apply entries. Entries that are not in memory are read from the disk,
+/// while the caller's task waits.
 pub struct LogReader<C: RaftTypeConfig = TypeConfig> {
     log: Arc<Log<C>>,
 }
@@ -141,10 +139,14 @@ where
     /// The database failed, this version cannot read a row, or there is a gap between the purged entries and the first
     /// one. A damaged log is never repaired.
     pub fn open(shard: ShardId, database: Arc<dyn LogDb>, writer: Arc<LogWriter>) -> Result<Self, Error> {
-        Self::open_with(shard, database, writer, RECENT_BYTES_MAX)
+        Self::open_within(shard, database, writer, RECENT_BYTES_MAX)
     }
 
-    fn open_with(
+    /// Like [`Self::open`], and keeps at most `recent_bytes_max` of entries in memory, besides those in the writer's queue.
+    ///
+    /// # Errors
+    /// The same as [`Self::open`].
+    pub fn open_within(
         shard: ShardId,
         database: Arc<dyn LogDb>,
         writer: Arc<LogWriter>,
@@ -154,8 +156,10 @@ where
         let committed = read_one(&*database, shard, LogRow::Committed)?;
         let purged: Option<LogIdOf<C>> = read_one(&*database, shard, LogRow::Purged)?;
         let start = next_index::<C>(purged.as_ref());
-        finish_purge(&*database, shard, start)?;
-        let range = rows::all_entries(shard);
+        if purged.is_some() {
+            database.discard(rows::entries_below(shard, start))?;
+        }
+        let range = rows::all_entries(shard).starting_at(rows::entry_key(shard, start));
         let first = match database.scan(&range, Limit::rows(1), Direction::Forward)?.pop() {
             Some((key, _)) => rows::index_of(&key)?,
             None => start,
@@ -296,7 +300,7 @@ fn read_one<T: DeserializeOwned>(database: &dyn LogDb, shard: ShardId, kind: Log
     database.get(&key)?.map(|value| rows::decode(&key, &value)).transpose()
 }
 
-/// The sizes of all stored entries. Reads all entries, so an unreadable one is found when the node starts.
+/// The sizes of all stored entries. Reads them in steps, so an unreadable one is found when the node starts.
 fn count(database: &dyn LogDb, entries: &KeyRange) -> Result<Sizes, Error> {
     let mut sizes = Sizes::default();
     let mut left = entries.clone();
@@ -307,20 +311,6 @@ fn count(database: &dyn LogDb, entries: &KeyRange) -> Result<Sizes, Error> {
         for (key, value) in &rows {
             sizes.push(rows::index_of(key)?, value.len());
         }
-    }
-}
-
-/// Completes a purge that a crash interrupted: deletes all entries below `start`.
-fn finish_purge(database: &dyn LogDb, shard: ShardId, start: u64) -> Result<(), Error> {
-    let left = rows::entry_range(shard, 0, start);
-    loop {
-        let rows = database.scan(&left, Limit::rows(PURGE_STEP_ROWS), Direction::Forward)?;
-        if rows.is_empty() {
-            return Ok(());
-        }
-        let mut batch = Batch::with_capacity(rows.len());
-        rows.into_iter().for_each(|(key, _)| batch.delete(key));
-        database.commit(batch, Durability::Buffered)?;
     }
 }
 
@@ -524,7 +514,8 @@ where
             None => batch.delete(key),
         }
         self.log.state.lock().committed = committed;
-        self.log.write_along(batch).await;
+        // After a failed write all later writes fail too, so the next append reports the error.
+        self.log.writer.submit(batch, Durability::Buffered, |_result| {}).await;
         Ok(())
     }
 
@@ -565,19 +556,17 @@ where
         self.cut_after(last_log_id).await
     }
 
-    /// Reaches the disk with the next sync of any shard. Deletes entries in steps from the first one on, so that a
-    /// crash leaves no gap.
+    /// Reaches the disk with the next sync of any shard.
     async fn purge(&mut self, log_id: LogIdOf<C>) -> Result<(), io::Error> {
         let shard = self.log.shard;
         let mut batch = Batch::new();
         batch.put(rows::key(shard, LogRow::Purged), rows::encode(&log_id));
-        let (start, end) = {
+        let behind = log_id.index + 1;
+        {
             let mut state = self.log.state.lock();
-            let behind = log_id.index + 1;
             if behind <= state.first && state.purged.is_some() {
                 return Ok(());
             }
-            let (start, end) = (state.first, behind.min(next_index::<C>(state.last.as_ref())));
             state.recent.purge(behind);
             let log_end = next_index::<C>(state.last.as_ref());
             state.sizes.purge(behind, log_end);
@@ -587,15 +576,14 @@ where
                 state.last = Some(log_id.clone());
             }
             state.purged = Some(log_id);
-            (start, end)
-        };
-        for index in start..end {
-            batch.delete(rows::entry_key(shard, index));
-            if batch.len() >= PURGE_STEP_ROWS {
-                self.log.write_along(std::mem::take(&mut batch)).await;
-            }
         }
-        self.log.write_along(batch).await;
+        let database = Arc::clone(&self.log.database);
+        let discard = move |written: Result<(), skerry_store::Error>| {
+            if let Err(error) = written.and_then(|()| database.discard(rows::entries_below(shard, behind))) {
+                tracing::warn!(%shard, %error, "purged entries were not deleted");
+            }
+        };
+        self.log.writer.submit(batch, Durability::Buffered, discard).await;
         Ok(())
     }
 }
@@ -637,11 +625,5 @@ where
             start = end;
         }
         Ok(batch)
-    }
-
-    /// Submits rows that need no sync of their own. Ignores errors: after a failed write all later writes fail too, so
-    /// the next append reports the error.
-    async fn write_along(&self, batch: Batch) {
-        self.writer.submit(batch, Durability::Buffered, |_result| {}).await;
     }
 }

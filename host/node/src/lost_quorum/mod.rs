@@ -25,7 +25,7 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use skerry_model::env::{Clock, Random};
 use skerry_model::ids::ScnExhausted;
 use skerry_model::{CatalogVersion, ClusterId, NodeId, Nonce, Scn, Secret, ShardId, Timeline};
-use skerry_store::fjall::{FjallLog, FjallState};
+use skerry_store::fjall::{FjallRaftLog, FjallState};
 use skerry_store::{LogDb, LogWriter, Mode, StateDb};
 
 pub use self::credentials::AccessList;
@@ -142,7 +142,7 @@ impl StoppedNode {
         if !log.is_dir() || !state.is_dir() {
             return Err(Error::NoNode { path: path.to_owned() });
         }
-        let (log, state) = (FjallLog::open(&log)?, FjallState::open(&state)?);
+        let (log, state) = (FjallRaftLog::open(&log)?, FjallState::open(&state)?);
         Self::on(Arc::new(log), Arc::new(state), Mode::Thread)
     }
 

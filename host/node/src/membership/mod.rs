@@ -188,14 +188,14 @@ impl MembershipService {
         // The term and when this node began to lead in it. A node that leads again in a new term starts from 0, because
         // an operator may have made it the leader.
         let mut leads_since: Option<(Term, Instant)> = None;
-        let mut led_at = Instant::now();
+        let (mut led_at, mut flushed_at) = (Instant::now(), Instant::now());
         let mut leadership = Leadership::default();
         loop {
             tokio::time::sleep(STEER_PAUSE).await;
             shard.fetches.forget_idle();
             leadership.look(&shard);
             if !self.0.disk_hangs() {
-                self.0.cut_log(&shard).await;
+                self.0.cut_log(&shard, &mut flushed_at).await;
             }
             let catalog = self.0.catalog_shard().state.catalog();
             // Each of them may become the leader, and this node must be able to forward requests to it. The Raft group has

@@ -29,6 +29,10 @@ pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub const GRANT_UNUSED_MAX: Duration = Duration::from_secs(1);
 /// How long a node may answer "nothing new" after it has asked the leaders of all shards how far their logs have come.
 pub const IN_TOUCH: Duration = Duration::from_secs(5);
+/// A shard's log may have this many bytes, however small its state is.
+pub const LOG_BYTES_ALLOWED_MIN: u64 = 8 << 20;
+/// How often a log that is larger than its state causes a flush of the state.
+pub const LOG_OUTGROWN_FLUSH_PAUSE: Duration = Duration::from_secs(10);
 /// Both byte limits of the log are divided by this number while the disk is nearly full.
 pub const LOG_BYTES_LOW_DIVISOR: u64 = 16;
 /// How long a node waits for the answer when it checks whether another node is reachable.

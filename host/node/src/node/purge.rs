@@ -2,6 +2,9 @@
 //! leader also keeps every entry that a reachable node still needs. Otherwise a node that takes a large snapshot would
 //! find the entries after the snapshot purged, and would need one snapshot after another. If the log takes too much
 //! disk space, entries are purged anyway.
+//!
+//! A log that is larger than the shard's state helps no offline node, because a snapshot is cheaper. So the log shrinks
+//! with the state after documents were deleted, also on a node without further writes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,22 +12,25 @@ use std::time::Duration;
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
 use skerry_model::archive::WhenFull;
 use skerry_model::problem::{Problem, ProblemKind};
+use tokio::time::Instant;
 
 use super::Node;
 use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::snapshot::Thresholds;
-use crate::node::limits::LOG_BYTES_LOW_DIVISOR;
+use crate::env::executor::compute_apart;
+use crate::node::limits::{LOG_BYTES_ALLOWED_MIN, LOG_BYTES_LOW_DIVISOR, LOG_OUTGROWN_FLUSH_PAUSE};
 use crate::shard::keys::archived;
 use crate::shard::raft::RaftMetrics;
 use crate::shard::read;
 
 impl Node {
     /// Purges the entries that are not needed. If the log is too large but its effects are not flushed yet, starts a
-    /// flush, so that a later call can purge them.
-    pub(crate) async fn cut_log(&self, shard: &Shard) {
+    /// flush, so that a later call can purge them. `flushed_at` is the time of the last such flush.
+    pub(crate) async fn cut_log(&self, shard: &Shard, flushed_at: &mut Instant) {
         let Thresholds { entries_kept, purge_entries_min, log_bytes_max, log_bytes_kept, kept_for, .. } =
             self.0.thresholds;
+        let outgrown = self.outgrown(shard).await.unwrap_or_default();
         let metrics = shard.raft.metrics().borrow_watched().clone();
         let index = |id: Option<crate::shard::raft::LogId>| id.map_or(0, |id| id.index);
         let (flushed, purged, applied) = (index(metrics.snapshot), index(metrics.purged), index(metrics.last_applied));
@@ -32,6 +38,7 @@ impl Node {
         let is_large = shard.log.bytes() > log_bytes_max / divisor;
         let excess = shard.log.excess(log_bytes_kept / divisor).filter(|_| is_large).unwrap_or_default();
         let needed = needed_from(&metrics, kept_for).unwrap_or(u64::MAX);
+        let excess = excess.max(outgrown.min(needed));
         let archived = self.archived(shard);
         let unneeded = flushed.saturating_sub(entries_kept).min(needed);
         // Entries whose effects are not flushed are never purged.
@@ -45,16 +52,23 @@ impl Node {
                 tracing::debug!(shard = %shard.id, %fatal, "the log was not purged");
             }
         }
-        if excess > flushed
-            && applied >= excess
-            && let Err(fatal) = shard.raft.trigger().snapshot().await
-        {
-            tracing::debug!(shard = %shard.id, %fatal, "the state was not flushed");
+        let may_flush = is_large || flushed_at.elapsed() >= LOG_OUTGROWN_FLUSH_PAUSE;
+        if excess > flushed && applied >= excess && may_flush {
+            *flushed_at = Instant::now();
+            if let Err(fatal) = shard.raft.trigger().snapshot().await {
+                tracing::debug!(shard = %shard.id, %fatal, "the state was not flushed");
+            }
         }
     }
-}
 
-impl Node {
+    /// If the log is larger than the state, the last entry to purge so that it is half as large.
+    async fn outgrown(&self, shard: &Shard) -> Option<u64> {
+        let bytes = Some(shard.log.bytes()).filter(|bytes| *bytes > LOG_BYTES_ALLOWED_MIN)?;
+        let store = shard.state.store();
+        let allowed = compute_apart(self.readers(), move || store.disk_bytes()).await?.max(LOG_BYTES_ALLOWED_MIN);
+        shard.log.excess(allowed / 2).filter(|_| bytes > allowed)
+    }
+
     /// The last entry that may be purged because the archive has it. The highest number if there is no archive, or if so
     /// many entries wait for it that the archive gets a gap.
     fn archived(&self, shard: &Shard) -> u64 {

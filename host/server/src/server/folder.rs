@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skerry_model::NodeId;
-use skerry_store::fjall::{FjallLog, FjallState};
+use skerry_store::fjall::{FjallRaftLog, FjallState};
+use skerry_store::limits::RAFT_LOG_MEMORY_BYTES;
 use tokio_util::sync::CancellationToken;
 
 use super::start::{Options, StartError};
@@ -17,8 +18,8 @@ pub fn core_folder(node: NodeId) -> String {
     format!("core-{node}")
 }
 
-pub(super) fn open_log(path: &Path) -> Result<FjallLog, StartError> {
-    FjallLog::open(path).map_err(|source| match source.is_damage() {
+pub(super) fn open_log(path: &Path) -> Result<FjallRaftLog, StartError> {
+    FjallRaftLog::open_within(path, RAFT_LOG_MEMORY_BYTES).map_err(|source| match source.is_damage() {
         true => StartError::LogDamaged { source },
         false => source.into(),
     })

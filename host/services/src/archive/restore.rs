@@ -17,7 +17,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use openraft::storage::RaftStateMachine as _;
 use skerry_model::env::{Clock, Random};
 use skerry_model::{ClusterId, NodeId, Nonce, RestorePointName, Scn, Secret, ShardId, Timeline};
-use skerry_store::fjall::{FjallLog, FjallState};
+use skerry_store::fjall::{FjallRaftLog, FjallState};
 use skerry_store::{LogDb, LogWriter, Mode, StateDb, StateWriter};
 use tokio::sync::watch;
 
@@ -364,7 +364,7 @@ impl Archive {
     ) -> Result<Recovered, Error> {
         let folder = UnfinishedFolder::begin(folder)?;
         let databases = Databases {
-            log: Arc::new(FjallLog::open(&folder.log())?),
+            log: Arc::new(FjallRaftLog::open(&folder.log())?),
             state: Arc::new(FjallState::open(&folder.state())?),
             executor: Arc::new(Threads::new(1)),
             mode: Mode::Thread,

@@ -13,7 +13,7 @@ use skerry_host::shard::read;
 use skerry_host::shard::record::Record;
 use skerry_model::env::SystemRandom;
 use skerry_model::{Scn, ShardId};
-use skerry_store::fjall::{FjallLog, FjallState};
+use skerry_store::fjall::{FjallRaftLog, FjallState};
 use skerry_store::simulated::{Disk, Operation};
 use skerry_store::{
     Batch, Direction, Durability, KeyRange, Keyspace, Limit, LogDb as _, OrderedStore, Row, StateDb as _,
@@ -110,7 +110,7 @@ fn migrate(disk: &Disk) -> Result<(), migration::Error> {
 
 fn load(folder: &Path) -> Disk {
     let (disk, state) = (Disk::new(0), FjallState::open(&folder.join("state")).unwrap());
-    disk.log().commit(batch(rows(&FjallLog::open(&folder.join("log")).unwrap())), Durability::Synced).unwrap();
+    disk.log().commit(batch(rows(&FjallRaftLog::open(&folder.join("log")).unwrap())), Durability::Synced).unwrap();
     for name in state.keyspaces() {
         disk.state().keyspace(&name).unwrap().commit(batch(rows(&*state.keyspace(&name).unwrap()))).unwrap();
     }

@@ -75,7 +75,8 @@ fn each_stored<E: From<Error>>(
     start: u64,
     mut take: impl FnMut(Entry, &Bytes) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut next = start;
+    let purged: Option<LogId> = read_one(database, shard, LogRow::Purged)?;
+    let mut next = start.max(purged.map_or(0, |purged| purged.index + 1));
     loop {
         let range = rows::entry_range(shard, next, u64::MAX);
         let found = database.scan(&range, Limit::bytes(APPLY_STEP_BYTES), Direction::Forward).map_err(Error::from)?;

@@ -3,6 +3,8 @@
 //! A key is the shard (u16), the kind of row (u8), and for an entry its index (u64). All are big-endian, so the entries
 //! of a shard are next to each other and in order. A value is a format version (u8) and CBOR.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -49,6 +51,10 @@ pub(super) fn index_of(key: &Bytes) -> Result<u64, Error> {
 /// The keys of the entries from `start` up to, but not including, `end`.
 pub(super) fn entry_range(shard: ShardId, start: u64, end: u64) -> KeyRange {
     KeyRange::new(entry_key(shard, start)..entry_key(shard, end))
+}
+
+pub(super) fn entries_below(shard: ShardId, end: u64) -> Range<Bytes> {
+    entry_key(shard, 0)..entry_key(shard, end)
 }
 
 pub(super) fn all_entries(shard: ShardId) -> KeyRange {

@@ -21,7 +21,7 @@ where
     C::Entry: Clone,
 {
     let writer = Arc::new(LogWriter::start(database.clone(), mode).unwrap());
-    LogStore::open_with(SHARD, database, writer, recent_bytes_max).unwrap()
+    LogStore::open_within(SHARD, database, writer, recent_bytes_max).unwrap()
 }
 
 fn log_id(term: u64, index: u64) -> LogId {

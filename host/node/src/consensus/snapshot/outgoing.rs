@@ -3,7 +3,7 @@
 //! Invariant: where a chunk ends depends only on the rows in it, never on rows that are local to the node.
 
 use bytes::Bytes;
-use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, blocking};
 
 use super::chunk::{self, Chain};
 use super::{Error, Snapshot, SnapshotHandle, stays_behind};
@@ -45,9 +45,10 @@ pub(super) enum Next {
 
 /// The snapshot that consists of `rows`, or `None` if no log entry has been applied to them.
 pub fn stored(rows: Box<dyn OrderedStore>, chunk_bytes: usize) -> Result<Option<Snapshot>, Error> {
-    let Some(header) = rows.get(&header::key())? else { return Ok(None) };
+    let Some(header) = blocking(|| rows.get(&header::key()))? else { return Ok(None) };
     let Some(id) = header::decode(&header)?.applied else { return Ok(None) };
-    let meta = SnapshotMeta { last_log_id: Some(id), last_membership: header::membership::<Error>(&*rows)? };
+    let meta =
+        SnapshotMeta { last_log_id: Some(id), last_membership: blocking(|| header::membership::<Error>(&*rows))? };
     let (held, after, chain) = (None, None, Chain::default());
     let outgoing = Outgoing { id, header, rows, chunk_bytes, held, next: 0, after, chain };
     Ok(Some(Snapshot { meta, snapshot: SnapshotHandle::Outgoing(outgoing) }))

@@ -215,7 +215,7 @@ async fn a_crash_loses_only_what_was_not_called_back() {
     assert_eq!(log.reader().log_state().last_log_id, Some(log_id(1, 2)));
 }
 
-/// A purge is written in steps. If only the first step survives a crash, the next start deletes the other entries.
+/// If a crash keeps some purged entries, the next start discards them again.
 #[tokio::test]
 async fn an_interrupted_purge_is_completed_at_the_next_start() {
     let disk = Disk::new(0);
@@ -231,16 +231,22 @@ async fn an_interrupted_purge_is_completed_at_the_next_start() {
     assert_eq!(left.len(), 2);
 }
 
-/// A purge of many entries takes several steps, and the log can be used afterwards.
+/// On a real disk the purged entries stay for a while, also after a start.
 #[tokio::test]
-async fn a_long_purge_takes_steps() {
-    let disk = Disk::new(0);
-    let mut log: LogStore = open(Arc::new(disk.log()), Mode::Inline, 0);
-    let count = 2 * PURGE_STEP_ROWS as u64 + 10;
-    log.blocking_append((0..count).map(|index| entry(1, index, 0))).await.unwrap();
-    log.purge(log_id(1, count - 5)).await.unwrap();
-    assert_eq!(log.log.writer.counters().batches.load(std::sync::atomic::Ordering::Relaxed), 4);
-    log.blocking_append([entry(1, count, 0)]).await.unwrap();
-    let left = disk.log().scan(&rows::all_entries(SHARD), Limit::rows(99), Direction::Forward).unwrap();
-    assert_eq!(left.len(), 5);
+async fn a_purge_writes_one_row_that_hides_its_entries() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = || Arc::new(skerry_store::fjall::FjallRaftLog::open(folder.path()).unwrap());
+    let mut log: LogStore = open(database(), Mode::Inline, 0);
+    log.blocking_append((0..100).map(|index| entry(1, index, 100))).await.unwrap();
+    for (purged, left, last) in [(97, vec![98, 99], 99), (200, vec![], 200)] {
+        let rows = |log: &LogStore| log.log.writer.counters().entries.load(std::sync::atomic::Ordering::Relaxed);
+        let before = rows(&log);
+        log.purge(log_id(1, purged)).await.unwrap();
+        assert_eq!(rows(&log) - before, 1);
+        drop(log);
+        log = open(database(), Mode::Inline, 0);
+        assert_eq!(indexes(&log.reader().try_get_log_entries(..).await.unwrap()), left);
+        assert_eq!(log.reader().log_state().last_log_id, Some(log_id(1, last)));
+        assert_eq!(inspect(&*log.log.database, SHARD, 0).unwrap().entries.len(), left.len());
+    }
 }

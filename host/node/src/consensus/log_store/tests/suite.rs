@@ -8,7 +8,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{RaftSnapshotBuilder, StorageError};
-use skerry_store::fjall::FjallLog;
+use skerry_store::fjall::FjallRaftLog;
 use skerry_store::simulated::Disk;
 use tempfile::TempDir;
 
@@ -97,7 +97,7 @@ struct OnFjall {
 impl StoreBuilder<SuiteConfig, LogStore<SuiteConfig>, Machine, TempDir> for OnFjall {
     async fn build(&self) -> Built<TempDir> {
         let folder = tempfile::tempdir().unwrap();
-        let database = Arc::new(FjallLog::open(folder.path()).unwrap());
+        let database = Arc::new(FjallRaftLog::open(folder.path()).unwrap());
         Ok((folder, open(database, Mode::Thread, self.recent_bytes_max), Machine::default()))
     }
 }

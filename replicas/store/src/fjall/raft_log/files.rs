@@ -1,0 +1,155 @@
+//! The open fjall database of the Raft logs. fjall hides `tree` and `rotate_memtable` from its documentation, so its
+//! version is pinned.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ::fjall::compaction::Leveled;
+use ::fjall::compaction::filter::Factory;
+use ::fjall::config::{CompressionPolicy, FilterPolicy};
+use ::fjall::{
+    AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
+    OwnedWriteBatch, PersistMode, SeqNo,
+};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::discarded::Discarded;
+use crate::fjall::open_database;
+use crate::journal::BEHIND_UNSYNCED;
+use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, Row, folder, limits};
+
+const KEYSPACE: &str = "log";
+
+pub(super) struct LogFiles {
+    database: Database,
+    pub(super) keyspace: Keyspace,
+    memtable_bytes: u64,
+    /// Whether the journal ends with an unsynced batch. Locked during a commit. fjall syncs a journal when it opens it.
+    has_unsynced: Mutex<bool>,
+}
+
+impl LogFiles {
+    pub(super) fn open(path: &Path, memory_bytes: usize, discarded: &Discarded) -> Result<Self, Error> {
+        // One memtable takes commits, one is being flushed, and fjall may still hold the one before.
+        let (least, most) = limits::RAFT_LOG_MEMTABLE_BYTES;
+        let memtable_bytes = (memory_bytes as u64 / 4).clamp(least, most);
+        let filter: Arc<dyn Factory> = Arc::new(discarded.clone());
+        let database = open_database(path, |builder| {
+            builder
+                .cache_size(memtable_bytes / 4)
+                .max_cached_files(Some(limits::RAFT_LOG_FILES_CACHED))
+                .worker_threads(1)
+                .with_compaction_filter_factories(Arc::new(move |_: &str| Some(Arc::clone(&filter))))
+        })?;
+        let keyspace = database.keyspace(KEYSPACE, options).map_err(cannot("open"))?;
+        // fjall does not sync the name of a new keyspace's folder.
+        folder::sync(&path.join("keyspaces")).map_err(cannot("open"))?;
+        Ok(Self { database, keyspace, memtable_bytes, has_unsynced: Mutex::new(false) })
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.keyspace.get(key).map_err(unreadable)?.map(Bytes::from))
+    }
+
+    pub(super) fn scan(&self, range: &KeyRange, mut limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (mut found, mut rows) = (self.keyspace.range::<&[u8], _>(range.bounds()), Vec::new());
+        while !limit.is_spent()
+            && let Some(next) = if direction == Direction::Forward { found.next() } else { found.next_back() }
+        {
+            let (key, value) = next.into_inner().map_err(unreadable)?;
+            let row = (Bytes::from(key), Bytes::from(value));
+            limit = limit.less(&row);
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
+    pub(super) fn commit(&self, mut batch: Batch, durability: Durability) -> Result<(), Error> {
+        let (rows, bytes) = (batch.len(), batch.bytes());
+        let mut has_unsynced = self.has_unsynced.lock();
+        if *has_unsynced && !batch.is_empty() {
+            batch.delete(BEHIND_UNSYNCED);
+        }
+        *has_unsynced = durability == Durability::Buffered;
+        let mode = if *has_unsynced { PersistMode::Buffer } else { PersistMode::SyncData };
+        let failed = |source| Error::Write { keyspace: KEYSPACE.to_owned(), rows, bytes, source: Arc::new(source) };
+        self.write(batch, mode).map_err(failed)
+    }
+
+    fn write(&self, batch: Batch, mode: PersistMode) -> ::fjall::Result<()> {
+        if batch.is_empty() {
+            return self.database.persist(mode);
+        }
+        let mut write = OwnedWriteBatch::with_capacity(self.database.clone(), batch.len()).durability(Some(mode));
+        for (key, value) in batch.into_sorted_rows() {
+            match value {
+                Some(value) => write.insert(&self.keyspace, key, value),
+                None => write.remove(&self.keyspace, key),
+            }
+        }
+        write.commit()?;
+        let tree = &self.keyspace.tree;
+        if tree.active_memtable().size() >= self.memtable_bytes {
+            // Back-pressure. fjall would collect four memtables, and then sleep for 100 ms at a time.
+            if tree.sealed_memtable_count() > 0 {
+                self.database.persist(PersistMode::SyncData)?;
+                tree.flush(&tree.get_flush_lock(), 0)?;
+            }
+            self.keyspace.rotate_memtable()?;
+        }
+        Ok(())
+    }
+
+    /// Writes all memtables to synced files. No commit may run meanwhile.
+    pub(super) fn flush(&self) -> Result<(), Error> {
+        self.commit(Batch::new(), Durability::Synced)?;
+        self.keyspace.tree.flush_active_memtable(0).map_err(cannot("flush"))
+    }
+
+    pub(super) fn journal_bytes(&self) -> Result<u64, Error> {
+        self.database.journal_disk_space().map_err(unreadable)
+    }
+
+    /// Deletes the discarded rows from the files, if they take enough space.
+    pub(super) fn delete(&self, discarded: &Discarded) -> Result<(), Error> {
+        let mut garbage = self.keyspace.fragmented_blob_bytes();
+        for row in discarded.ranges().into_iter().flat_map(|(start, end)| self.keyspace.range(start..end)) {
+            garbage += u64::from(row.size().map_err(unreadable)?);
+        }
+        let bytes = self.keyspace.disk_space();
+        if bytes == 0 || garbage * 100 < bytes * limits::RAFT_LOG_GARBAGE_PERCENT_MAX {
+            return Ok(());
+        }
+        // The log has no snapshots, so no older version of a row or of the tree must stay.
+        let compact_keys = || self.keyspace.tree.major_compact(limits::RAFT_LOG_TABLE_BYTES, SeqNo::MAX);
+        // fjall deletes a blob file in the compaction after the one that dropped its last key.
+        compact_keys().and_then(|()| compact_keys()).map_err(cannot("compact"))
+    }
+}
+
+fn options() -> KeyspaceCreateOptions {
+    let blobs = KvSeparationOptions::default()
+        .separation_threshold(limits::RAFT_LOG_BLOB_BYTES_MIN)
+        .file_target_size(limits::RAFT_LOG_MEMTABLE_BYTES.1)
+        .staleness_threshold(limits::RAFT_LOG_BLOB_GARBAGE_MAX)
+        .age_cutoff(1.0)
+        .compression(CompressionType::None);
+    KeyspaceCreateOptions::default()
+        .compaction_strategy(Arc::new(Leveled::default().with_table_target_size(limits::RAFT_LOG_TABLE_BYTES)))
+        .data_block_compression_policy(CompressionPolicy::disabled())
+        // Entries are read by scans, which use no Bloom filters.
+        .filter_policy(FilterPolicy::disabled())
+        .with_kv_separation(Some(blobs))
+}
+
+fn unreadable(source: ::fjall::Error) -> Error {
+    Error::Read { keyspace: KEYSPACE.to_owned(), source: Arc::new(source) }
+}
+
+fn cannot<E: Into<::fjall::Error>>(action: &'static str) -> impl FnOnce(E) -> Error {
+    move |source| Error::Keyspace { action, keyspace: KEYSPACE.to_owned(), source: Arc::new(source.into()) }
+}

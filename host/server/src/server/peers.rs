@@ -288,7 +288,7 @@ impl PeerServer {
             Request::Archive(_) => Response::NotLeader(shard.leader()),
             Request::StoreSegment(from) => {
                 let stored = archive.store_for_leader(shard, from).await;
-                Response::SegmentStored(stored.map_err(|error| error.to_string()))
+                stored.unwrap_or_else(|error| Response::SegmentStored(Err(error.to_string())))
             }
             Request::Write(at, write) => {
                 answer(documents.write_here(shard, at, write).await, |done| Response::Written(Box::new(done)))

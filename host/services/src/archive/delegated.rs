@@ -11,9 +11,6 @@ use super::Error;
 use crate::archive::limits::DELEGATED_UPLOAD_WAIT;
 use crate::shard::keys::archived::ArchivedLog;
 
-/// The response while the upload goes on. Leaders of other releases compare this text, so it must not change.
-pub(super) const STILL_UPLOADING: &str = "the segment is still being uploaded";
-
 type Stored = Result<Option<ArchivedLog>, String>;
 
 #[derive(Default)]
@@ -27,7 +24,13 @@ struct Running {
 
 impl DelegatedUpload {
     /// Waits a while for the upload of the segment after `from`. Starts `upload` unless that one is running already.
-    pub(super) async fn join(&self, url: String, from: ArchivedLog, upload: BoxFuture<'static, Stored>) -> Stored {
+    /// `None` while the upload goes on.
+    pub(super) async fn join(
+        &self,
+        url: String,
+        from: ArchivedLog,
+        upload: BoxFuture<'static, Stored>,
+    ) -> Option<Stored> {
         let result = {
             let mut running = self.0.lock();
             running.take_if(|running| running.url != url || running.from != from);
@@ -38,9 +41,9 @@ impl DelegatedUpload {
             };
             running.get_or_insert_with(start).result.clone()
         };
-        let stored = timeout(DELEGATED_UPLOAD_WAIT, result.clone()).await.map_err(|_| STILL_UPLOADING)?;
+        let stored = timeout(DELEGATED_UPLOAD_WAIT, result.clone()).await.ok()?;
         self.0.lock().take_if(|running| running.result.ptr_eq(&result));
-        stored
+        Some(stored)
     }
 }
 
@@ -60,11 +63,10 @@ mod tests {
             let upload = tokio::time::sleep(DELEGATED_UPLOAD_WAIT * 3 / 2).map(|()| stored);
             uploads.join("s3://backups".to_owned(), at(from), upload.boxed())
         };
-        let unfinished = Err(STILL_UPLOADING.to_owned());
-        assert_eq!(ask(1, 5).await, unfinished);
-        assert_eq!(ask(1, 6).await, Ok(Some(at(5))));
-        assert_eq!(ask(1, 7).await, unfinished, "a result is given once, so that a failed upload is repeated");
-        assert_eq!(ask(5, 8).await, unfinished);
-        assert_eq!(ask(5, 9).await, Ok(Some(at(8))));
+        assert_eq!(ask(1, 5).await, None);
+        assert_eq!(ask(1, 6).await, Some(Ok(Some(at(5)))));
+        assert_eq!(ask(1, 7).await, None, "a result is given once, so that a failed upload is repeated");
+        assert_eq!(ask(5, 8).await, None);
+        assert_eq!(ask(5, 9).await, Some(Ok(Some(at(8)))));
     }
 }

@@ -162,6 +162,8 @@ pub enum Response {
     Archived(Option<String>),
     /// What the archive has with the new segment. `None` if this node does not have the entries either.
     SegmentStored(Result<Option<ArchivedLog>, String>),
+    /// This node has the entries, and is still uploading their segment. Since format 13.
+    SegmentUploading,
     Written(Box<Result<Written, Problem>>),
     Transaction(Box<Result<TransactionReply, Problem>>),
     Open(Box<Result<OpenReply, Problem>>),

@@ -133,6 +133,9 @@ spec:
             requests:
               cpu: "1"
               memory: 2Gi
+            # The node takes half of this as its memory budget.
+            limits:
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -241,6 +244,9 @@ spec:
             requests:
               cpu: "1"
               memory: 2Gi
+            # The node takes half of this as its memory budget.
+            limits:
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -348,6 +354,9 @@ spec:
           resources:
             requests:
               cpu: "1"
+              memory: 2Gi
+            # The node takes half of this as its memory budget.
+            limits:
               memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false

@@ -37,6 +37,8 @@ mod guest;
 #[cfg(test)]
 mod idle;
 #[cfg(test)]
+mod life;
+#[cfg(test)]
 mod merges;
 #[cfg(test)]
 mod postgres;

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod importing;
 #[cfg(test)]
+mod memory;
+#[cfg(test)]
 mod operating;
 #[cfg(test)]
 mod writing;

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use clap::Args;
 use skerry_api::cli::config::Parsed;
+use skerry_api::cli::memory::{self, MemoryArguments};
 use skerry_api::cli::{self, HttpArguments, Output};
 use skerry_api::listen::Exposure;
 use skerry_model::NodeId;
+use skerry_model::memory::{MemoryBudget, ServerKind, Share};
 use skerry_tls::CertificateFiles;
 use tokio_util::sync::CancellationToken;
 
@@ -60,9 +62,11 @@ pub(super) struct Serve {
     /// memory, and passes everything else on to core nodes. `--member` names at least one of them
     #[arg(long, requires = "members", conflicts_with_all = CORE_OPTIONS)]
     cache: bool,
-    /// Memory for documents on a cache node, in bytes
-    #[arg(long, default_value_t = CACHE_BYTES, value_name = "BYTES", requires = "cache", value_parser = clap::value_parser!(u64).range(CACHE_BYTES_MIN..))]
-    cache_bytes: u64,
+    #[command(flatten)]
+    memory: MemoryArguments,
+    /// Memory for documents on a cache node, in bytes [default: their share of --memory]
+    #[arg(long, value_name = "BYTES", requires = "cache", value_parser = clap::value_parser!(u64).range(CACHE_BYTES_MIN..))]
+    cache_bytes: Option<u64>,
     /// Number of shards of a new cluster [default: one per eight processor cores, 1 to 8]
     #[arg(long, value_name = "N", requires = "bootstrap", value_parser = clap::value_parser!(u16).range(1..=i64::from(SHARDS_MAX)))]
     shards: Option<u16>,
@@ -285,6 +289,8 @@ pub(super) enum Error {
     #[error("a cache node has no tokens, so it listens only on loopback, not on {http}")]
     CacheNotLocal { http: SocketAddr },
     #[error(transparent)]
+    Memory(#[from] memory::Error),
+    #[error(transparent)]
     Key(#[from] encryption::Error),
     #[error("cannot wait for signals: {0}")]
     Signals(#[source] std::io::Error),
@@ -297,6 +303,7 @@ impl Serve {
         let options =
             if self.cache { Options::Cache(self.cache_options()?) } else { Options::Core(Box::new(self.options()?)) };
         logs::begin("info,openraft=error,fjall=warn,lsm_tree=warn", self.log_json);
+        memory::adopt(self.budget()?);
         let stop = stop_at_signal().map_err(Error::Signals)?;
         skerry_tls::survive_hangup().map_err(Error::Signals)?;
         match options {
@@ -314,6 +321,7 @@ impl Serve {
 
     /// Checks the options, and prints them.
     pub(super) fn check(&self, settings: &Parsed, output: Output) -> Result<(), Error> {
+        self.budget()?;
         if self.cache {
             self.cache_options()?;
         } else {
@@ -322,15 +330,21 @@ impl Serve {
         Ok(output.line(&settings.settings()).map_err(cli::Error::from)?)
     }
 
+    fn budget(&self) -> Result<MemoryBudget, memory::Error> {
+        self.memory.budget(if self.cache { ServerKind::Cache } else { ServerKind::Core })
+    }
+
     fn cache_options(&self) -> Result<CacheOptions, Error> {
         let http = self.http.options(None, "")?;
         if http.exposure != Exposure::Local {
             return Err(Error::CacheNotLocal { http: http.address });
         }
+        let share = self.budget()?.share(Share::Database) as u64;
+        let share = if self.memory.memory.is_some() { share } else { share.min(CACHE_BYTES) };
         Ok(CacheOptions {
             http: http.address,
             members: self.members.iter().map(|member| address(member, http.scheme())).collect(),
-            bytes: self.cache_bytes,
+            bytes: self.cache_bytes.unwrap_or(share),
             origins: self.origins.clone(),
             tls: self.tls.files(),
         })

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 
 use crate::cbor;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, LARGE_REQUEST_BYTES_MIN, PARSERS, UNRESERVED_VALUE_BYTES_MAX};
-use crate::memory::{REQUESTS, Reserved};
+use crate::memory::{Reserved, VALUES};
 use crate::payload::{self, Unread};
 use crate::problem::ProblemResponse;
 use crate::wire::media;
@@ -239,7 +239,7 @@ impl Body {
             Ok::<_, Problem>((convert(value)?, bytes))
         });
         let (value, bytes) = parsing.await.map_err(|_panic| malformed("the body", "it cannot be parsed"))??;
-        Ok(Parsed { value, memory: Some(REQUESTS.reserve(bytes).await?) })
+        Ok(Parsed { value, memory: Some(VALUES.reserve(bytes).await?) })
     }
 
     fn parse(&self, json_types: &[&str]) -> Result<Value, Problem> {

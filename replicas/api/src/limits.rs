@@ -59,13 +59,17 @@ pub const SOCKET_BACKLOG: u32 = 128;
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How much of a refused body is read and discarded, in bytes, so that the client sees the answer.
 pub const UNREAD_BYTES_MAX: usize = 64 << 20;
-/// Memory for large answers that clients have not read yet, in bytes for the whole process.
+/// The most memory for large answers that clients have not read yet, in bytes for the whole process.
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 /// The longest page of documents, in bytes: a page ends with the document that passes the target size.
 pub const PAGE_BYTES_MAX: usize = SCAN_BYTES_TARGET + DOCUMENT_BYTES_MAX;
 /// How long a request waits for memory before it is answered with 429.
 pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Memory for large requests that are not answered yet, in bytes for the whole process. It includes their parsed
+/// How often the allocator gets a chance to return unused memory to the system.
+pub const PURGE_EVERY: Duration = Duration::from_secs(2);
+/// The size of a block that the allocator does not put on a page with others, in bytes.
+pub const PURGE_BLOCK_BYTES: usize = 1 << 20;
+/// The most memory for large requests that are not answered yet, in bytes for the whole process. It includes their parsed
 /// bodies.
 pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 /// The length from which a request counts as large, in bytes.

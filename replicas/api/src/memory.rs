@@ -1,8 +1,14 @@
 //! Limits the memory that clients can occupy. A request stays in memory until it is answered, and an answer until its
-//! client has read it, however slowly. All clients together share one budget for large requests, [`REQUESTS`], and one
-//! for large answers, [`ANSWERS`].
+//! client has read it, however slowly. All clients together share three parts of the process's memory budget: for large
+//! bodies ([`REQUESTS`]), for their parsed values, and for large answers ([`ANSWERS`]).
+//!
+//! A request reserves them in this order, and each only once, so requests never wait for each other in a cycle. The
+//! exception is a body of unknown length, which grows. One such body at a time may exceed the budget, so one always ends.
+
+use std::sync::OnceLock;
 
 use bytes::Bytes;
+use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -12,33 +18,48 @@ use crate::limits::{ANSWERS_BYTES_MAX, MEMORY_TIMEOUT, REQUESTS_BYTES_MAX};
 /// The memory that one permit of the semaphore stands for.
 const UNIT_BYTES: usize = 1 << 10;
 
-/// The budget for large requests and their parsed bodies.
-pub static REQUESTS: Memory = Memory::new(REQUESTS_BYTES_MAX, "too many large requests are in progress: try again");
+/// The budget for the bodies of large requests.
+pub static REQUESTS: Memory = Memory::for_requests();
+/// The budget for large parsed bodies.
+pub(crate) static VALUES: Memory = Memory::for_requests();
 /// The budget for large answers.
 pub static ANSWERS: Memory = Memory::for_answers();
 
 /// A budget of memory that all clients share.
 #[derive(Debug)]
 pub struct Memory {
-    free: Semaphore,
-    bytes_max: usize,
+    /// Called at the first use, when the process has its budget.
+    bytes_max: fn() -> usize,
+    /// The free units, and the number of all units.
+    units: OnceLock<(Semaphore, u32)>,
+    /// The right to grow beyond the budget.
+    overdraft: Semaphore,
     /// The error for a request that gets no memory in time.
     busy: &'static str,
 }
 
 /// A reserved part of a [`Memory`] budget. Dropping it frees the memory.
 #[derive(Debug)]
-pub struct Reserved(SemaphorePermit<'static>);
+pub struct Reserved {
+    units: SemaphorePermit<'static>,
+    overdraft: Option<SemaphorePermit<'static>>,
+}
 
 impl Memory {
     /// Another budget for large answers, of the same size as [`ANSWERS`].
     #[must_use]
     pub const fn for_answers() -> Self {
-        Self::new(ANSWERS_BYTES_MAX, "too many clients are reading large answers: try again")
+        let busy = "too many clients are reading large answers: try again";
+        Self::new(|| Share::Answers.bytes().min(ANSWERS_BYTES_MAX), busy)
     }
 
-    const fn new(bytes_max: usize, busy: &'static str) -> Self {
-        Self { free: Semaphore::const_new(bytes_max / UNIT_BYTES), bytes_max, busy }
+    const fn for_requests() -> Self {
+        let busy = "too many large requests are in progress: try again";
+        Self::new(|| Share::Requests.bytes().min(REQUESTS_BYTES_MAX) / 2, busy)
+    }
+
+    const fn new(bytes_max: fn() -> usize, busy: &'static str) -> Self {
+        Self { bytes_max, units: OnceLock::new(), overdraft: Semaphore::const_new(1), busy }
     }
 
     /// Reserves memory. Call this before the memory is used.
@@ -52,24 +73,35 @@ impl Memory {
 
     /// Reserves memory without a time limit, for the next part of an answer that has already begun.
     pub async fn reserve_patiently(&'static self, bytes: usize) -> Reserved {
-        let units = units(bytes.min(self.bytes_max));
-        Reserved(self.free.acquire_many(units).await.expect("the semaphore is never closed"))
+        let (free, all) = self.units.get_or_init(|| {
+            let all = units((self.bytes_max)());
+            (Semaphore::new(all as usize), all)
+        });
+        let units = free.acquire_many(units(bytes).min(*all)).await.expect("the semaphore is never closed");
+        Reserved { units, overdraft: None }
+    }
+
+    /// Adds to a reservation from this budget.
+    pub(crate) async fn grow(&'static self, reserved: &mut Reserved, bytes: usize) -> Result<(), Problem> {
+        if reserved.overdraft.is_none() {
+            tokio::select! {
+                biased;
+                more = self.reserve(bytes) => reserved.units.merge(more?.units),
+                overdraft = self.overdraft.acquire() => reserved.overdraft = overdraft.ok(),
+            }
+        }
+        Ok(())
     }
 }
 
 impl Reserved {
-    /// Adds a reservation from the same budget.
-    pub(crate) fn merge(&mut self, other: Self) {
-        self.0.merge(other.0);
-    }
-
     /// Keeps the memory reserved until the last clone of the returned bytes is dropped. Memory beyond the length of
     /// `bytes` is freed at once.
     #[must_use]
     pub fn hold(mut self, bytes: impl Into<Bytes>) -> Bytes {
         let bytes = bytes.into();
-        let left_over = self.0.num_permits().saturating_sub(units(bytes.len()) as usize);
-        drop(self.0.split(left_over));
+        let left_over = self.units.num_permits().saturating_sub(units(bytes.len()) as usize);
+        drop(self.units.split(left_over));
         Bytes::from_owner(ReservedBytes { bytes, _reserved: self })
     }
 }
@@ -86,7 +118,7 @@ impl AsRef<[u8]> for ReservedBytes {
 }
 
 fn units(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(UNIT_BYTES)).expect("limits.rs keeps it small")
+    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
@@ -96,7 +128,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn memory_is_free_again_once_an_answer_is_sent() {
         let whole = ANSWERS.reserve(ANSWERS_BYTES_MAX).await.unwrap();
-        let whole = whole.hold(vec![0; ANSWERS_BYTES_MAX - 10 * UNIT_BYTES]);
+        let whole = whole.hold(vec![0; Share::Answers.bytes() - 10 * UNIT_BYTES]);
         let second = ANSWERS.reserve(5 * UNIT_BYTES).await.unwrap().hold(vec![1]);
         assert_eq!(ANSWERS.reserve(10 * UNIT_BYTES).await.unwrap_err().kind, ProblemKind::Overloaded);
         drop(whole.clone());
@@ -104,5 +136,19 @@ mod tests {
         drop(whole);
         ANSWERS.reserve(10 * UNIT_BYTES).await.unwrap();
         assert_eq!(&second[..], [1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn growing_bodies_end_one_after_another() {
+        static SMALL: Memory = Memory::new(|| 4 * UNIT_BYTES, "busy");
+        let body = async || {
+            let mut reserved = SMALL.reserve(UNIT_BYTES).await?;
+            for _ in 0..10 {
+                tokio::task::yield_now().await;
+                SMALL.grow(&mut reserved, UNIT_BYTES).await?;
+            }
+            Ok::<_, Problem>(())
+        };
+        tokio::try_join!(body(), body(), body()).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics that core nodes and edges share: their release, refused requests, and the expiry of certificates.
+//! The metrics that core nodes and edges share: their release, memory, refused requests, and the expiry of certificates.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,6 +9,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
+use skerry_model::memory::MemoryBudget;
 use skerry_tls::Expiries;
 
 use crate::refusals;
@@ -40,4 +41,24 @@ impl Collector for ServerMetrics {
         }
         Ok(())
     }
+}
+
+/// Adds a server's memory budget to a registry, and on Linux the memory that its process uses.
+#[derive(Debug, Clone, Copy)]
+pub struct MemoryMetrics(pub MemoryBudget);
+
+impl Collector for MemoryMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut gauge = |name, help, bytes: u64| {
+            ConstGauge::new(bytes).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
+        };
+        gauge("memory_budget_bytes", "The memory budget, from --memory or its default.", self.0.bytes())?;
+        resident_bytes().map_or(Ok(()), |bytes| gauge("memory_resident_bytes", "Memory that the process uses.", bytes))
+    }
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(size.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }

@@ -82,14 +82,13 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes, Unread> {
     let (mut bytes, mut room, mut reserved) = (BytesMut::new(), LARGE_REQUEST_BYTES_MIN, None::<Reserved>);
     loop {
         // Without a Content-Length, more memory is reserved as the body grows.
-        let needed = stated.max(bytes.len() + 1);
+        let needed = if stated > 0 { stated } else { bytes.len() + 1 };
         if needed > room {
             let more = (needed - room).max(LARGE_REQUEST_BYTES_MIN);
-            let memory = REQUESTS.reserve(more).await?;
             room += more;
             match &mut reserved {
-                Some(reserved) => reserved.merge(memory),
-                None => reserved = Some(memory),
+                Some(reserved) => REQUESTS.grow(reserved, more).await?,
+                None => reserved = Some(REQUESTS.reserve(more).await?),
             }
         }
         let silence = if reserved.is_some() { LARGE_REQUEST_SILENCE_MAX } else { SILENCE_MAX };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 use skerry_store::disk::FolderDisk;
 
 use crate::blocking;
@@ -14,6 +15,7 @@ pub struct EdgeBuilder {
     pub(crate) options: EdgeOptions,
     pub(crate) plugin_backend: PluginBackend,
     pub(crate) cut_damaged_journal: bool,
+    pub(crate) memory: MemoryBudget,
 }
 
 /// How an edge executes plugins. Results and fuel are the same on all back ends.
@@ -30,7 +32,8 @@ pub enum PluginBackend {
 impl Edge {
     /// Like [`Edge::open`], with further options.
     pub fn builder(options: EdgeOptions) -> EdgeBuilder {
-        EdgeBuilder { options, plugin_backend: PluginBackend::default(), cut_damaged_journal: false }
+        let memory = MemoryBudget::standard(ServerKind::Edge);
+        EdgeBuilder { options, plugin_backend: PluginBackend::default(), cut_damaged_journal: false, memory }
     }
 }
 
@@ -44,6 +47,14 @@ impl EdgeBuilder {
     /// kept as a copy, and **unsent changes behind the damage are lost**. A power cut never needs this.
     pub fn cut_damaged_journal(self, cut_damaged_journal: bool) -> Self {
         Self { cut_damaged_journal, ..self }
+    }
+
+    /// The memory budget, from which the sizes of caches and buffers derive. The default is 64 MiB.
+    ///
+    /// # Errors
+    /// `bytes` is below the minimum of 48 MiB.
+    pub fn memory(self, bytes: u64) -> Result<Self, TooLittleMemory> {
+        Ok(Self { memory: MemoryBudget::new(ServerKind::Edge, bytes)?, ..self })
     }
 
     /// Like [`Edge::open`].

@@ -17,11 +17,13 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::access::Access;
 use skerry_api::bodies::SyncStatus;
 use skerry_api::cli::config::{self, Parsed};
+use skerry_api::cli::memory::{self, MemoryArguments};
 use skerry_api::cli::{self, HttpArguments, Output, Remote, complete, patiently};
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
 use skerry_channel::subscription::{Entry, Subscription, TooMany};
+use skerry_model::memory::ServerKind;
 use skerry_model::{Origin, ids};
 use skerry_tls::PemFile;
 use tokio_util::sync::CancellationToken;
@@ -141,6 +143,8 @@ struct Serve {
     #[arg(long, default_value_t = limits::KEPT_BYTES_MAX, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(..=limits::KEPT_BYTES_MAX))]
     kept_bytes: u64,
+    #[command(flatten)]
+    memory: MemoryArguments,
     /// Start although the disk has damaged the journal. The file is kept as a copy, and unsent changes behind the damage are
     /// lost. A power cut never needs this
     #[arg(long)]
@@ -231,6 +235,8 @@ enum Error {
     #[error("{0}: check the disk; to start without the unsent changes behind the damage, add --cut-damaged-journal")]
     DamagedJournal(#[source] OpenError),
     #[error(transparent)]
+    Memory(#[from] memory::Error),
+    #[error(transparent)]
     Listen(#[from] ListenError),
     #[error(transparent)]
     Stopped(#[from] Stopped),
@@ -291,7 +297,8 @@ pub fn main() -> ExitCode {
 }
 
 fn execute(cli: &Arguments, settings: Option<&Parsed>) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(limits::WORKER_THREADS_MAX);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
     let outcome = match (&cli.command, settings) {
         (Command::Serve(serve), Some(settings)) if serve.check => serve.check(settings, &cli.remote),
         _ => runtime.map_err(Error::Runtime).and_then(|runtime| runtime.block_on(run_command(cli))),
@@ -342,6 +349,7 @@ impl Serve {
     /// Checks the options, and prints them.
     fn check(&self, settings: &Parsed, remote: &Remote) -> Result<(), Error> {
         self.http.options(None, "")?.check()?;
+        self.memory.budget(ServerKind::Edge)?;
         edge::check_folder(&self.data)?;
         match (Enrolment::of(&self.data)?, std::env::var(ENROLMENT_VARIABLE)) {
             (None, Ok(token)) => drop(token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?),
@@ -359,6 +367,8 @@ impl Serve {
 
     async fn run(&self, remote: &Remote, output: Output) -> Result<(), Error> {
         cli::logs::begin("RUST_LOG", LOGS_DEFAULT, false);
+        let budget = self.memory.budget(ServerKind::Edge)?;
+        memory::adopt(budget);
         open_files::raise();
         skerry_tls::survive_hangup().map_err(Error::Runtime)?;
         let options = self.http.options(None, "")?;
@@ -384,6 +394,7 @@ impl Serve {
             subscription: subscription(&self.subscribe)?,
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
         });
+        let builder = builder.memory(budget.bytes()).map_err(memory::Error::Given)?;
         let edge = match builder.cut_damaged_journal(self.cut_damaged_journal).open().await {
             Err(error) if error.is_damaged_journal() => return Err(Error::DamagedJournal(error)),
             opened => opened?,

@@ -10,6 +10,7 @@ use skerry_api::documents::Documents;
 use skerry_channel::message;
 use skerry_channel::subscription::Subscription;
 use skerry_model::env::{SystemClock, SystemRandom};
+use skerry_model::memory::{MemoryBudget, ServerKind, Share};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
 use skerry_model::{CollectionName, DocumentKey, Origin};
@@ -99,7 +100,7 @@ pub enum OpenError {
     /// The data in the database cannot be used.
     #[error(transparent)]
     Replica(#[from] replica::Error),
-    /// The plugin runtime cannot start.
+    /// Not returned: the plugin runtime starts with the first plugin.
     #[cfg(feature = "plugins")]
     #[error("cannot start the plugin runtime: {0}")]
     Runtime(#[source] skerry_runtime::Error),
@@ -146,6 +147,7 @@ pub struct Edge {
     looked: watch::Sender<Option<Instant>>,
     looking: Arc<Semaphore>,
     disk: Arc<DiskMonitor>,
+    memory: MemoryBudget,
 }
 
 impl Edge {
@@ -160,7 +162,7 @@ impl Edge {
 
     pub(crate) async fn open_on(builder: EdgeBuilder, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
         let disk = Arc::new(DiskMonitor::new(space));
-        let looking = Arc::clone(&disk);
+        let (looking, memory) = (Arc::clone(&disk), builder.memory);
         // This reads the database and compiles stored plugins, so it may block.
         let opening = tokio::task::spawn_blocking(move || {
             let parts = parts(builder, Arc::clone(&looking))?;
@@ -169,7 +171,7 @@ impl Edge {
         });
         let edge = opening.await.map_err(|_| OpenError::Stopping)??;
         tokio::spawn(watch_disk(disk, edge.owner.clone()));
-        Ok(edge)
+        Ok(Self { memory, ..edge })
     }
 
     /// Like [`Edge::open`], with parts that the caller provides. Reads the database, so it may block.
@@ -197,7 +199,8 @@ impl Edge {
         };
         tokio::spawn(sync_loop.run());
         let (looked, looking) = (watch::Sender::default(), Arc::new(Semaphore::new(1)));
-        Ok(Self { owner, reader, exchange, link, online, retry, looked, looking, disk })
+        let memory = MemoryBudget::standard(ServerKind::Edge);
+        Ok(Self { owner, reader, exchange, link, online, retry, looked, looking, disk, memory })
     }
 
     /// Reads a document as this edge shows it: the version that the core has published, or a provisional one if the
@@ -285,6 +288,12 @@ impl Edge {
     /// A [`Problem`]; its kind is `collection-not-found` when this edge knows no such collection.
     pub fn collection(&self, name: &CollectionName) -> Answer<Collection> {
         describe(self.reader.known().collection(name)?)
+    }
+
+    /// See [`EdgeBuilder::memory`].
+    #[must_use]
+    pub fn memory(&self) -> MemoryBudget {
+        self.memory
     }
 
     /// A synchronous reader, for callers that may block.
@@ -556,14 +565,14 @@ pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
 
 /// The parts of an edge on a real machine.
 fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
-    let EdgeBuilder { options, plugin_backend, cut_damaged_journal } = builder;
+    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory } = builder;
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
     if cut_damaged_journal {
         FjallLog::cut_damaged_journal(&data.join("edge"))?;
     }
     check_folder(&data)?;
-    let database = Arc::new(FjallLog::open_within(&data.join("edge"), skerry_store::limits::EDGE_MEMORY_BYTES)?);
+    let database = Arc::new(FjallLog::open_within(&data.join("edge"), memory.share(Share::Database))?);
     let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
     let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();
     let replica = replica::Options {
@@ -573,7 +582,7 @@ fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
         database,
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
-        resolvers: plugins::start(plugin_backend)?,
+        resolvers: plugins::start(plugin_backend),
     };
     Ok(Parts { replica, cores, wire, runs: RunsOn::InThread, disk })
 }

@@ -77,6 +77,7 @@ pub use skerry_api::bodies::SyncStatus;
 pub use skerry_channel::subscription::Subscription;
 pub use skerry_model::document::View;
 pub use skerry_model::engine::{Settled, Settlement, Write};
+pub use skerry_model::memory::{MemoryBudget, TooLittleMemory};
 pub use skerry_model::problem::{Problem, ProblemKind};
 pub use skerry_model::request::{
     Address, Conditions, Conflicts, Consistency, ETag, Listed, Match, OpenConflict, Page, Read, Scan, Stamp,

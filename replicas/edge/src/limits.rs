@@ -18,6 +18,10 @@ pub const GROUP_BYTES_TARGET: usize = 8 << 20;
 pub const LIVE_DOCUMENTS_BYTES_MAX: u64 = 8 << 20;
 /// A rough number of live documents, used only to size hash tables.
 pub const LIVE_DOCUMENTS_ESTIMATE: usize = 4_096;
+/// The live documents are dropped when none was written for this long.
+pub const LIVE_DOCUMENTS_UNUSED_MAX: Duration = Duration::from_secs(10);
+/// The most threads for requests in `skerry-edge`. The allocator keeps some memory for each thread.
+pub const WORKER_THREADS_MAX: usize = 4;
 /// How many rows a scan of a whole range reads at once.
 pub const SCAN_STEP_ROWS: usize = 512;
 /// How many bytes such a scan reads at once. The last row may exceed this.

@@ -1,7 +1,7 @@
 //! Compiles the plugins for the replica, from components that the edge has fetched and stored.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -10,7 +10,6 @@ use skerry_model::policy::{MergePolicy, Resolver};
 use skerry_runtime::{Backend, CompiledPlugin, Error, Plugins, Runtime, RuntimeProfile};
 
 use crate::builder::PluginBackend;
-use crate::edge::OpenError;
 use crate::limits::PLUGIN_FAILURES_MAX;
 use crate::replica::Resolvers;
 
@@ -18,20 +17,21 @@ use crate::replica::Resolvers;
 /// seconds.
 #[derive(Debug, Clone)]
 struct CompiledPlugins {
-    plugins: Arc<Plugins>,
+    /// Started for the first plugin, so that an edge without plugins spends no memory on it.
+    plugins: Arc<OnceLock<Plugins>>,
+    backend: Backend,
     profile: String,
     failures: Arc<Mutex<BTreeMap<(String, PluginDigest), String>>>,
 }
 
-/// Starts the runtime for plugins.
-pub(crate) fn start(backend: PluginBackend) -> Result<Arc<dyn Resolvers>, OpenError> {
+/// Prepares the runtime for plugins.
+pub(crate) fn start(backend: PluginBackend) -> Arc<dyn Resolvers> {
     let backend = match backend {
         PluginBackend::Native => Backend::Native,
         PluginBackend::Pulley => Backend::Pulley,
     };
-    let runtime = Runtime::with_backend(RuntimeProfile::newest(), backend).map_err(OpenError::Runtime)?;
-    let profile = runtime.profile().name.clone();
-    Ok(Arc::new(CompiledPlugins { plugins: Arc::new(Plugins::new(runtime)), profile, failures: Arc::default() }))
+    let profile = RuntimeProfile::newest().name;
+    Arc::new(CompiledPlugins { plugins: Arc::default(), backend, profile, failures: Arc::default() })
 }
 
 impl Resolvers for CompiledPlugins {
@@ -57,12 +57,20 @@ impl Resolvers for CompiledPlugins {
 }
 
 impl CompiledPlugins {
+    fn plugins(&self) -> Result<&Plugins, Error> {
+        if let Some(plugins) = self.plugins.get() {
+            return Ok(plugins);
+        }
+        let runtime = Runtime::with_backend(RuntimeProfile::newest(), self.backend)?;
+        Ok(self.plugins.get_or_init(|| Plugins::new(runtime)))
+    }
+
     fn compiled(&self, digest: PluginDigest, component: &dyn Fn() -> Option<Bytes>) -> Result<CompiledPlugin, String> {
         let key = (self.profile.clone(), digest);
         if let Some(reason) = self.failures.lock().get(&key) {
             return Err(reason.clone());
         }
-        match self.plugins.get_under(&self.profile, digest, component) {
+        match self.plugins().and_then(|plugins| plugins.get_under(&self.profile, digest, component)) {
             Ok(plugin) => Ok(plugin),
             Err(Error::NotStored { .. }) => Err("has not been fetched yet".to_owned()),
             Err(Error::Host { reason }) => Err(format!("cannot run here now: {reason}")),

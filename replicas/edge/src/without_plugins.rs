@@ -7,7 +7,6 @@ use skerry_model::PluginDigest;
 use skerry_model::policy::{MergePolicy, Resolver};
 
 use crate::builder::PluginBackend;
-use crate::edge::OpenError;
 use crate::replica::Resolvers;
 
 const REASON: &str = "does not run here, because this program was built without the feature `plugins` of skerry-edge";
@@ -24,6 +23,6 @@ impl Resolvers for WithoutPlugins {
     }
 }
 
-pub(crate) fn start(_: PluginBackend) -> Result<Arc<dyn Resolvers>, OpenError> {
-    Ok(Arc::new(WithoutPlugins))
+pub(crate) fn start(_: PluginBackend) -> Arc<dyn Resolvers> {
+    Arc::new(WithoutPlugins)
 }

@@ -58,6 +58,8 @@ pub const PLUGIN_BYTES_MAX: usize = 16 << 20;
 pub const TRANSACTION_DOCUMENTS_MAX: usize = 1_000;
 /// Size of the writes of one transaction, in bytes. The documents in its answer have the same limit.
 pub const TRANSACTION_BYTES_MAX: usize = 4 << 20;
+/// Length of an idempotency key, in bytes.
+pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
 
 /// The default memory budget of a core node or cache node, in bytes, if the machine has twice as much.
 pub const NODE_MEMORY_BYTES: u64 = 2 << 30;
@@ -71,8 +73,8 @@ pub const EDGE_MEMORY_BYTES: u64 = 64 << 20;
 pub const EDGE_MEMORY_BYTES_MIN: u64 = 48 << 20;
 /// The part of an edge's budget for its code and threads, in bytes.
 pub const EDGE_PROGRAM_BYTES: u64 = 28 << 20;
-/// Length of an idempotency key, in bytes.
-pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
+/// What a cached merge document takes beyond its own estimate, in bytes: its entry, its box and half-empty tree nodes.
+pub const LIVE_DOCUMENT_OVERHEAD_BYTES: u64 = 2 << 10;
 
 const _: () = assert!(HISTORY_BYTES_MAX > HISTORY_BYTES_MIN + 2 * HISTORY_GROWTH * DOCUMENT_BYTES_MAX);
 const _: () = assert!(CLIENT_DELTA_CHANGES <= DELTA_CHANGES_MAX);

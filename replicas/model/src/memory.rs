@@ -47,7 +47,7 @@ impl ServerKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Share {
-    /// Memtables and block cache of the database of documents. On a cache node, its copies.
+    /// The block cache of the state database. At an edge also the memtable, and on a cache node the copies.
     Database,
     /// Applied rows that are not yet in the database.
     Overlay,
@@ -82,8 +82,8 @@ pub enum Share {
 /// Percent of the memory beyond the program itself: on a core node, on a cache node, at an edge. The remainder is for
 /// evaluations, connections and the allocator.
 const SHARES: [(Share, [u64; 3]); 15] = [
-    (Share::Database, [32, 60, 30]),
-    (Share::Overlay, [4, 0, 3]),
+    (Share::Database, [20, 60, 30]),
+    (Share::Overlay, [18, 0, 0]),
     (Share::LogDatabase, [4, 0, 0]),
     (Share::LogQueue, [2, 0, 0]),
     (Share::RecentEntries, [2, 0, 0]),

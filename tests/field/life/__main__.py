@@ -67,8 +67,6 @@ def main():
     options = parser.parse_args()
     for name in [name for name in os.environ if name.startswith("SKERRY_")]:
         del os.environ[name]
-    # With huge pages, the memory of a process jumps by tens of MiB, which would hide a leak.
-    os.environ["MIMALLOC_ALLOW_THP"] = "0"
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda *_: sys.exit("interrupted"))

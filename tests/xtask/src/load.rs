@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     /// The documents for the table of goals. Its last row has a hundred times as many [default: 100000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     documents: Option<u32>,
-    /// Run the measurements whose names contain this: clusters, failover, fusion, goals, growth, idle, speed, tills,
+    /// Run the measurements whose names contain this: clusters, failover, fusion, goals, growth, idle, life, speed, tills,
     /// time, tokens, transactions or waiting. `measure` runs all
     #[arg(default_value = "goals")]
     only: String,

@@ -28,6 +28,8 @@ pub const COMMIT_NOTICES_BEFORE_DELAY: u32 = 16;
 pub const NODE_HELLO_BYTES_MAX: usize = 64 << 10;
 /// Bytes that wait to be sent on one connection between nodes. Above that, senders wait. The largest frame must fit.
 pub const NODE_QUEUE_BYTES_MAX: usize = 32 << 20;
+/// The memory budget expects this many queues to be full at once. They share no memory, so a stalled peer delays no other.
+pub const NODE_BUSY_QUEUES: usize = 4;
 /// Bytes of requests from one connection that a node works on at once. Above that, it stops reading from the
 /// connection.
 pub const NODE_WORK_BYTES_MAX: usize = 64 << 20;

@@ -23,7 +23,7 @@ use crate::consensus::quorum;
 use crate::membership::limits::{HAND_OVER_TIMEOUT, HEARD_WITHIN, STEER_PAUSE, STOP_GRACE};
 use crate::node::Node;
 use crate::node::leadership::Leadership;
-use crate::node::limits::{IN_FLIGHT_BYTES_MAX, PROPOSAL_TIMEOUT};
+use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::members::WantedNode;
 use crate::node::shard::Shard;
 use crate::shard::catalog::{self, Catalog, MemberStep};
@@ -245,7 +245,6 @@ impl MembershipService {
     /// clients get their answers, and no shard needs an election.
     pub async fn hand_over_all(&self) {
         let catalog = self.0.catalog_shard().state.catalog();
-        let everything = u32::try_from(IN_FLIGHT_BYTES_MAX).expect("limits.rs keeps it small");
         let handing = self.0.shards().iter().map(|shard| async {
             let mut wanted = self.wanted_in(shard, &catalog);
             wanted.entry(self.0.id()).and_modify(|own| own.drained = true);
@@ -253,6 +252,7 @@ impl MembershipService {
             if let Some(GroupStep::HandOver(to)) = is_leader.then(|| plan::next(&wanted, &shard.group())).flatten() {
                 shard.hand_over(to).await;
             }
+            let everything = u32::try_from(shard.room_bytes).expect("limits.rs keeps it small");
             // Writes that take longer are answered with an unknown outcome.
             let _ = timeout(HAND_OVER_TIMEOUT, shard.room.acquire_many(everything)).await;
         });

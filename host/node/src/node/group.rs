@@ -44,7 +44,7 @@ impl Node {
     /// The same for any change. A Settle closes no documents: readers wait for its intents instead.
     pub async fn propose_change(&self, shard: &Shard, change: ShardChange) -> Result<Proposed, Refused> {
         let bytes = change.approximate_bytes();
-        let in_flight = shard.reserve_in_flight(bytes)?;
+        let in_flight = shard.reserve_in_flight(bytes).await?;
         let closed = self.close_documents(shard, change.writes()).await?;
         let (answer, answered) = oneshot::channel();
         let submission = Submission { change, closed, bytes, answer, _in_flight: in_flight };

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// Bytes of records that one shard has proposed and not yet applied. Above that, the answer is 429.
+/// Bytes of records that one shard has proposed and not yet applied. Further ones wait.
 pub const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// The memory budget lowers [`IN_FLIGHT_BYTES_MAX`], but not below this.
+pub const IN_FLIGHT_BYTES_MIN: usize = 256 << 10;
+/// How long a record waits until it may be in flight. After that, the answer is 429.
+pub const IN_FLIGHT_PATIENCE: Duration = Duration::from_secs(5);
 /// Changes to documents that share one log record. `GROUP_BYTES_MAX` bounds their bytes.
 pub const GROUP_MAX: usize = 1_024;
 /// How long a record waits for further changes while they keep coming.

@@ -52,7 +52,7 @@ use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::state_machine::StateMachine;
 use crate::evaluate::limits::RECORD_BYTES_MAX;
 use crate::fusion::slots::Touched;
-use crate::node::limits::{IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::node::limits::{IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
 use crate::shard::raft::{Command, LeaderTerm, Raft};
 use crate::shard::record::{Applied, Effect, Record};
 
@@ -101,7 +101,7 @@ impl Node {
         let scn = self.next_scn(shard);
         let changes_answers = effect.changes_answers();
         let command = Record::new(shard.state.catalog().format, scn, effect).encode();
-        let in_flight = shard.reserve_in_flight(command.bytes().len())?;
+        let in_flight = shard.reserve_in_flight(command.bytes().len()).await?;
         let gate =
             if changes_answers { Gate::Closed(vec![self.close(shard, Touched::All).await?]) } else { Gate::Unneeded };
         // In a task of its own: if the caller stops waiting, the record is still in flight, and its bytes still count.
@@ -237,10 +237,14 @@ impl Node {
 }
 
 impl Shard {
-    /// Counts the bytes of a record as in flight until the permit is dropped.
-    pub(crate) fn reserve_in_flight(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refused> {
-        let permits = u32::try_from(bytes.min(RECORD_BYTES_MAX)).expect("a record is at most 20 MiB");
-        Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_none| {
+    /// Waits for room, and counts the bytes of a record as in flight until the permit is dropped.
+    pub(crate) async fn reserve_in_flight(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refused> {
+        let permits = u32::try_from(bytes.min(self.room_bytes)).expect("limits.rs keeps it small");
+        let room = match Arc::clone(&self.room).try_acquire_many_owned(permits) {
+            Ok(room) => return Ok(room),
+            Err(_full) => timeout(IN_FLIGHT_PATIENCE, Arc::clone(&self.room).acquire_many_owned(permits)).await,
+        };
+        room.ok().and_then(Result::ok).ok_or_else(|| {
             let detail = format!("shard {} has too many unfinished writes: try again", self.id);
             Problem::new(ProblemKind::Overloaded, detail).into()
         })

@@ -18,7 +18,7 @@ use crate::consensus::log_store::LogReader;
 use crate::consensus::quorum;
 use crate::consensus::snapshot::{self, Fetches, Receiver, Snapshot};
 use crate::consensus::state_machine::{ShardState, StateMachine};
-use crate::node::limits::{GROUP_QUEUE_MAX, IN_FLIGHT_BYTES_MAX};
+use crate::node::limits::{GROUP_QUEUE_MAX, IN_FLIGHT_BYTES_MAX, IN_FLIGHT_BYTES_MIN};
 use crate::shard::raft::{Raft, TypeConfig, Vote};
 
 pub struct Shard {
@@ -38,6 +38,8 @@ pub struct Shard {
     pub fetches: Fetches,
     /// One permit for each byte that may be in flight: proposed, but not applied yet.
     pub(crate) room: Arc<Semaphore>,
+    /// All permits of `room`.
+    pub(crate) room_bytes: usize,
     /// Evaluated changes that wait for the next record.
     pub(crate) submissions: mpsc::Sender<Submission>,
     /// The last SCN that was proposed here, so that the SCNs that one leader proposes always rise.
@@ -71,6 +73,7 @@ impl Shard {
             refuses_entries: AtomicBool::new(false),
             fetches,
             room: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX)),
+            room_bytes: IN_FLIGHT_BYTES_MAX,
             last_proposed: AtomicU64::new(0),
             grants,
             proposals: ProposalCounts::default(),
@@ -78,6 +81,13 @@ impl Shard {
             submissions,
         };
         (shard, submitted)
+    }
+
+    /// Limits the bytes of the records in flight.
+    #[must_use]
+    pub fn within(self, bytes: usize) -> Self {
+        let room_bytes = bytes.clamp(IN_FLIGHT_BYTES_MIN, IN_FLIGHT_BYTES_MAX);
+        Self { room: Arc::new(Semaphore::new(room_bytes)), room_bytes, ..self }
     }
 
     /// All records that this node proposes from now on get a higher SCN than this one, which may be of another shard.

@@ -7,6 +7,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use skerry_api::metrics::MemoryMetrics;
+use skerry_model::memory::MemoryBudget;
 
 use super::documents::CachedDocuments;
 use crate::telemetry::metrics::ReadLabels;
@@ -25,6 +27,7 @@ pub(super) fn page(documents: &CachedDocuments) -> String {
     let bytes = Gauge::<i64>::default();
     bytes.set(i64::try_from(documents.bytes()).unwrap_or(i64::MAX));
     registry.register("cache_bytes", "Memory that copies of documents use", bytes);
+    registry.register_collector(Box::new(MemoryMetrics(MemoryBudget::of_process())));
     let mut page = String::new();
     encode(&mut page, &registry).expect("memory takes every write");
     page

@@ -13,6 +13,8 @@ pub const TERMS_AHEAD_MAX: u64 = 1 << 34;
 /// The HTTP connections of cache nodes, as one part in this many of those of clients. The requests of clients that cache
 /// nodes pass on have that many, and the requests for copies too. Each request in progress needs a connection.
 pub const CACHE_CONNECTIONS_SHARE: usize = 8;
+/// The largest overlay, however much memory a node has. After a crash, its rows are replayed from the log.
+pub const NODE_OVERLAY_BYTES_MAX: usize = 128 << 20;
 /// How long a node without a cluster waits before it asks its peers again.
 pub const JOIN_PAUSE: Duration = Duration::from_millis(300);
 /// How long a node that stops waits for requests in progress.

@@ -19,12 +19,13 @@ use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
 use skerry_api::listen::{Exposure, HttpOptions, ListenError, Listener};
 use skerry_api::memory::ANSWERS;
-use skerry_api::metrics::ServerMetrics;
+use skerry_api::metrics::{MemoryMetrics, ServerMetrics};
 use skerry_api::open_files;
 use skerry_api::serve::serve;
 use skerry_console::CoreOptions;
 use skerry_model::NodeId;
 use skerry_model::env::{SystemClock, SystemRandom};
+use skerry_model::memory::{MemoryBudget, Share};
 use skerry_model::request::Address;
 use skerry_store::disk::FolderDisk;
 use skerry_store::{LogDb, LogWriter, Mode, StateWriter};
@@ -46,7 +47,7 @@ use crate::links::LinkOptions;
 use crate::membership::limits::HAND_OVER_TIMEOUT;
 use crate::node::Reads;
 use crate::plugins::audit::AuditOptions;
-use crate::server::limits::{READER_THREADS, REQUESTS_FINISHED_WITHIN, STOP_TIMEOUT};
+use crate::server::limits::{NODE_OVERLAY_BYTES_MAX, READER_THREADS, REQUESTS_FINISHED_WITHIN, STOP_TIMEOUT};
 use crate::shard::raft::NodeAddress;
 use folder::{core_folder, make_folder, open_log, open_state};
 use start::{Running, StartError};
@@ -189,6 +190,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     let mut running = start(node_options(&options, network)?, &listener, &stop).await?;
     let services = running.services.clone();
     running.metrics.include(ServerMetrics { certificates });
+    running.metrics.include(MemoryMetrics(MemoryBudget::of_process()));
     let router = |access| {
         crate::api::dispatcher(
             &services,
@@ -290,6 +292,7 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
     let stores = SystemStores { key: options.archive_key.clone() };
     let log: Arc<dyn LogDb> = Arc::new(open_log(&folder("log")?)?);
     let state = open_state(&folder("state")?)?;
+    let overlay_bytes = Share::Overlay.bytes().min(NODE_OVERLAY_BYTES_MAX);
     Ok(start::Options {
         node: options.node,
         members: options.members.clone(),
@@ -307,7 +310,7 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
         retention: options.retention,
         log_writer: Arc::new(LogWriter::start(Arc::clone(&log), Mode::Thread)?),
         log,
-        state: Arc::new(StateWriter::start(Arc::new(state), Mode::Thread)?),
+        state: Arc::new(StateWriter::start_within(Arc::new(state), Mode::Thread, overlay_bytes)?),
         archive: archive::Options { stores: Arc::new(stores), ..archive::Options::default() },
         answers: &ANSWERS,
         space: Arc::new(FolderDisk::new(options.data.clone())),

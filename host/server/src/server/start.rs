@@ -15,8 +15,10 @@ use skerry_api::listen::cannot_listen;
 use skerry_api::memory::Memory;
 use skerry_api::serve::Server;
 use skerry_console::CoreOptions;
+use skerry_model::causes::with_causes;
 use skerry_model::env::{Clock, Random};
 use skerry_model::ids::Nonce;
+use skerry_model::memory::Share;
 use skerry_model::{ClusterId, NodeId, Secret, ShardId, Timeline};
 use skerry_runtime::{Plugins, Runtime, RuntimeProfile};
 use skerry_store::disk::{DiskMonitor, DiskProbe};
@@ -122,7 +124,7 @@ pub enum StartError {
     #[error(
         "{}: a damaged log cannot be repaired, since this node may have acknowledged the lost entries; replace the \
          node by a new one with an empty data folder, see skerry cluster replace; without other nodes, see skerry recover",
-        with_cause(source)
+        with_causes(source)
     )]
     LogDamaged { source: skerry_store::Error },
     #[error(
@@ -300,9 +302,9 @@ impl Running {
         });
         tokio::select! {
             biased;
-            error = self.log.failed() => format!("the log database failed: {}", with_cause(&error)),
+            error = self.log.failed() => format!("the log database failed: {}", with_causes(&error)),
             panicked = panicked(tasks) => panicked,
-            error = self.state.failed() => format!("the state database failed: {}", with_cause(&error)),
+            error = self.state.failed() => format!("the state database failed: {}", with_causes(&error)),
             diverged = diverged::wait(&node, &self.identities) => diverged.to_string(),
             (stopped, _, _) = futures::future::select_all(stopped) => stopped,
             shard = outvoted(&node) => format!(
@@ -339,12 +341,6 @@ async fn panicked(tasks: &mut JoinSet<()>) -> String {
             None => std::future::pending().await,
         }
     }
-}
-
-/// The error, followed by its root cause, which usually is the message of the operating system.
-fn with_cause(error: &skerry_store::Error) -> String {
-    let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
-    causes.last().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// Returns the identity in the folder, or creates one. Also returns whether the node already was part of a cluster, and
@@ -490,6 +486,7 @@ async fn open_shards(
     let thresholds = options.thresholds;
     // openraft takes applied entries for durable, but a killed process may have left state that is not synced yet.
     state.flush().await?;
+    let of_shard = |share: Share| share.bytes() / usize::from(peers.founding().shards);
     let mut shards = Vec::new();
     for number in 0..peers.founding().shards {
         let shard = ShardId::new(number);
@@ -519,7 +516,7 @@ async fn open_shards(
         promises.histories().add(Arc::clone(&replica), log.clone());
         let fetches = Fetches::new(Arc::clone(&replica), thresholds.chunk_bytes, Arc::clone(&options.executor));
         let (shard, submitted) = Shard::new(group, replica, log, cut, snapshots, fetches, grants);
-        shards.push((Arc::new(shard), submitted));
+        shards.push((Arc::new(shard.within(of_shard(Share::Proposals))), submitted));
     }
     // The same for the entries that openraft has just applied again from the log.
     state.flush().await?;

@@ -9,6 +9,7 @@ use std::io::Read as _;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use skerry_model::memory::Share;
 use skerry_model::{ClusterId, NodeId, Scn, ShardId, Timeline};
 use tokio::time::{Instant, sleep};
 
@@ -209,7 +210,9 @@ impl ShardRows {
         rows.flush().await?;
         let empty = || Error::Empty { shard: shard.id };
         let SnapshotHandle::Outgoing(rows) =
-            snapshot::stored(rows.snapshot(), BASE_CHUNK_BYTES)?.ok_or_else(empty)?.snapshot
+            snapshot::stored(rows.snapshot(), BASE_CHUNK_BYTES.min(Share::Archive.bytes() / 2))?
+                .ok_or_else(empty)?
+                .snapshot
         else {
             return Err(empty());
         };

@@ -7,6 +7,8 @@ use crate::evaluate::limits::RECORD_BYTES_MAX;
 
 /// Bytes of log entries in one segment of the archive, before compression. The last entry may exceed the limit.
 pub const SEGMENT_BYTES: usize = 16 << 20;
+/// A small memory budget lowers [`SEGMENT_BYTES`], but not below this.
+pub const SEGMENT_BYTES_MIN: usize = 256 << 10;
 /// Bytes to which a segment can be decompressed.
 pub const SEGMENT_CONTENT_BYTES_MAX: usize = 2 * SEGMENT_BYTES + RECORD_BYTES_MAX;
 /// How long a write waits at most until a smaller segment with it is archived.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use skerry_model::Scn;
 use skerry_model::archive::WhenFull;
+use skerry_model::memory::Share;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -14,7 +15,7 @@ use super::delegated::DelegatedUpload;
 use super::segment::{Finished, SegmentWriter};
 use super::store::Store;
 use super::{ArchiveService, Error, Lag};
-use crate::archive::limits::{ARCHIVE_GAP_AFTER, ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, STORE_TIMEOUT};
+use crate::archive::limits::{ARCHIVE_GAP_AFTER, ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, SEGMENT_BYTES_MIN, STORE_TIMEOUT};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::env::executor::compute;
 use crate::node::Shard;
@@ -49,6 +50,12 @@ struct Wanted {
 }
 
 impl ArchiveService {
+    /// All shards may make a segment at the same time.
+    fn segment_bytes(&self) -> usize {
+        let share = Share::Archive.bytes() / self.0.node.shards().len();
+        self.0.options.segment_bytes.min(share.max(SEGMENT_BYTES_MIN))
+    }
+
     /// Archives a shard that this node leads at once, up to an SCN. Does not wait for it. Returns why the last attempt
     /// failed.
     pub fn hurry(&self, shard: &Shard, scn: Scn) -> Option<String> {
@@ -90,7 +97,7 @@ impl ArchiveService {
                 continue;
             };
             let since = *archive.waits_since.lock().get_or_insert_with(Instant::now);
-            let is_due = wanted.is_urgent || wanted.bytes >= self.0.options.segment_bytes as u64;
+            let is_due = wanted.is_urgent || wanted.bytes >= self.segment_bytes() as u64;
             if !is_due && since.elapsed() < self.0.options.every {
                 continue;
             }
@@ -199,7 +206,7 @@ impl ArchiveService {
             return Err(Error::Cluster("this node has not applied the entries to archive yet".to_owned()));
         }
         let (line, state, log) = (self.line(), Arc::clone(&shard.state), shard.log.clone());
-        let bytes_max = self.0.options.segment_bytes;
+        let bytes_max = self.segment_bytes();
         let made = compute(self.0.node.readers(), move || {
             let mut writer = SegmentWriter::new(line, state.id, from);
             while writer.last() == from.index || (writer.last() + 1 < end && writer.bytes() < bytes_max) {

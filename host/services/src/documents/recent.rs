@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use skerry_model::memory::Share;
 use skerry_model::request::Read;
 use skerry_model::{CatalogVersion, CollectionId, DocumentKey};
 
@@ -36,8 +37,9 @@ impl Weighter<DocumentState, Arc<Read>> for ByBytes {
 impl Default for RecentReads {
     fn default() -> Self {
         const TYPICAL_BYTES: u64 = 1 << 10;
-        let expected = usize::try_from(RECENT_READS_BYTES_MAX / TYPICAL_BYTES).expect("some thousands");
-        Self(Cache::with_weighter(expected, RECENT_READS_BYTES_MAX, ByBytes))
+        let bytes = RECENT_READS_BYTES_MAX.min(Share::RecentReads.bytes() as u64);
+        let expected = usize::try_from(bytes / TYPICAL_BYTES).expect("some thousands");
+        Self(Cache::with_weighter(expected, bytes, ByBytes))
     }
 }
 

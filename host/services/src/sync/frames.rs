@@ -11,6 +11,7 @@ use quick_cache::unsync::Cache;
 use serde::de::DeserializeOwned;
 use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
 use skerry_channel::frame;
+use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
@@ -94,17 +95,21 @@ impl<F> Held<F> {
     }
 }
 
-struct BySize;
+/// No frame weighs more than half of the cache, so that the largest one fits.
+struct BySize {
+    weight_max: u64,
+}
 
 impl<F> Weighter<String, Held<F>> for BySize {
     fn weight(&self, _digest: &String, held: &Held<F>) -> u64 {
-        held.length.max(FRAME_HELD_BYTES_MIN) as u64
+        self.weight_max.min(held.length.max(FRAME_HELD_BYTES_MIN) as u64)
     }
 }
 
 impl<F: Clone> HeldFrames<F> {
     fn shared() -> Arc<Mutex<Self>> {
-        let cache = Cache::with_weighter(FRAMES_HELD_ESTIMATE, FRAMES_HELD_BYTES_MAX, BySize);
+        let bytes = FRAMES_HELD_BYTES_MAX.min(Share::Frames.bytes() as u64 / 2);
+        let cache = Cache::with_weighter(FRAMES_HELD_ESTIMATE, bytes, BySize { weight_max: bytes / 2 });
         Arc::new(Mutex::new(Self { cache, swept: Instant::now() }))
     }
 

@@ -62,6 +62,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skerry_model::CollectionName;
 use skerry_model::env::Random;
+use skerry_model::limits::TRANSACTION_BYTES_MAX;
+use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem};
 use tokio::sync::Semaphore;
 
@@ -109,11 +111,12 @@ pub struct TransactionCounts {
 
 impl TransactionService {
     pub fn new(documents: DocumentService, random: Arc<dyn Random>) -> Self {
+        let attempts_bytes = (Share::Transactions.bytes() / 2).clamp(3 * TRANSACTION_BYTES_MAX, ATTEMPTS_BYTES_MAX);
         Self(Arc::new(Inner {
             node: documents.node().clone(),
             documents,
             random,
-            attempts: Arc::new(Semaphore::new(ATTEMPTS_BYTES_MAX)),
+            attempts: Arc::new(Semaphore::new(attempts_bytes)),
             open: OpenTransactions::default(),
             detector: Mutex::default(),
             counts: TransactionCounts::default(),

@@ -12,6 +12,7 @@ use skerry_api::extract::{memory_of, memory_of_fields};
 use skerry_api::transactions::Locking;
 use skerry_model::engine::Write;
 use skerry_model::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_DOCUMENTS_MAX};
+use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
     Address, Conditions, DocumentChange, ETag, Read, Stamp, VersionState, WriteRequest, Written,
@@ -211,8 +212,8 @@ impl OpenTransaction {
             let detail = format!("a transaction can have {writes} writes with {bytes} bytes together: split it");
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
-        let memory = self.reserve(DOCUMENT_WEIGHT_MIN + memory_of_write(&request.write))?;
         self.admit(&at, true).await?;
+        let memory = self.reserve(DOCUMENT_WEIGHT_MIN + memory_of_write(&request.write))?;
         // The commit checks that the document is still at the version that met the conditions.
         let conditions = std::mem::take(&mut request.conditions);
         let mut written = Ok(());
@@ -298,9 +299,13 @@ impl OpenTransaction {
         }
     }
 
+    /// Only the other transactions count against the memory budget, so that it does not limit the size of one.
     fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Arc::clone(&self.service.0.open.memory).try_acquire_many_owned(permits).map_err(|_none| {
+        let memory = Arc::clone(&self.service.0.open.memory);
+        let own: usize = self.memory.iter().map(OwnedSemaphorePermit::num_permits).sum();
+        let has_room = OPEN_BYTES_MAX - memory.available_permits() - own < Share::Transactions.bytes() / 2;
+        memory.try_acquire_many_owned(permits).ok().filter(|_| has_room).ok_or_else(|| {
             Problem::new(ProblemKind::Overloaded, "the open transactions of this node use too much memory: try again")
         })
     }

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
 use skerry_model::engine::MergeDocument;
+use skerry_model::limits::LIVE_DOCUMENT_OVERHEAD_BYTES;
+use skerry_model::memory::Share;
 use skerry_model::{CollectionId, DocumentKey, ShardId, VersionId};
 
 use super::DocumentId;
@@ -25,20 +27,27 @@ struct CachedDocument {
 /// A merge document and its version.
 pub type Live = (VersionId, Box<dyn MergeDocument>);
 
+/// A document that is too large for the cache displaces most others. Otherwise each write would load its history again.
 #[derive(Clone)]
-struct ByBytes;
+struct ByBytes {
+    weight_max: u64,
+}
 
 impl Weighter<DocumentId, CachedDocument> for ByBytes {
     fn weight(&self, place: &DocumentId, parked: &CachedDocument) -> u64 {
-        parked.bytes + place.1.as_str().len() as u64 + 64
+        (parked.bytes + place.1.as_str().len() as u64 + LIVE_DOCUMENT_OVERHEAD_BYTES).min(self.weight_max)
     }
 }
 
 impl Default for LiveDocuments {
     fn default() -> Self {
         const TYPICAL_BYTES: u64 = 16 << 10;
-        let expected = usize::try_from(LIVE_BYTES_MAX / TYPICAL_BYTES).expect("a few thousand");
-        Self(Cache::with_weighter(expected, LIVE_BYTES_MAX, ByBytes))
+        let bytes = LIVE_BYTES_MAX.min(Share::LiveDocuments.bytes() as u64);
+        let expected = usize::try_from(bytes / TYPICAL_BYTES).expect("a few thousand");
+        // The cache divides its capacity among its own shards, and a document must fit into one.
+        let options = OptionsBuilder::new().shards(1).estimated_items_capacity(expected).weight_capacity(bytes).build();
+        let (options, weighter) = (options.expect("both capacities are set"), ByBytes { weight_max: bytes / 4 * 3 });
+        Self(Cache::with_options(options, weighter, Default::default(), Default::default()))
     }
 }
 

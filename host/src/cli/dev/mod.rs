@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use skerry_api::cli::Output;
+use skerry_api::cli::memory::{self, MemoryArguments};
+use skerry_model::memory::ServerKind;
 
 use super::serve::stop_at_signal;
 use crate::telemetry::logs;
@@ -22,12 +24,17 @@ pub(super) struct Dev {
     /// Run this many linked clusters instead, each with one node and a shop
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(2..=cities::NAMES.len() as i64))]
     clusters: Option<u16>,
+    /// Memory budget of each core node, such as 256MiB [default: as for `serve`, with the machine divided among the nodes]
+    #[arg(long, env = "SKERRY_MEMORY", value_name = "SIZE", value_parser = memory::size)]
+    memory: Option<u64>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("cannot wait for SIGINT and SIGTERM: {0}")]
     Signals(#[source] std::io::Error),
+    #[error(transparent)]
+    Memory(#[from] memory::Error),
     #[error(transparent)]
     Dev(#[from] machine::Error),
 }
@@ -36,6 +43,8 @@ impl Dev {
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
         // Only warnings and errors: more log lines would interrupt the text that the command prints for people.
         logs::begin("warn,skerry_edge=error,skerry_host::links=error,openraft=error", false);
+        let nodes = self.clusters.map_or(story::CORE_PORTS.len(), usize::from);
+        memory::adopt(MemoryArguments { memory: self.memory }.budget_of_each(ServerKind::Core, nodes)?);
         let stop = stop_at_signal().map_err(Error::Signals)?;
         let options = DevOptions { data: self.data.clone(), output };
         let play = async |machine: &mut Machine| match self.clusters {

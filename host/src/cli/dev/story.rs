@@ -23,7 +23,7 @@ use crate::server::limits::NODE_PORT_OFFSET;
 use crate::shard::raft::NodeAddress;
 
 /// HTTP ports of the core nodes. Their node ports are 8401 to 8403.
-const CORE_PORTS: [u16; 3] = [7401, 7402, 7403];
+pub(super) const CORE_PORTS: [u16; 3] = [7401, 7402, 7403];
 const EDGE_PORTS: [u16; 2] = [7501, 7502];
 /// Starts nodes and edges, and runs the example.
 pub(super) async fn play(machine: &mut Machine) -> Result<(), Error> {

@@ -14,6 +14,7 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
 use skerry_api::cli::{Output, utc};
 use skerry_api::client::{self, Client};
+use skerry_model::causes::with_causes;
 use skerry_model::env::{Clock, SystemClock, SystemRandom};
 use skerry_model::request;
 use skerry_model::{ClusterId, CollectionName, NodeId, RestorePointName, Scn, Timeline, VersionId};
@@ -172,11 +173,7 @@ fn sentence(error: &restore::Error) -> String {
             format!("{gap}; the last moment before the gap is --at {last} ({})", time(last))
         }
         // Errors of the databases do not repeat their causes, such as a full disk.
-        other => {
-            let causes = std::iter::successors(std::error::Error::source(other), |cause| cause.source());
-            let (text, root) = (other.to_string(), causes.last().map(ToString::to_string).unwrap_or_default());
-            if text.contains(&root) { text } else { format!("{text}: {root}") }
-        }
+        other => with_causes(other),
     }
 }
 

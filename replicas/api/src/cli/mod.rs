@@ -7,6 +7,7 @@ mod conflicts;
 mod documents;
 mod http;
 pub mod logs;
+pub mod memory;
 mod output;
 mod tokens;
 

@@ -8,7 +8,7 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
-use skerry_api::metrics::ServerMetrics;
+use skerry_api::metrics::{MemoryMetrics, ServerMetrics};
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::OPEN_METRICS;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -33,6 +33,7 @@ async fn show(State((edge, shared)): State<(Edge, ServerMetrics)>) -> Result<Res
     let divergence = "Views of the core that this edge has computed differently: more than 0 is an alarm";
     registry.register("plugin_divergence", divergence, ConstCounter::<u64>::new(status.divergences));
     registry.register_collector(Box::new(shared));
+    registry.register_collector(Box::new(MemoryMetrics(edge.memory())));
     let mut text = String::new();
     let failed = |_| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded");
     encode(&mut text, &registry).map_err(failed)?;

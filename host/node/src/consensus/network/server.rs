@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
+use skerry_model::memory::Share;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -212,7 +213,11 @@ async fn take_requests(
     silence: Option<Duration>,
     admit: impl Fn(ShardId, &Request) -> bool,
 ) -> io::Result<()> {
-    let room = Arc::new(Semaphore::new(NODE_WORK_BYTES_MAX));
+    let room_bytes = Share::Peers.bytes().min(NODE_WORK_BYTES_MAX);
+    // A request may wait for a later one, which releases a lock. So every budget admits the same number of small
+    // requests, and a large one leaves room for them.
+    let (bytes_min, bytes_max) = (room_bytes / (NODE_WORK_BYTES_MAX / NODE_WORK_BYTES_MIN), room_bytes / 3);
+    let room = Arc::new(Semaphore::new(room_bytes));
     let mut appends: BTreeMap<ShardId, mpsc::Sender<(u64, AppendEntriesRequest<TypeConfig>)>> = BTreeMap::new();
     loop {
         let reading = wire::read_frame(&mut reader);
@@ -248,7 +253,7 @@ async fn take_requests(
                 }
             }
             request => {
-                let bytes = frame.len().clamp(NODE_WORK_BYTES_MIN, NODE_WORK_BYTES_MAX);
+                let bytes = frame.len().clamp(bytes_min, bytes_max);
                 let bytes = u32::try_from(bytes).expect("limits.rs keeps it small");
                 let room = Arc::clone(&room).acquire_many_owned(bytes).await.expect("it is never closed");
                 let (handler, replies) = (Arc::clone(&handler), replies.clone());

@@ -8,13 +8,16 @@ use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skerry_model::memory::Share;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::codec::length_delimited::LengthDelimitedCodecError;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::refusals::Reason;
-use crate::consensus::limits::{NODE_FRAME_BYTES_MAX, NODE_HELLO_BYTES_MAX, NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX};
+use crate::consensus::limits::{
+    NODE_BUSY_QUEUES, NODE_FRAME_BYTES_MAX, NODE_HELLO_BYTES_MAX, NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX,
+};
 use crate::env::network::Stream;
 
 pub(super) type Reader = FramedRead<ReadHalf<Box<dyn Stream>>, LengthDelimitedCodec>;
@@ -88,16 +91,20 @@ pub(super) struct Outbox {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Closed;
 
+fn queue_bytes() -> usize {
+    (Share::Peers.bytes() / NODE_BUSY_QUEUES).min(NODE_QUEUE_BYTES_MAX)
+}
+
 /// Creates a queue for [`drain`].
 pub(super) fn outbox() -> (Outbox, mpsc::Receiver<Queued>) {
     let (frames, queue) = mpsc::channel(NODE_QUEUE_MAX);
-    (Outbox { frames, room: Arc::new(Semaphore::new(NODE_QUEUE_BYTES_MAX)) }, queue)
+    (Outbox { frames, room: Arc::new(Semaphore::new(queue_bytes())) }, queue)
 }
 
 impl Outbox {
     /// Queues a frame. The frames of one task are sent in the order of its calls.
     pub(super) async fn send(&self, frame: Bytes) -> Result<(), Closed> {
-        let bytes = u32::try_from(frame.len().min(NODE_QUEUE_BYTES_MAX)).expect("limits.rs keeps it small");
+        let bytes = u32::try_from(frame.len().min(queue_bytes())).expect("limits.rs keeps it small");
         let room = Arc::clone(&self.room).acquire_many_owned(bytes).await.map_err(|_| Closed)?;
         self.frames.send(Queued { frame, _room: room }).await.map_err(|_| Closed)
     }
@@ -145,7 +152,7 @@ mod tests {
     #[tokio::test]
     async fn sending_waits_while_the_queue_is_full() {
         let (outbox, mut queue) = outbox();
-        let half = Bytes::from(vec![0; NODE_QUEUE_BYTES_MAX / 2]);
+        let half = Bytes::from(vec![0; queue_bytes() / 2]);
         outbox.send(half.clone()).await.unwrap();
         outbox.send(half.clone()).await.unwrap();
         let mut third = std::pin::pin!(outbox.send(half));

@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Limited};
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Body, Response};
+use skerry_model::causes::{causes, with_causes};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -99,15 +100,10 @@ fn failed(error: &(dyn Error + 'static)) -> HttpError {
         cause.downcast_ref().is_some_and(reqwest::Error::is_timeout)
             || cause.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::TimedOut)
     });
-    let detail = causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
     let kind = if is_timeout { HttpErrorKind::Timeout } else { HttpErrorKind::Interrupted };
-    HttpError::new(kind, io::Error::other(detail))
+    HttpError::new(kind, io::Error::other(with_causes(error)))
 }
 
 pub(super) fn is_timeout(error: &object_store::Error) -> bool {
     causes(error).any(|cause| cause.downcast_ref().map(HttpError::kind) == Some(HttpErrorKind::Timeout))
-}
-
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&cause| cause.source())
 }

@@ -149,7 +149,7 @@ fn a_plugin_does_not_run_under_another_profile_than_at_the_core() {
     let mut core = Core::new(1);
     core.set_collection(1, "items", "plugin:all".parse().unwrap(), Some(digest));
     core.write("rope", &put(json!({"n": 1})));
-    let mut edge = Machine::with_resolvers("shop", crate::plugins::start(crate::PluginBackend::Pulley).unwrap());
+    let mut edge = Machine::with_resolvers("shop", crate::plugins::start(crate::PluginBackend::Pulley));
     edge.sync(&mut core);
     assert!(edge.replica().take_component(digest, &component));
     edge.patch("rope", json!({"n": 20}));

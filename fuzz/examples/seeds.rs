@@ -73,6 +73,7 @@ fn links() -> Result<Seeds, Box<dyn Error>> {
         births: BTreeMap::new(),
         documents: Vec::new(),
         reach: link::Reach::Documents(0),
+        is_ahead: false,
     };
     let body = link::ReplyBody::Answer(Box::new(answer));
     ciborium::into_writer(&link::Reply { received_ms: 1, sent_ms: 2, body }, &mut reply)?;
@@ -353,6 +354,7 @@ fn requests() -> Result<[Request; 3], Box<dyn Error>> {
         before,
         after: None,
         secret: None,
+        is_ahead: false,
         changes: vec![change()?],
     };
     let entry = Entry { collection: "stock".parse()?, prefix: "te".to_owned() };
@@ -370,6 +372,8 @@ fn requests() -> Result<[Request; 3], Box<dyn Error>> {
         bytes: None,
         takes_saved: false,
         takes_patches: false,
+        takes_echoes: false,
+        takes_compact: false,
         report: None,
     };
     let hello = Hello {
@@ -425,6 +429,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
             seen: Some(Version::default()),
         }),
         withheld: None,
+        echo: None,
     };
     let batch = Batch {
         from: cursor(Position::Start),
@@ -433,6 +438,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         gone: None,
         more: false,
         counted: Some(1),
+        is_compact: false,
     };
     let cluster = ClusterId::from_bytes([1; 16]);
     let verdicts = vec![Verdict::Accepted, Verdict::Repeated, Verdict::Refused(refusal.clone())];
@@ -447,7 +453,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
             restored: None,
             may: Rights::all(),
         }),
-        Answer::Pushed(Pushed::Judged { mark, verdicts, published: None }),
+        Answer::Pushed(Pushed::Judged { mark, verdicts, published: None, takes_ahead: false }),
         Answer::Pushed(Pushed::Elsewhere {
             incarnation: Some(INCARNATION),
             mark: Some(mark),

@@ -70,6 +70,8 @@ fn pull(core: &str, like: &Push, lies: &[Lie]) {
         bytes: Some(1),
         takes_saved: true,
         takes_patches: true,
+        takes_echoes: false,
+        takes_compact: false,
         report: Some(Report { unsent: 0, stranded: 0, documents: 0, version: String::new() }),
     };
     let Some(Answer::Pulled(first)) = ask(core, &Request::Pull(pull.clone())) else { panic!("{pull:?} is refused") };

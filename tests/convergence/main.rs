@@ -8,6 +8,8 @@ mod copies;
 #[cfg(test)]
 mod create_only;
 #[cfg(test)]
+mod echoes;
+#[cfg(test)]
 mod epochs;
 #[cfg(test)]
 mod rejoin;

@@ -276,6 +276,8 @@ fn compare(core: &Core, mut held: BTreeMap<Place, VersionId>, step: usize) -> BT
             bytes: None,
             takes_saved: true,
             takes_patches: true,
+            takes_echoes: false,
+            takes_compact: false,
             report: None,
         };
         let batch = core.pull(&pull).batches.remove(0);

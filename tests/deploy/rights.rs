@@ -242,7 +242,18 @@ fn a_token_that_may_only_read_cannot_claim_the_name_of_an_edge() {
     let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes([7; 16]) };
     let before = ChainMark::start(&replica, &incarnation, shard).chain;
     let (timeline, changes) = (Timeline::from_bytes([1; 16]), vec![vec![0].into()]);
-    let push = Push { replica, incarnation, timeline, shard, first: 1, before, after: None, secret: None, changes };
+    let push = Push {
+        replica,
+        incarnation,
+        timeline,
+        shard,
+        first: 1,
+        before,
+        after: None,
+        secret: None,
+        is_ahead: false,
+        changes,
+    };
     let request = guarded.request("POST", "/v1/sync", Some(&guarded.token("reader", "read")));
     let answer = guarded.send(request.body(frame::encode(&Request::Push(push)).unwrap()));
     assert_eq!(answer["type"], "urn:skerry:problem:not-allowed");

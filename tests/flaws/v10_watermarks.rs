@@ -130,6 +130,7 @@ impl Sender {
             before: self.mark.chain,
             after: self.after.filter(|_| self.mark.sequence == 0),
             secret: None,
+            is_ahead: false,
             changes: changes.to_vec(),
         };
         self.mark = changes.iter().fold(self.mark, |mark, change| mark.then(change));

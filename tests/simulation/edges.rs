@@ -85,6 +85,8 @@ fn check_refused_at_a_node_that_lacks_a_write(position: fn(VersionId) -> Positio
             bytes: None,
             takes_saved: true,
             takes_patches: true,
+            takes_echoes: false,
+            takes_compact: false,
             report: None,
         };
         services

@@ -41,6 +41,11 @@ fn clusters_that_are_away_count_in_the_total() {
 }
 
 #[test]
+fn a_backlog_arrives_once_with_several_batches_in_flight() {
+    find_in(Scenario::Backlog, &[]);
+}
+
+#[test]
 fn a_held_document_is_not_confirmed() {
     find_in(Scenario::HeldWrite, &[Mistake::HeldCounted]);
 }

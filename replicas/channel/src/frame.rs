@@ -16,6 +16,7 @@ pub const MEDIA_TYPE: &str = "application/vnd.skerry.sync";
 const FORMAT: u8 = 1;
 /// The default of zstd.
 const COMPRESSION_LEVEL: i32 = 3;
+const FAST_COMPRESSION_LEVEL: i32 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -46,8 +47,9 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, Error> {
     if bytes > max {
         return Err(Error::TooLarge { bytes, max });
     }
+    let level = if bytes < limits::FAST_COMPRESSION_BYTES_MIN { COMPRESSION_LEVEL } else { FAST_COMPRESSION_LEVEL };
     // In one call zstd knows the length. With a stream, both sides would prepare megabytes of memory for a few bytes.
-    let packed = zstd::bulk::compress(&plain, COMPRESSION_LEVEL).expect("memory cannot fail");
+    let packed = zstd::bulk::compress(&plain, level).expect("memory cannot fail");
     Ok([&[FORMAT], packed.as_slice()].concat().into())
 }
 
@@ -143,6 +145,7 @@ mod tests {
             before: Chain::start(&replica, &incarnation, shard),
             after: None,
             secret: None,
+            is_ahead: false,
             replica,
             incarnation,
             timeline: Timeline::from_bytes([1; 16]),

@@ -81,10 +81,11 @@ fn the_documented_frames_are_sent() {
         before,
         after: None,
         secret: None,
+        is_ahead: false,
         changes: vec![change],
     };
     check("the push", &cbor(&Request::Push(push)));
-    let judged = Pushed::Judged { mark, verdicts: vec![Verdict::Accepted], published: None };
+    let judged = Pushed::Judged { mark, verdicts: vec![Verdict::Accepted], published: None, takes_ahead: false };
     check("the answer to a push", &cbor(&Answer::Pushed(judged)));
 
     let subscription = Subscription::All;
@@ -101,6 +102,8 @@ fn the_documented_frames_are_sent() {
         bytes: None,
         takes_saved: false,
         takes_patches: false,
+        takes_echoes: false,
+        takes_compact: false,
         report: None,
     };
     check("the pull", &cbor(&Request::Pull(pull)));
@@ -177,6 +180,7 @@ fn the_documented_answers_are_given() {
         fallback: None,
         merge: Some(MergeState { saved: None, patches: Vec::new(), deltas: vec![delta], seen: None }),
         withheld: None,
+        echo: None,
     };
     let feed = Position::Feed { after: version };
     let batch = Batch {
@@ -186,6 +190,7 @@ fn the_documented_answers_are_given() {
         gone: None,
         more: false,
         counted: None,
+        is_compact: false,
     };
     let pulled =
         Pulled { batches: vec![batch], too_old: Vec::new(), catalog: None, timeline: TIMELINE, went_back: false };

@@ -6,6 +6,8 @@
 pub mod automerge;
 mod bounded;
 pub mod change;
+mod compact;
+pub mod echo;
 pub mod edge_key;
 pub mod enrolment;
 pub mod frame;

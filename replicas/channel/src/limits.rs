@@ -9,6 +9,8 @@ use skerry_model::limits::{CATALOG_BYTES_MAX, DOCUMENT_BYTES_MAX, HISTORY_BYTES_
 pub const FRAME_BYTES_MAX: usize = 48 << 20;
 /// The size of a frame from an edge, both compressed and decompressed.
 pub const REQUEST_BYTES_MAX: usize = 12 << 20;
+/// A longer message is compressed faster and less. Batches grow to this size only on a fast line.
+pub const FAST_COMPRESSION_BYTES_MIN: usize = 256 << 10;
 /// All CBOR values in a frame count, also those of unknown fields.
 pub const FRAME_VALUES_MAX: usize = 1 << 20;
 /// The content of one document in a frame. Every document that the core has accepted is smaller.
@@ -18,6 +20,8 @@ pub const PUSH_CHANGES_MAX: usize = 1_000;
 /// All changes of one push together, so that they fit into one log record. A single change may be larger, up to
 /// [`CHANGE_BYTES_MAX`].
 pub const PUSH_BYTES_TARGET: usize = 1 << 20;
+/// Batches of one shard in flight: the core commits one and evaluates the next, while the third is on the line.
+pub const PUSH_WINDOW: usize = 3;
 pub const CHANGE_BYTES_MAX: usize = 4 << 20;
 pub const PULL_DOCUMENTS_MAX: usize = 2_000;
 /// The document content of one pull batch. A single document may be larger.

@@ -20,9 +20,10 @@ use skerry_model::{
 
 use crate::bounded;
 use crate::change::{Chain, ChainMark};
+use crate::echo::Echo;
 use crate::limits::{
-    DELTAS_MAX, LOOKUP_CHANGES_MAX, MANIFEST_ENTRIES_MAX, PULL_BYTES_MIN, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX,
-    PUSH_CHANGES_MAX, RUNS_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
+    DELTAS_MAX, LOOKUP_CHANGES_MAX, MANIFEST_ENTRIES_MAX, PULL_BYTES_MIN, PULL_BYTES_TARGET, PUSH_CHANGES_MAX,
+    RUNS_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
 };
 use crate::patch::Patch;
 use crate::pull::{Cursor, Position};
@@ -33,7 +34,7 @@ use crate::subscription::Subscription;
 
 /// The oldest version of the protocol that this program speaks.
 pub const OLDEST_PROTOCOL: u16 = 1;
-/// From this version on, the core's views are merged trees, and not Automerge's own merges. The messages are the same.
+/// From this version on, the core's views are merged trees, and not Automerge's own merges.
 pub const TREE_PROTOCOL: u16 = 2;
 
 static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
@@ -219,18 +220,38 @@ pub struct Push {
     /// As in [`Hello`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// Whether the edge sends the batch before it has the verdicts on the previous one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ahead: bool,
     /// 1 to [`PUSH_CHANGES_MAX`] change frames.
     #[serde(deserialize_with = "bounded::list::<PUSH_CHANGES_MAX, _, _>")]
     pub changes: Vec<Bytes>,
 }
 
 impl Push {
+    /// The mark before the first change.
+    #[must_use]
+    pub fn start(&self) -> ChainMark {
+        ChainMark { sequence: self.first.saturating_sub(1), chain: self.before }
+    }
+
     /// A batch that continues no chain. The core takes nothing, and responds with its [`SequenceRuns`] for the replica.
     #[must_use]
     pub fn probe(replica: Origin, timeline: Timeline, shard: ShardId) -> Self {
         let incarnation = Incarnation { number: 0, nonce: Nonce::from_bytes([0; 16]) };
         let (before, changes) = (Chain::start(&replica, &incarnation, shard), vec![Bytes::new()]);
-        Self { replica, incarnation, timeline, shard, first: 2, before, after: None, secret: None, changes }
+        Self {
+            replica,
+            incarnation,
+            timeline,
+            shard,
+            first: 2,
+            before,
+            after: None,
+            secret: None,
+            is_ahead: false,
+            changes,
+        }
     }
 }
 
@@ -336,6 +357,9 @@ pub enum Pushed {
         /// accepted changes back, unless their documents were deleted since.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         published: Option<VersionId>,
+        /// Whether the edge may send its next batches [ahead](Push::is_ahead).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        takes_ahead: bool,
     },
     /// The batch does not begin where the core's chain ends. The edge looks for the core's mark on its own chain.
     Elsewhere {
@@ -406,6 +430,12 @@ pub struct Pull {
     /// Whether the edge can read [`MergeState::patches`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_patches: bool,
+    /// Whether the edge can read [`Document::echo`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_echoes: bool,
+    /// Whether the edge can read a [compact](Batch::is_compact) batch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_compact: bool,
     /// The state of the edge, for the operators of the core.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
@@ -489,28 +519,27 @@ impl Manifest {
 
 /// A part of a shard's feed. The edge installs it whole, together with the cursor `to`, and only if its own cursor is
 /// `from`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Batch {
     pub from: Cursor,
     pub to: Cursor,
     /// The documents that changed, each of them once.
-    #[serde(deserialize_with = "bounded::list::<PULL_DOCUMENTS_MAX, _, _>")]
+    #[serde(deserialize_with = "crate::compact::documents")]
     pub documents: Vec<Document>,
     /// Documents that the manifest listed and that no longer exist. All other documents that it listed between `from`
     /// and `to`, and that are not in `documents`, are unchanged. `None` if there was no manifest. A copy is complete
     /// then: documents that it does not bring no longer exist.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "bounded::optional::<MANIFEST_ENTRIES_MAX, _, _>"
-    )]
+    #[serde(default, deserialize_with = "bounded::optional::<MANIFEST_ENTRIES_MAX, _, _>")]
     pub gone: Option<Vec<(CollectionId, DocumentKey)>>,
     /// Whether the next batch is ready.
     pub more: bool,
     /// Only in the first batch of a copy: how many documents the copy will have, to show progress. The core stops
     /// counting at a limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub counted: Option<u64>,
+    /// Whether to encode ordinary documents as arrays, without the names of their fields. This field itself is not sent.
+    #[serde(skip)]
+    pub is_compact: bool,
 }
 
 /// A document as the core has published it, in its newest version.
@@ -534,6 +563,9 @@ pub struct Document {
     /// Why `merge` is missing, if the history cannot be sent. The edge then shows the document but refuses writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<String>,
+    /// The content that is left out because the receiver has written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub echo: Option<Echo>,
 }
 
 /// The sum of [`Document::content_bytes`] over the batches of an answer.
@@ -542,13 +574,18 @@ pub fn content_bytes<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> usize 
 }
 
 impl Document {
-    /// The size of deltas, saved document and view, in bytes.
+    /// The size of deltas, saved document and view, in bytes. Includes those that an echo leaves out.
     #[must_use]
     pub fn content_bytes(&self) -> usize {
         let deltas = self.merge.iter().flat_map(|merge| &merge.deltas).map(|delta| delta.0.len()).sum::<usize>();
         let saved = self.merge.iter().filter_map(|merge| merge.saved.as_ref()).map(|saved| saved.document.len());
         let patches = self.merge.iter().flat_map(|merge| &merge.patches).map(|patch| patch.difference.bytes());
-        deltas + patches.sum::<usize>() + saved.sum::<usize>() + self.view.as_ref().map_or(0, |view| view.bytes().len())
+        let echoed = self.echo.as_ref().map_or(0, |echo| echo.bytes as usize);
+        echoed
+            + deltas
+            + patches.sum::<usize>()
+            + saved.sum::<usize>()
+            + self.view.as_ref().map_or(0, |view| view.bytes().len())
     }
 }
 

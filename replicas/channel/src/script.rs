@@ -208,7 +208,7 @@ impl World {
                 };
                 let verdicts: Vec<_> = push.changes.iter().map(told).collect();
                 self.core = Some(Watermark::after(self.core.as_ref(), push, mark, verdicts.clone()));
-                Pushed::Judged { mark, verdicts, published: None }
+                Pushed::Judged { mark, verdicts, published: None, takes_ahead: false }
             }
         }
     }
@@ -275,7 +275,15 @@ impl Runner for World {
                     Ok(Cursor { timeline: timeline_now, position: position(text)?, ..edge.cursor.clone() })
                 };
                 let (from, to) = (at(from)?, at(to)?);
-                let batch = Batch { from, to, documents: Vec::new(), gone: None, more: false, counted: None };
+                let batch = Batch {
+                    from,
+                    to,
+                    documents: Vec::new(),
+                    gone: None,
+                    more: false,
+                    counted: None,
+                    is_compact: false,
+                };
                 let step = pull::step(&edge.cursor, &batch);
                 if step == pull::BatchDecision::Install {
                     edge.cursor = batch.to;

@@ -186,8 +186,8 @@ impl Edge {
         let replica = Replica::open(options)?;
         let reader = replica.reader();
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
-        let (line, has_pushed) = (Arc::new(LineSpeed::new()), Arc::default());
-        let exchange = Exchange { owner: owner.clone(), core, line, has_pushed, clock, resolvers };
+        let (line, activity) = (Arc::new(LineSpeed::new()), Arc::default());
+        let exchange = Exchange { owner: owner.clone(), core, line, activity, clock, resolvers };
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
         let sync_loop = SyncLoop {

@@ -28,7 +28,7 @@
 //!    +----------------> stranded -------------------> waiting
 //! ```
 //!
-//! - *waiting*: the change is in the outbox. The edge sends the outbox of each shard in order, one batch at a time.
+//! - *waiting*: the change is in the outbox. The edge sends the outbox of each shard in order.
 //! - *accepted*: the core has committed the change, but the feed has not brought it yet. Readers still see it.
 //! - *covered*: the published state contains the change. If the feed is faster than the core's answer, the change stays
 //!   in the outbox until the answer arrives, but no longer affects the view. For a day the edge remembers the
@@ -101,6 +101,7 @@ mod base;
 mod conversion;
 mod decider;
 mod document;
+mod echo;
 mod history;
 mod install;
 mod kept;
@@ -288,7 +289,7 @@ pub struct Replica {
     leaving: Option<UnwantedDocuments>,
     /// Whether the last pull asked for the documents that join the subscription. The two feeds take turns.
     joins_next: bool,
-    /// The shards whose last batch had a patch for another state than the one here.
+    /// The shards whose last batch had a patch for another state than the one here, or an echo of unknown changes.
     needs_whole_states: BTreeSet<ShardId>,
     known: Arc<ClusterView>,
     shared: SharedClusterView,

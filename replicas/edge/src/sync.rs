@@ -1,6 +1,8 @@
 //! The requests to the core: hello, push, pull, and downloads of plugins. This module only carries messages; the
 //! replica decides what the answers mean.
 
+mod push;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,21 +10,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX};
+use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request,
-    TREE_PROTOCOL, Welcome, content_bytes,
+    TREE_PROTOCOL, Welcome,
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
 use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
-use crate::replica::{ChangeId, Counts, Findings, Installed, PushOutcome, Replica, Resolvers, Welcomed};
+use crate::replica::{ChangeId, Counts, Findings, Installed, Replica, Resolvers, Welcomed};
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -107,10 +110,26 @@ pub(crate) struct Exchange {
     pub(crate) owner: Owner,
     pub(crate) core: CoreClient,
     pub(crate) line: Arc<LineSpeed>,
-    /// Whether the core has answered a push since the last pull.
-    pub(crate) has_pushed: Arc<AtomicBool>,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) resolvers: Arc<dyn Resolvers>,
+}
+
+/// Coordinates the sync loop with the syncs that the application asks for.
+pub(crate) struct Activity {
+    /// Whether the core has answered a push since the last pull.
+    has_pushed: AtomicBool,
+    /// One task at a time pushes a shard, so that the replica gets the answers in the order of the batches.
+    pushing: [Semaphore; SHARDS_MAX],
+    /// One task at a time pulls a series of batches. Another one would download the same documents.
+    streaming: Semaphore,
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        let pushing = std::array::from_fn(|_| Semaphore::new(1));
+        Self { has_pushed: AtomicBool::new(false), pushing, streaming: Semaphore::new(1) }
+    }
 }
 
 /// How much of the answer to a pull was installed.
@@ -245,51 +264,6 @@ impl Exchange {
         Ok(self.owner.run(|replica| Ok(replica.ready_shards())).await?)
     }
 
-    /// Sends the next batch of a shard, if there is one, and passes the verdicts to the replica.
-    pub(crate) async fn push(&self, shard: ShardId) -> Result<(), Error> {
-        let pace = self.line.up.bytes();
-        let push = self.owner.run(move |replica| replica.next_push(shard, pace)).await?;
-        let Some(push) = push else { return Ok(()) };
-        let (changes, bytes) = (push.changes.len(), push.changes.iter().map(Bytes::len).sum());
-        let turn = self.line.turn(pace, bytes).await;
-        let began = Instant::now();
-        let answered = self.core.exchange(&Request::Push(push), Duration::ZERO).await;
-        drop(turn);
-        match answered {
-            Ok(Answer::Pushed(answer)) => {
-                self.has_pushed.store(true, Ordering::Relaxed);
-                self.line.up.went(pace, bytes, began.elapsed());
-                self.take_verdicts(shard, answer, changes).await
-            }
-            other => {
-                if let Err(core_client::Error::Unreachable { .. }) = other {
-                    self.line.up.slow_down(pace);
-                }
-                self.owner
-                    .run(move |replica| {
-                        replica.push_lost(shard);
-                        Ok(())
-                    })
-                    .await?;
-                match other {
-                    Err(error) => Err(error.into()),
-                    Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
-                    Ok(_) => Err(Error::OutOfPlace { question: "push" }),
-                }
-            }
-        }
-    }
-
-    async fn take_verdicts(&self, shard: ShardId, answer: Pushed, changes: usize) -> Result<(), Error> {
-        let settled = self.owner.run(move |replica| replica.pushed(shard, answer)).await?;
-        tracing::debug!(shard = shard.get(), changes, ?settled, "pushed");
-        match settled {
-            PushOutcome::OtherTimeline(timeline) => Err(Error::OtherTimeline { timeline }),
-            PushOutcome::WentBack => Err(self.leave_older_core()),
-            PushOutcome::Nothing | PushOutcome::Judged { .. } | PushOutcome::Reapplied { .. } => Ok(()),
-        }
-    }
-
     /// Makes the next request go to another node, because this one has lost changes.
     fn leave_older_core(&self) -> Error {
         let core = self.core.url();
@@ -299,11 +273,16 @@ impl Exchange {
 
     /// Pulls until the core has nothing more at the moment.
     pub(crate) async fn pull(&self, wait_ms: u32) -> Result<Round, Error> {
+        drop(self.activity.streaming.acquire().await);
         let Some(mut pull) = self.owner.run(move |replica| replica.pull_request(wait_ms)).await? else {
             return Ok(Round::default());
         };
         let mut round = Round { from: pull.cursors.clone(), ..Round::default() };
         let mut pulled = self.ask(&mut pull).await?;
+        let has_more = pulled.batches.iter().any(|batch| batch.more);
+        let Ok(_streaming) = has_more.then(|| self.activity.streaming.try_acquire()).transpose() else {
+            return Ok(Round { has_news: true, ..round });
+        };
         loop {
             round.ends = feed_ends(&pull, &pulled);
             // While a new part of the subscription is copied, two feeds take turns, and nothing is requested ahead.
@@ -336,7 +315,7 @@ impl Exchange {
     /// Pauses before a pull while a long outbox is being sent. Pushed changes return through the feed, and the thread that
     /// installs them also prepares the pushes.
     async fn yield_to_pushes(&self) {
-        if !self.has_pushed.swap(false, Ordering::Relaxed) {
+        if !self.activity.has_pushed.swap(false, Ordering::Relaxed) {
             return;
         }
         let is_short = |counts: &Counts| counts.unsent <= PUSH_CHANGES_MAX as u64 || counts.returning || !counts.copied;
@@ -355,10 +334,9 @@ impl Exchange {
         let began = Instant::now();
         match self.core.exchange(&Request::Pull(pull.clone()), waiting).await {
             Ok(Answer::Pulled(pulled)) => {
-                let bytes = content_bytes(&pulled.batches);
                 // If the core waited for news, the time says nothing about the connection.
                 if waiting.is_zero() {
-                    self.line.down.went(pace, bytes, began.elapsed());
+                    self.line.pulled(pace, &pulled.batches, began.elapsed());
                 }
                 Ok(pulled)
             }

@@ -140,7 +140,7 @@ impl SyncLoop {
         }
     }
 
-    /// Pushes all unsent changes, one batch per shard at a time. Every local write wakes this task.
+    /// Pushes all unsent changes. Every local write wakes this task.
     async fn push(&self) -> Result<std::convert::Infallible, Error> {
         let mut counts = self.exchange.owner.counts();
         let (mut busy, mut pushes) = (BTreeSet::new(), FuturesUnordered::new());
@@ -163,7 +163,7 @@ impl SyncLoop {
         }
     }
 
-    /// Pushes one batch. If the core cannot be reached, only this shard pauses, since other batches may still get
+    /// Pushes a shard. If the core cannot be reached, only this shard pauses, since other batches may still get
     /// through. Any other error ends the connection.
     async fn push_shard(&self, shard: ShardId) -> (ShardId, Result<(), Error>) {
         let pushed = match self.exchange.push(shard).await {

@@ -209,6 +209,7 @@ impl Core {
             };
             let mut feed = Feed::new(&*shard.rows, &shard.catalog, progress);
             feed.takes_patches = pull.takes_patches;
+            (feed.takes_compact, feed.echoes_to) = (pull.takes_compact, pull.takes_echoes.then_some(&pull.replica));
             let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
             if feed.reaches(cursor).expect("simulated storage works") {
                 batches.extend(feed.batch(cursor, &pull.subscription, manifest).expect("simulated storage works"));

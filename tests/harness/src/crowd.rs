@@ -84,6 +84,8 @@ impl SimulatedEdge {
             bytes: None,
             takes_saved: false,
             takes_patches: false,
+            takes_echoes: false,
+            takes_compact: false,
             report: None,
         };
         let mut copied = Some(copied);

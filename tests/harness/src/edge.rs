@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use skerry_channel::message::{Push, Pushed};
+use skerry_channel::message::{Document, Push, Pushed};
 use skerry_channel::subscription::Subscription;
 use skerry_edge::replica::{Installed, Options, Replica, Resolvers};
 use skerry_model::ShardId;
@@ -30,6 +30,8 @@ pub struct Edge {
     pub push_bytes: usize,
     /// How many documents pulls have brought.
     pub received: usize,
+    /// The size of their content without the echoed parts, in bytes.
+    pub received_bytes: usize,
 }
 
 impl Edge {
@@ -46,6 +48,7 @@ impl Edge {
             sent: None,
             push_bytes: skerry_channel::limits::PUSH_BYTES_TARGET,
             received: 0,
+            received_bytes: 0,
         };
         edge.start();
         edge
@@ -64,6 +67,7 @@ impl Edge {
             sent: None,
             push_bytes: self.push_bytes,
             received: 0,
+            received_bytes: 0,
         };
         copy.start();
         copy
@@ -186,6 +190,9 @@ impl Edge {
             return true;
         }
         self.received += pulled.batches.iter().map(|batch| batch.documents.len()).sum::<usize>();
+        for document in pulled.batches.iter().flat_map(|batch| &batch.documents) {
+            self.received_bytes += Document { echo: None, ..document.clone() }.content_bytes();
+        }
         let came = !pulled.batches.is_empty() || !pulled.too_old.is_empty() || pulled.catalog.is_some();
         self.replica().pulled(pulled.timeline, pulled.catalog, &pulled.too_old).expect("simulated storage works");
         let rounds = if repeat { 2 } else { 1 };

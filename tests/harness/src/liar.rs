@@ -111,6 +111,7 @@ impl Liar {
             before: self.mark.chain,
             after: None,
             secret: None,
+            is_ahead: false,
             changes,
         }
     }

@@ -11,7 +11,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::engine::json::JsonEngine;
 use skerry_model::engine::{Delta, Engine as _, Version, state};
 use skerry_model::policy::EngineKind;
-use skerry_model::{CollectionId, DocumentKey, Scn, VersionId};
+use skerry_model::{CollectionId, DocumentKey, Origin, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use crate::consensus::state_machine::Progress;
@@ -23,7 +23,7 @@ use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::Head;
 use crate::shard::keys::{feed, head, version};
 use crate::shard::limits::{FEED_STEP, FOLD_DELTAS_MIN};
-use crate::shard::read::{self, Error, NewestState};
+use crate::shard::read::{self, Deleted, Error, NewestState, StoredHead};
 use crate::sync::limits::{COPY_COUNTED_MAX, PULL_STEPS_MAX};
 
 /// Reads the feed of one shard.
@@ -38,6 +38,10 @@ pub struct Feed<'a> {
     pub takes_saved: bool,
     /// Whether the receiver can change a state by patches.
     pub takes_patches: bool,
+    /// Whether the receiver can read compact batches.
+    pub takes_compact: bool,
+    /// The name of the receiver, if it takes echoes of its own changes.
+    pub echoes_to: Option<&'a Origin>,
     /// Engines of the json collections that were read so far.
     engines: RefCell<BTreeMap<CollectionId, Option<JsonEngine>>>,
     /// Documents that were saved whole for this batch. They are stored, so that later pulls are faster.
@@ -49,7 +53,18 @@ impl<'a> Feed<'a> {
     pub fn new(rows: &'a dyn OrderedStore, catalog: &'a Catalog, progress: Progress) -> Self {
         let (engines, folds) = (RefCell::default(), RefCell::default());
         let (bytes_target, takes_saved, takes_patches) = (PULL_BYTES_TARGET, false, false);
-        Self { rows, catalog, progress, bytes_target, takes_saved, takes_patches, engines, folds }
+        Self {
+            rows,
+            catalog,
+            progress,
+            bytes_target,
+            takes_saved,
+            takes_patches,
+            takes_compact: false,
+            echoes_to: None,
+            engines,
+            folds,
+        }
     }
 
     /// The documents that were saved whole for the batch, to be stored as folds.
@@ -146,12 +161,9 @@ impl Feed<'_> {
     fn count(&self, subscription: &Subscription) -> Result<u64, Error> {
         let (ranges, mut last, mut counted) = (self.ranges(subscription), None, 0);
         for _ in 0..COPY_COUNTED_MAX.div_ceil(SCAN_STEP) {
-            let mut heads = self.heads_after(&ranges, last.as_ref())?;
-            let is_wanted = |(collection, key, head): &&(CollectionId, DocumentKey, Head)| {
-                head.live && self.covers(subscription, *collection, key)
-            };
-            counted += heads.iter().filter(is_wanted).count() as u64;
-            let Some((collection, key, _)) = heads.pop() else { break };
+            let mut heads = self.heads_after(&ranges, last.as_ref(), |_| Deleted::None)?;
+            counted += heads.len() as u64;
+            let Some(StoredHead { collection, key, .. }) = heads.pop() else { break };
             last = Some((collection, key));
         }
         Ok(counted)
@@ -166,16 +178,21 @@ impl Feed<'_> {
         manifest: Option<&Manifest>,
     ) -> Result<Batch, Error> {
         let mut last = after.cloned();
-        let mut batch = BatchBuilder::to(self.bytes_target);
+        let mut batch = BatchBuilder::new(self);
         let mut held = ManifestCursor::of(manifest);
         // The cursor names the last document that was read. So only documents of the subscription are read: the
         // receiver may have no right to know the keys of others.
         let ranges = self.ranges(subscription);
+        let deleted = |collection| match manifest.is_some() || self.delta_is_everything(collection) {
+            true => Deleted::All,
+            false => Deleted::After(feed_after),
+        };
         for _ in 0..PULL_STEPS_MAX {
-            let heads = self.heads_after(&ranges, last.as_ref())?;
+            let heads = self.heads_after(&ranges, last.as_ref(), deleted)?;
             let more = heads.len() == SCAN_STEP;
-            for (collection, key, head) in heads {
-                let place = (collection, key);
+            for stored in heads {
+                let StoredHead { collection, head, .. } = stored;
+                let place = (collection, stored.key.clone());
                 if let Some(end) = held.ends_before(&place) {
                     return Ok(batch.finish_copy(from, Position::Copy { feed_after, after: end }, held));
                 }
@@ -185,7 +202,7 @@ impl Feed<'_> {
                 let wanted = (head.live || head.version > feed_after || self.delta_is_everything(collection))
                     && self.covers(subscription, collection, &place.1);
                 if held.differs(&place, head.version, wanted) && wanted {
-                    batch.add(self.document(collection, &place.1, &head, VersionId::ZERO)?);
+                    batch.add(self.document(&stored, VersionId::ZERO, None)?);
                 }
                 last = Some(place);
                 if let (true, Some(after)) = (batch.is_full(), last.clone()) {
@@ -205,31 +222,36 @@ impl Feed<'_> {
     }
 
     /// The ranges of heads that a subscription covers, in the order of their first keys. They can overlap.
-    fn ranges(&self, subscription: &Subscription) -> Vec<KeyRange> {
-        let Subscription::Only(entries) = subscription else { return vec![head::all()] };
-        let parts: BTreeSet<(CollectionId, &str)> = entries
-            .iter()
-            .filter_map(|entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.as_str())))
-            .collect();
-        parts.into_iter().map(|(collection, prefix)| head::range(collection, prefix)).collect()
+    fn ranges(&self, subscription: &Subscription) -> Vec<(CollectionId, KeyRange)> {
+        let parts: BTreeSet<(CollectionId, &str)> = match subscription {
+            Subscription::All => self.catalog.collections().map(|(_, collection)| (collection.id, "")).collect(),
+            Subscription::Only(entries) => entries
+                .iter()
+                .filter_map(|entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.as_str())))
+                .collect(),
+        };
+        parts.into_iter().map(|(collection, prefix)| (collection, head::range(collection, prefix))).collect()
     }
 
     /// The next [`SCAN_STEP`] heads in these ranges, or all that are left.
     fn heads_after(
         &self,
-        ranges: &[KeyRange],
+        ranges: &[(CollectionId, KeyRange)],
         after: Option<&(CollectionId, DocumentKey)>,
-    ) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
-        let mut heads: Vec<(CollectionId, DocumentKey, Head)> = Vec::new();
-        for range in ranges {
-            let last = heads.last().map(|(collection, key, _)| head::key(*collection, key));
+        deleted: impl Fn(CollectionId) -> Deleted,
+    ) -> Result<Vec<StoredHead>, Error> {
+        let mut heads: Vec<StoredHead> = Vec::new();
+        for (id, range) in ranges.iter().skip_while(|(id, _)| after.is_some_and(|(passed, _)| id < passed)) {
+            let last = heads.last().map(|last| head::key(last.collection, &last.key));
             let range = match last.or_else(|| after.map(|(collection, key)| head::key(*collection, key))) {
                 Some(last) => range.clone().behind(last, Direction::Forward),
                 None => range.clone(),
             };
-            if !range.is_empty() && heads.len() < SCAN_STEP {
-                let found = read::heads(self.rows, &range, SCAN_STEP - heads.len())?;
-                heads.extend(found);
+            if !range.is_empty() {
+                heads.extend(read::documents(self.rows, &range, deleted(*id), SCAN_STEP - heads.len())?);
+            }
+            if heads.len() == SCAN_STEP {
+                break;
             }
         }
         Ok(heads)
@@ -238,14 +260,14 @@ impl Feed<'_> {
     fn changes(&self, from: &Cursor, after: VersionId, subscription: &Subscription) -> Result<Option<Batch>, Error> {
         let mut to = after;
         let mut seen = BTreeSet::new();
-        let mut batch = BatchBuilder::to(self.bytes_target);
+        let mut batch = BatchBuilder::new(self);
         'steps: for _ in 0..PULL_STEPS_MAX {
             let entries = self.next_entries(to)?;
             let is_last = entries.len() < FEED_STEP;
             for (version, feed::Entry { collection, key, .. }) in entries {
                 let wanted = self.covers(subscription, collection, &key) && seen.insert((collection, key.clone()));
-                if wanted && let Some(head) = read::head(self.rows, collection, &key)? {
-                    batch.add(self.document(collection, &key, &head, after)?);
+                if wanted && let Some(stored) = read::stored_head(self.rows, collection, &key)? {
+                    batch.add(self.document(&stored, after, self.echoes_to)?);
                 }
                 to = version;
                 if batch.is_full() {
@@ -374,24 +396,20 @@ impl Feed<'_> {
     }
 
     /// A document at its newest version, with the history that a receiver at `after` lacks.
-    fn document(
-        &self,
-        collection: CollectionId,
-        key: &DocumentKey,
-        head: &Head,
-        after: VersionId,
-    ) -> Result<Document, Error> {
-        let seen = read::version(self.rows, collection, key, head.version)?;
+    fn document(&self, stored: &StoredHead, after: VersionId, echoes_to: Option<&Origin>) -> Result<Document, Error> {
+        let (collection, key, head, seen) = (stored.collection, &stored.key, &stored.head, stored.newest(self.rows)?);
+        let has_deltas = !self.delta_is_everything(collection);
+        let is_creation = has_deltas && seen.version.previous.is_none();
         let is_merged = seen.version.seen.is_some();
         let merge = match seen.version.seen {
             Some(version) => {
-                let lacking = match seen.version.previous {
+                let lacking = match is_creation {
                     // The document has only one version, so its deltas can be read by key, which is faster than a scan.
-                    None if !self.delta_is_everything(collection) => {
+                    true => {
                         let deltas = read::deltas_of(self.rows, collection, key, head)?;
                         Some(MissingHistory { saved: None, patches: Vec::new(), deltas, are_all: true })
                     }
-                    _ => self.lacking(collection, key, head, after)?,
+                    false => self.lacking(collection, key, head, after)?,
                 };
                 lacking.map(|MissingHistory { saved, patches, deltas, are_all }| {
                     // The state engine's versions are only in its deltas.
@@ -400,6 +418,7 @@ impl Feed<'_> {
                     // `seen` cannot be compressed and is as long as the rest of a short document, so it is left out if
                     // the receiver can compute it.
                     let says_itself = !patches.is_empty()
+                        || (is_creation && self.takes_compact)
                         || (are_all && self.version_of(collection, &deltas).as_ref() == Some(&version));
                     MergeState { saved, patches, deltas, seen: (!says_itself).then_some(version) }
                 })
@@ -407,7 +426,7 @@ impl Feed<'_> {
             None => None,
         };
         let withheld = (merge.is_none() && is_merged).then(|| TOO_LONG.to_owned());
-        Ok(Document {
+        let mut document = Document {
             collection,
             key: key.clone(),
             epoch: head.epoch,
@@ -418,7 +437,17 @@ impl Feed<'_> {
             fallback: seen.version.fallback,
             merge,
             withheld,
-        })
+            echo: None,
+        };
+        // Only the newest version is echoed. An earlier batch may have brought the others, and the edge has released those.
+        if has_deltas && head.live && echoes_to == Some(&seen.version.origin) {
+            let count = match &document.merge {
+                Some(merge) if is_creation => merge.deltas.len(),
+                _ => read::deltas_of(self.rows, collection, key, head)?.len(),
+            };
+            document.leave_out(count, is_creation);
+        }
+        Ok(document)
     }
 }
 
@@ -494,11 +523,12 @@ struct BatchBuilder {
     documents: Vec<Document>,
     bytes: usize,
     bytes_target: usize,
+    is_compact: bool,
 }
 
 impl BatchBuilder {
-    fn to(bytes_target: usize) -> Self {
-        Self { documents: Vec::new(), bytes: 0, bytes_target }
+    fn new(feed: &Feed<'_>) -> Self {
+        Self { documents: Vec::new(), bytes: 0, bytes_target: feed.bytes_target, is_compact: feed.takes_compact }
     }
 
     fn add(&mut self, document: Document) {
@@ -512,7 +542,15 @@ impl BatchBuilder {
 
     fn finish(self, from: &Cursor, to: Position, more: bool) -> Batch {
         let to = Cursor { position: to, ..from.clone() };
-        Batch { from: from.clone(), to, documents: self.documents, gone: None, more, counted: None }
+        Batch {
+            from: from.clone(),
+            to,
+            documents: self.documents,
+            gone: None,
+            more,
+            counted: None,
+            is_compact: self.is_compact,
+        }
     }
 
     fn finish_copy(self, from: &Cursor, to: Position, held: ManifestCursor<'_>) -> Batch {

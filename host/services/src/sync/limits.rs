@@ -19,6 +19,16 @@ pub const FRAMES_HELD_ESTIMATE: usize = 256;
 pub const LARGE_FRAMES_MAX: usize = 16;
 /// Operations in the changes of one push. Of a larger push only the beginning is taken; the edge sends the rest again.
 pub const PUSH_OPERATIONS_MAX: usize = 1 << 21;
+/// How long a batch that was sent ahead waits for the previous one.
+pub const PUSH_AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// While a node works on more chains than this, it allows no batches ahead. It is busy enough, and they take memory.
+pub const PIPELINED_CHAINS_MAX: usize = 4;
+/// Rows that the first scan of a read-ahead reads.
+pub const READ_AHEAD_ROWS_MIN: usize = 8;
+/// Rows that a later one reads.
+pub const READ_AHEAD_ROWS_MAX: usize = 512;
+/// Such a scan ends early if its rows are larger than this on average, in bytes.
+pub const READ_AHEAD_ROW_BYTES: usize = 1 << 10;
 /// Edges of which a node remembers the last contact.
 pub const CONTACTS_MAX: usize = 20_000;
 /// Documents that a node looks at to tell an edge how large its copy of a shard will be.

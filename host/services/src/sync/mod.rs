@@ -8,7 +8,9 @@ pub mod frames;
 pub mod limits;
 mod lookup;
 mod moves;
+mod pipeline;
 mod push;
+pub(crate) mod read_ahead;
 pub mod retention;
 mod service;
 mod watchers;
@@ -22,6 +24,7 @@ use skerry_api::memory::Memory;
 use skerry_model::{ShardId, VersionId};
 
 use contacts::Contacts;
+use pipeline::Pipelines;
 use watchers::Watchers;
 
 use crate::documents::DocumentService;
@@ -37,6 +40,7 @@ pub struct SyncService {
     /// The budget for large answers.
     answers: &'static Memory,
     contacts: Arc<Contacts>,
+    pipelines: Arc<Pipelines>,
     watchers: Arc<Watchers>,
     /// For each shard, a log index and a position. At that index, the feed had no complete entry after that position.
     feed_ends: Arc<Mutex<BTreeMap<ShardId, (u64, VersionId)>>>,
@@ -50,6 +54,7 @@ impl SyncService {
             pulls: Arc::default(),
             answers,
             contacts: Arc::default(),
+            pipelines: Arc::default(),
             watchers: Arc::default(),
             feed_ends: Arc::default(),
         }

@@ -1,23 +1,32 @@
 //! Pushes of edges: evaluated on the shard's leader and proposed like writes.
+//!
+//! A batch is compared with the watermark and proposed under the latch of its chain. It is evaluated before it has this
+//! latch, so the evaluation can overlap the commit of the previous batch (`pipeline.rs`). The holder of a chain's latch never
+//! waits for the latch of a document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skerry_channel::change::Change;
+use skerry_channel::change::{ChainMark, Change};
 use skerry_channel::limits::INCARNATIONS_AHEAD_MAX;
 use skerry_channel::message::{Push, Pushed, Refusal, owner};
-use skerry_channel::push::receiver::{Judgement, judge};
+use skerry_channel::push::receiver::{Judgement, Watermark, are_accepted, judge};
 use skerry_channel::rights::{Right, Rights};
 use skerry_model::engine::json::operations;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Origin, Secret};
+use skerry_store::OrderedStore;
 
 use super::SyncService;
+use super::frames::failed;
 use super::moves::is_closed;
+use super::pipeline::PipelinedBatch;
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
+use crate::env::executor::compute;
 use crate::evaluate::{
-    ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents, storage_problem,
+    ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
+    judge_documents, storage_problem,
 };
 use crate::evaluator::limits::EVALUATION_THREADS;
 use crate::node::Shard;
@@ -26,6 +35,7 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
+use crate::shard::format::Format;
 use crate::shard::read;
 use crate::sync::limits::{PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
 
@@ -33,101 +43,173 @@ impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
     /// a change belongs to an ended epoch, only the changes before are taken, and the edge sends the others again.
     pub async fn push_here(&self, shard: &Arc<Shard>, push: &Push, rights: &Rights) -> Result<Pushed, Refused> {
-        let mut push = push.clone();
-        loop {
-            match self.push_together(shard, &push, rights).await {
-                Err(Refused::Problem(problem)) if problem.kind == ProblemKind::TooLarge && push.changes.len() > 1 => {
-                    push.changes.truncate(push.changes.len() / 2);
+        if push.timeline != self.node.timeline() {
+            return Ok(Pushed::OtherTimeline { timeline: self.node.timeline() });
+        }
+        let batch = self.pipelines.enter(push);
+        if push.is_ahead && !has_judged(shard, push, push.start().sequence)? {
+            batch.await_previous().await;
+        }
+        let (mut push, mut attempts) = (Arc::new(push.clone()), 0);
+        while attempts < EVALUATIONS_MAX {
+            // A repeated batch waits here for the first one, and is then recognised by the new watermark.
+            if attempts > 0 || !batch.is_next() {
+                let _latch = self.documents.hold(push_place(&push)).await;
+                if let Admission::Answer(answer) = self.admit_batch(shard, &push).await? {
+                    return Ok(answer);
+                }
+            }
+            let count = push.changes.len();
+            match self.attempt_push(shard, &push, rights, &batch).await {
+                Err(Refused::Problem(problem)) if problem.kind == ProblemKind::TooLarge && count > 1 => {
+                    Arc::make_mut(&mut push).changes.truncate(count / 2);
                 }
                 Err(refused) => return Err(refused),
                 Ok(PushStep::Answered(answer)) => return Ok(answer),
-                Ok(PushStep::OnlyFirst(count)) => push.changes.truncate(count),
+                Ok(PushStep::OnlyFirst(count)) => Arc::make_mut(&mut push).changes.truncate(count),
+                Ok(PushStep::Stale) => attempts += 1,
             }
         }
+        Err(Problem::unavailable(Outcome::NotProposed, "the documents change too fast: try again").into())
     }
 
-    async fn push_together(&self, shard: &Arc<Shard>, push: &Push, rights: &Rights) -> Result<PushStep, Refused> {
-        if push.timeline != self.node.timeline() {
-            return Ok(PushStep::Answered(Pushed::OtherTimeline { timeline: self.node.timeline() }));
+    /// Compares a batch with the watermark. The caller holds the latch of the chain.
+    async fn admit_batch(&self, shard: &Arc<Shard>, push: &Push) -> Result<Admission, Refused> {
+        self.node.ensure_leads(shard).await?;
+        if let Some(detail) = self.belongs_to_another(&push.replica, push.secret.as_ref())? {
+            return Err(Problem::new(ProblemKind::Refused, detail).into());
         }
-        let completed = |answer| {
-            let answer = read::completed(&shard.state.store(), &push.replica, answer);
-            Ok(PushStep::Answered(answer.map_err(|error| storage_problem(&error))?))
+        let known = read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
+        let last = known.as_ref().map_or(0, |known| known.incarnation.number);
+        if push.incarnation.number.saturating_sub(last) > INCARNATIONS_AHEAD_MAX {
+            let detail = format!(
+                "incarnation {} is more than {INCARNATIONS_AHEAD_MAX} ahead of {last}, the last one of {}",
+                push.incarnation.number, push.replica
+            );
+            return Err(Problem::new(ProblemKind::Malformed, detail).into());
+        }
+        let answer = match judge(known.as_ref(), push) {
+            // If the edge has stayed here after all, it reapplies its changes under a new incarnation.
+            Judgement::Take(_) if is_closed(shard, push)? => Pushed::EpochEnded { published: None },
+            Judgement::Take(end) => return Ok(Admission::Take { known, end }),
+            Judgement::Answer(answer) => answer,
         };
-        // Handles one batch per edge and shard at a time. A repeated batch waits here and is then recognised by the new
-        // watermark.
-        let _latch = self.documents.hold(push_place(push)).await;
-        for _ in 0..EVALUATIONS_MAX {
-            self.node.ensure_leads(shard).await?;
-            if let Some(detail) = self.belongs_to_another(&push.replica, push.secret.as_ref())? {
-                return Err(Problem::new(ProblemKind::Refused, detail).into());
-            }
-            let known =
-                read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
-            let last = known.as_ref().map_or(0, |known| known.incarnation.number);
-            if push.incarnation.number.saturating_sub(last) > INCARNATIONS_AHEAD_MAX {
-                let detail = format!(
-                    "incarnation {} is more than {INCARNATIONS_AHEAD_MAX} ahead of {last}, the last one of {}",
-                    push.incarnation.number, push.replica
-                );
-                return Err(Problem::new(ProblemKind::Malformed, detail).into());
-            }
-            let end = match judge(known.as_ref(), push) {
-                Judgement::Take(end) => end,
-                Judgement::Answer(answer) => {
-                    self.node.local_read_index(shard).await?;
-                    return completed(answer);
-                }
-            };
-            let context = self.documents.context(shard);
-            // Checked after the context was taken. A later step that closes the chain makes the record stale.
-            if is_closed(shard, push)? {
-                // If the edge has stayed here after all, it reapplies its changes under a new incarnation.
-                self.node.local_read_index(shard).await?;
-                return completed(Pushed::EpochEnded { published: None });
-            }
-            let mut checked = check_changes(&context, push)?;
-            refuse_beyond(&mut checked, &context.catalog, rights);
-            self.drop_claims(&mut checked, push.secret.as_ref())?;
-            let count = |change: &Result<Change, _>| change.as_ref().map_or(0, |change| operations(&change.delta));
-            let operations: Vec<_> = checked.iter().map(count).collect();
-            if operations.iter().sum::<usize>() > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
-                return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations").into());
-            }
-            let (changes, refused) = by_document(checked);
-            let footprint = Footprint::writing(changes.keys().cloned());
-            let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await.map_err(for_edges)?;
-            let attempt = write.attempt().await?;
-            if attempt.context.catalog.version != context.catalog.version {
-                continue;
-            }
-            let parts: Vec<_> =
-                parts(changes).into_iter().map(|part| judge_part(&attempt, push, &operations, part)).collect();
-            let mut judged = vec![refused];
-            for part in futures::future::join_all(parts).await {
-                judged.push(part?);
-            }
-            let PushEvaluation { documents, working_documents } =
-                match evaluate_push(&context, known.as_ref(), push, end, judged) {
-                    Ok(evaluation) => evaluation,
-                    Err(0) => {
-                        self.node.local_read_index(shard).await?;
-                        return completed(Pushed::EpochEnded { published: None });
-                    }
-                    Err(ended) => return Ok(PushStep::OnlyFirst(ended)),
-                };
-            let effect = documents.push.clone().expect("a push moves its watermark");
-            let taken_before = read::taken_before(&shard.state.store(), &effect);
-            if let Some(runs) = taken_before.map_err(|error| storage_problem(&error))? {
-                self.node.local_read_index(shard).await?;
-                return Ok(PushStep::Answered(effect.fork(runs)));
-            }
-            if let Proposed::Installed(_) = attempt.propose(documents, working_documents).await? {
-                return completed(effect.watermark.judged());
-            }
+        self.node.local_read_index(shard).await?;
+        Ok(Admission::Answer(self.completed(shard, push, answer)?))
+    }
+
+    async fn attempt_push(
+        &self,
+        shard: &Arc<Shard>,
+        push: &Arc<Push>,
+        rights: &Rights,
+        batch: &PipelinedBatch<'_>,
+    ) -> Result<PushStep, Refused> {
+        let context = self.documents.context(shard);
+        let decode = {
+            let (service, context, push, rights) = (self.clone(), context.clone(), Arc::clone(push), rights.clone());
+            move || service.decode_changes(&context, &push, &rights)
+        };
+        let (changes, refused, operations) = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
+        let footprint = Footprint::writing(changes.keys().cloned());
+        let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await.map_err(for_edges)?;
+        let attempt = write.attempt().await?;
+        if attempt.context.catalog.version != context.catalog.version || has_judged(shard, push, push.first)? {
+            return Ok(PushStep::Stale);
         }
-        let detail = "the documents change too fast: try again";
-        Err(Problem::unavailable(Outcome::NotProposed, detail).into())
+        let parts: Vec<_> =
+            parts(changes).into_iter().map(|part| self.judge_part(&attempt, push, &operations, part)).collect();
+        let mut judged = vec![refused];
+        for part in futures::future::join_all(parts).await {
+            judged.push(part?);
+        }
+        let _latch = self.documents.hold(push_place(push)).await;
+        // Checked after the context was taken. A later step that closes the chain makes the record stale.
+        let (known, end) = match self.admit_batch(shard, push).await? {
+            Admission::Take { known, end } => (known, end),
+            Admission::Answer(answer) => return Ok(PushStep::Answered(answer)),
+        };
+        let PushEvaluation { documents, working_documents } =
+            match evaluate_push(&context, known.as_ref(), push, end, judged) {
+                Ok(evaluation) => evaluation,
+                Err(0) => {
+                    self.node.local_read_index(shard).await?;
+                    return Ok(PushStep::Answered(self.completed(
+                        shard,
+                        push,
+                        Pushed::EpochEnded { published: None },
+                    )?));
+                }
+                Err(ended) => return Ok(PushStep::OnlyFirst(ended)),
+            };
+        let effect = documents.push.clone().expect("a push moves its watermark");
+        if let Some(runs) =
+            read::taken_before(&shard.state.store(), &effect).map_err(|error| storage_problem(&error))?
+        {
+            self.node.local_read_index(shard).await?;
+            return Ok(PushStep::Answered(effect.fork(runs)));
+        }
+        if are_accepted(&effect.watermark.verdicts) {
+            batch.announce(end);
+        }
+        let Proposed::Installed(_) = attempt.propose(documents, working_documents).await? else {
+            return Ok(PushStep::Stale);
+        };
+        Ok(PushStep::Answered(self.completed(shard, push, effect.watermark.judged())?))
+    }
+
+    /// Returns the changes to each document, the verdicts that need no document, and the number of operations in each change.
+    fn decode_changes(
+        &self,
+        context: &Context,
+        push: &Push,
+        rights: &Rights,
+    ) -> Result<(ByDocument, Judged, Vec<usize>), Problem> {
+        let mut checked = check_changes(context, push)?;
+        refuse_beyond(&mut checked, &context.catalog, rights);
+        self.drop_claims(&mut checked, push.secret.as_ref())?;
+        let count = |change: &Result<Change, _>| change.as_ref().map_or(0, |change| operations(&change.delta));
+        let operations: Vec<_> = checked.iter().map(count).collect();
+        if operations.iter().sum::<usize>() > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
+            return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations"));
+        }
+        let (changes, refused) = by_document(checked);
+        Ok((changes, refused, operations))
+    }
+
+    /// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
+    async fn judge_part(
+        &self,
+        attempt: &WriteAttempt<'_>,
+        push: &Arc<Push>,
+        operations: &[usize],
+        part: ByDocument,
+    ) -> Result<Judged, Problem> {
+        let rows = attempt.shard.state.store();
+        let (sizes, part) =
+            compute(self.node.readers(), move || (stored_sizes(&rows, &part), part)).await.ok_or_else(failed)?;
+        let sizes = sizes.map_err(|error| storage_problem(&error))?;
+        let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
+        let weight = sizes.values().max().unwrap_or(&0) + part.values().flatten().map(changed).sum::<usize>();
+        let permit = attempt.permit(part.keys(), weight).await;
+        let push = Arc::clone(push);
+        let job = move |loader: &mut Loader| {
+            let mut loaded = Vec::with_capacity(part.len());
+            for (id, changes) in part {
+                let new = if sizes.contains_key(&id) { None } else { WorkingDocument::unwritten(&loader.context, &id) };
+                loaded.push((new.map_or_else(|| loader.load(&id), Ok)?, changes));
+            }
+            judge_documents(&loader.context, &push, loaded)
+        };
+        attempt.evaluate(permit, job).await?
+    }
+
+    fn completed(&self, shard: &Shard, push: &Push, mut answer: Pushed) -> Result<Pushed, Problem> {
+        if let Pushed::Judged { takes_ahead, .. } = &mut answer {
+            // An older node would not notice that a batch was sent ahead.
+            *takes_ahead = shard.state.catalog().format >= Format::LIGHT && self.pipelines.has_room();
+        }
+        read::completed(&shard.state.store(), &push.replica, answer).map_err(|error| storage_problem(&error))
     }
 
     /// The error for an edge that uses the name of another one, recognised by its secret. `None` if the name is free or
@@ -165,23 +247,19 @@ impl SyncService {
     }
 }
 
-/// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
-async fn judge_part(
-    attempt: &WriteAttempt<'_>,
-    push: &Push,
-    operations: &[usize],
-    part: ByDocument,
-) -> Result<Judged, Problem> {
-    let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
-    let weight = attempt.stored_bytes(part.keys())? + part.values().flatten().map(changed).sum::<usize>();
-    let permit = attempt.permit(part.keys(), weight).await;
-    let push = push.clone();
-    let job = move |loader: &mut Loader| {
-        let loaded = part.into_iter().map(|(id, changes)| Ok((loader.load(&id)?, changes)));
-        let loaded = loaded.collect::<Result<_, Problem>>()?;
-        judge_documents(&loader.context, &push, loaded)
-    };
-    attempt.evaluate(permit, job).await?
+/// Whether the watermark has reached a sequence number in the incarnation of a batch.
+fn has_judged(shard: &Shard, push: &Push, sequence: u64) -> Result<bool, Problem> {
+    let known = read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
+    Ok(known.is_some_and(|known| known.incarnation == push.incarnation && known.mark.sequence >= sequence))
+}
+
+/// The size of each document that has a head, in bytes.
+fn stored_sizes(rows: &dyn OrderedStore, documents: &ByDocument) -> Result<BTreeMap<DocumentId, usize>, read::Error> {
+    let mut sizes = BTreeMap::new();
+    for id in documents.keys() {
+        sizes.extend(read::head(rows, id.0, &id.1)?.map(|head| (id.clone(), head.stored.bytes as usize)));
+    }
+    Ok(sizes)
 }
 
 /// Older edges do not know the problems of locks.
@@ -212,6 +290,14 @@ enum PushStep {
     Answered(Pushed),
     /// Nothing was taken, because a change belongs to an epoch that has ended. This is the number of changes before it.
     OnlyFirst(usize),
+    /// The catalog, a document or the watermark has changed meanwhile.
+    Stale,
+}
+
+/// The result of comparing a batch with the watermark.
+enum Admission {
+    Take { known: Option<Watermark>, end: ChainMark },
+    Answer(Pushed),
 }
 
 /// Splits a push into one part for each evaluation thread, with about the same number of documents in each. A small

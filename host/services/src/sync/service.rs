@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::SyncService;
 use super::feed::Feed;
+use super::read_ahead::ReadAhead;
 use super::watchers::Skipped;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::state_machine::Progress;
@@ -408,7 +409,9 @@ impl SyncService {
             let progress = shard.state.progress();
             let catalog = shard.state.catalog();
             let rows = shard.state.store();
+            let rows = ReadAhead::new(&rows);
             let mut feed = Feed::new(&rows, &catalog, progress);
+            (feed.takes_compact, feed.echoes_to) = (pull.takes_compact, pull.takes_echoes.then_some(&pull.replica));
             (feed.takes_saved, feed.takes_patches) = (pull.takes_saved, pull.takes_patches);
             feed.bytes_target = pull.bytes_target().saturating_sub(bytes).max(PULL_BYTES_MIN);
             let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
@@ -474,6 +477,7 @@ fn begin_at(pulled: &mut Pulled, sent: Vec<Cursor>, moved: Vec<Cursor>) {
                 gone: None,
                 more: false,
                 counted: None,
+                is_compact: false,
             });
         }
     }

@@ -2,6 +2,7 @@
 //! one record.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use skerry_channel::change::{ChainMark, Change};
@@ -9,7 +10,7 @@ use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied::{self, Span};
 use skerry_channel::push::receiver::Watermark;
-use skerry_model::engine::{self, Author, Delta, MergeDocument, effective_time};
+use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -91,12 +92,17 @@ pub fn judge_documents(
     let authors = PushAuthors::new(context, push);
     let working_documents = Vec::with_capacity(documents.len());
     let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents, reapplied: Vec::new() };
+    let mut engines = BTreeMap::new();
     for (mut working, changes) in documents {
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
-        let resolver = context.resolver(&collection.policy)?;
+        let (engine, resolver) = match engines.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert((context.engine(collection)?, context.resolver(&collection.policy)?)),
+        };
+        let engine = engine.as_deref().expect("check has refused changes to strict collections");
         let author = authors.of(context, collection, &changes);
-        let document = DocumentPush { context, push, collection, author, resolver: resolver.as_ref() };
+        let document = DocumentPush { context, push, collection, engine, author, resolver: resolver.as_ref() };
         for (at, change) in &changes {
             if !can_take(context, collection, &working, change)? {
                 judged.ended = Some(judged.ended.map_or(*at, |first| first.min(*at)));
@@ -213,6 +219,7 @@ struct DocumentPush<'a> {
     context: &'a Context,
     push: &'a Push,
     collection: &'a Collection,
+    engine: &'a dyn Engine,
     author: &'a Author,
     resolver: Option<&'a Arc<dyn Resolver>>,
 }
@@ -225,10 +232,11 @@ impl DocumentPush<'_> {
         changes: &[(usize, Change)],
     ) -> Result<Vec<(usize, Verdict)>, Problem> {
         if let [(at, change)] = changes
-            && self.create(working, change)?
+            && self.create(working, change)
         {
             return Ok(vec![(*at, Verdict::Accepted)]);
         }
+        working.merge.get_or_insert_with(|| self.engine.empty());
         // The condition of a create-only change sees the changes before it, which may have deleted the document.
         let is_create_only = |(at, _): &(usize, Change)| Change::is_create_only(&self.push.changes[*at]);
         let mut verdicts = Vec::with_capacity(changes.len());
@@ -244,16 +252,15 @@ impl DocumentPush<'_> {
     }
 
     /// Creates a document from its first change without a merge, if the engine can. Returns whether it did.
-    fn create(&self, working: &mut WorkingDocument, change: &Change) -> Result<bool, Problem> {
+    fn create(&self, working: &mut WorkingDocument, change: &Change) -> bool {
         if working.head().is_some() {
-            return Ok(false);
+            return false;
         }
-        let (engine, now_ms) = (self.context.engine(self.collection)?, self.context.time_ms());
-        let first = engine.and_then(|engine| engine.first_version(&change.delta, self.author, now_ms));
-        let Some(first) = first else { return Ok(false) };
+        let now_ms = self.context.time_ms();
+        let Some(first) = self.engine.first_version(&change.delta, self.author, now_ms) else { return false };
         let plugin = self.context.catalog.digest(&self.collection.policy);
         working.create(self.author, effective_time(change.time_ms, now_ms), plugin, first);
-        Ok(true)
+        true
     }
 
     /// Merges all changes to one document into one version. If the result is not a valid document, judges each half of
@@ -475,6 +482,7 @@ mod tests {
             before: Chain::start(&Origin::new("shop").unwrap(), &incarnation, ShardId::new(0)),
             after: None,
             secret: None,
+            is_ahead: false,
             changes: vec![change.encode().unwrap()],
         };
         check_changes(&context, &push)

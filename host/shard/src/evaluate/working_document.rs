@@ -4,6 +4,7 @@ use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
 use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
+use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Conditions, ETag, Read, Stamp, WriteRequest};
 use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, VersionId};
@@ -110,13 +111,30 @@ impl WorkingDocument {
             let floor = feed::floor::<read::Error>(rows).map_err(|error| storage_problem(&error))?;
             working.was_deleted_long_ago = deleted <= floor;
         }
-        // A client has chosen the id of such a document, and the key contains it. A row for this id could replace the
-        // row of another document.
-        let is_of_inbox = || collection.inbox.as_ref().is_some_and(|inbox| inbox.id_of(key).is_some());
-        if head.is_none() && !is_of_inbox() {
-            working.automerge = context.automerge_id(collection, key, working.epoch);
+        if head.is_none() {
+            working.assign_automerge_id(context, collection);
         }
         Ok((working, fold))
+    }
+
+    /// A document that has no head, for [`judge_documents`](super::judge_documents). It has no merge document yet, because
+    /// most first changes need none. `None` unless its collection has the json engine.
+    #[must_use]
+    pub fn unwritten(context: &Context, (id, key): &(CollectionId, DocumentKey)) -> Option<Self> {
+        let (_, collection) = context.catalog.collection_by_id(*id)?;
+        (context.catalog.engine(&collection.policy) == EngineKind::Json).then(|| {
+            let mut working = Self::new(collection, key, None, None, None);
+            working.assign_automerge_id(context, collection);
+            working
+        })
+    }
+
+    fn assign_automerge_id(&mut self, context: &Context, collection: &Collection) {
+        // A client has chosen the id of a document in the inbox, and the key contains it. A row for this id could replace
+        // the row of another document.
+        if collection.inbox.as_ref().is_none_or(|inbox| inbox.id_of(&self.key).is_none()) {
+            self.automerge = context.automerge_id(collection, &self.key, self.epoch);
+        }
     }
 
     /// Loads a strict document. Its view is read only if these writes need it.

@@ -38,8 +38,8 @@
 //!                                                         <-  Pushed::Judged { mark: (5, chain(5)), verdicts }
 //! ```
 //!
-//! The sender is idle or has one batch in flight. When it is idle, it sends the first changes of the outbox, all of one
-//! incarnation. The verdicts take these changes out of the outbox, and the sender is idle again.
+//! An idle sender sends the first changes of the outbox, all of one incarnation. The verdicts take these changes out of
+//! the outbox.
 //!
 //! The receiver has no state except the watermark. It compares each batch with it:
 //!
@@ -52,12 +52,22 @@
 //! - The batch begins at another sequence number: the core answers `Elsewhere` with its mark.
 //! - The chain differs at the same sequence number, or the incarnation is not the latest: the core answers `Fork`.
 //!
+//! # Several batches in flight
+//!
+//! If the core's last answer allows it, the sender sends further batches *ahead*, before it has the verdicts on earlier
+//! ones. It handles the answers in the order of the batches.
+//!
+//! The watermark has only the verdicts of the last batch. So the receiver takes a batch that was sent ahead only if it
+//! has accepted every change of the last one. An edge that lacks an older verdict therefore knows that it was `Accepted`.
+//!
+//! After any other answer than the acceptance of a whole batch, the sender treats the later batches as lost (go-back-N).
+//!
 //! # When an answer is lost
 //!
 //! The edge cannot know whether the core took the batch, so it sends the first changes of the outbox again. If the core
 //! had taken them, it repeats its verdicts. If the second batch is longer, the verdicts cover only its beginning, and
-//! the next batch sends the rest. If it is shorter, the answer is `Elsewhere`: the sender finds the core's mark on its
-//! own chain and takes the changes up to there out of the outbox.
+//! the next batch sends the rest. If it is shorter, or if the core has taken later batches, the answer is `Elsewhere`:
+//! the sender finds the core's mark on its own chain and takes the changes up to there out of the outbox.
 //!
 //! # Forks
 //!
@@ -86,3 +96,5 @@
 pub mod reapplied;
 pub mod receiver;
 pub mod sender;
+#[cfg(test)]
+mod tests;

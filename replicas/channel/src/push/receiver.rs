@@ -20,7 +20,7 @@ pub struct Watermark {
     pub batch_first: u64,
     /// The chain before that change.
     pub batch_before: Chain,
-    /// The verdicts on the last batch. Kept until the next batch shows that the edge has received them.
+    /// The verdicts on the last batch. Unless all are `Accepted`, they are kept until the edge has received them.
     pub verdicts: Vec<Verdict>,
     /// How far earlier incarnations were taken, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -56,7 +56,7 @@ impl Watermark {
     /// The answer to the last batch, without `published`.
     #[must_use]
     pub fn judged(&self) -> Pushed {
-        Pushed::Judged { mark: self.mark, verdicts: self.verdicts.clone(), published: None }
+        Pushed::Judged { mark: self.mark, verdicts: self.verdicts.clone(), published: None, takes_ahead: false }
     }
 
     fn run(&self) -> SequenceRun {
@@ -72,6 +72,12 @@ impl Watermark {
     pub fn runs(&self) -> SequenceRuns {
         SequenceRuns { taken: self.earlier.iter().cloned().chain([self.run()]).collect(), ..SequenceRuns::default() }
     }
+}
+
+/// Whether these verdicts may be forgotten: an edge assumes them for all changes before the core's last batch.
+#[must_use]
+pub fn are_accepted(verdicts: &[Verdict]) -> bool {
+    verdicts.iter().all(|verdict| *verdict == Verdict::Accepted)
 }
 
 fn is_unknown(judged_ms: &u64) -> bool {
@@ -91,7 +97,7 @@ pub enum Judgement {
 #[must_use]
 pub fn judge(watermark: Option<&Watermark>, push: &Push) -> Judgement {
     let start = ChainMark::start(&push.replica, &push.incarnation, push.shard);
-    let before = ChainMark { sequence: push.first.saturating_sub(1), chain: push.before };
+    let before = push.start();
     let mut end = before;
     // A repeat of the last batch may have more changes at the end.
     let mut begins_with_last = false;
@@ -113,7 +119,7 @@ pub fn judge(watermark: Option<&Watermark>, push: &Push) -> Judgement {
         _ if newest && has_all && before == start => Judgement::Take(end),
         Some(known) if known.incarnation == push.incarnation => {
             if before == known.mark {
-                Judgement::Take(end)
+                if push.is_ahead && !are_accepted(&known.verdicts) { elsewhere() } else { Judgement::Take(end) }
             } else if begins_with_last && push.first == known.batch_first && push.before == known.batch_before {
                 Judgement::Answer(known.judged())
             } else if before.sequence == known.mark.sequence {
@@ -158,6 +164,7 @@ mod tests {
             before: before.chain,
             after: None,
             secret: None,
+            is_ahead: false,
             changes: changes.iter().map(|change| Bytes::from_static(change.as_bytes())).collect(),
         }
     }

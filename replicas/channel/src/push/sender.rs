@@ -1,9 +1,12 @@
-//! The edge's side of the push protocol, for one shard. It sends the outbox in order, one batch at a time.
+//! The edge's side of the push protocol, for one shard. It sends the outbox in order, with a window of batches in flight.
 //! Invariant: a change leaves the outbox only with a verdict of the core.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use skerry_model::{Incarnation, Origin, ShardId, Timeline};
 
+use super::receiver::are_accepted;
 use crate::change::{ChainMark, Original};
 use crate::limits;
 use crate::message::{Push, Pushed, SequenceRuns, Verdict};
@@ -56,13 +59,24 @@ impl From<Confirmed> for Acknowledged {
     }
 }
 
-/// The state of one shard's sender: idle, or with one batch in flight.
+/// The state of one shard's sender.
 #[derive(Debug, Clone)]
 pub struct Sender {
     replica: Origin,
     shard: ShardId,
     heard: Acknowledged,
-    in_flight: Option<Push>,
+    /// Consecutive batches of one incarnation, the oldest first.
+    in_flight: VecDeque<SentBatch>,
+    /// Whether the core's last answer has allowed batches ahead.
+    may_send_ahead: bool,
+}
+
+#[derive(Debug, Clone)]
+struct SentBatch {
+    incarnation: Incarnation,
+    /// The mark after each change. Not empty.
+    marks: Vec<ChainMark>,
+    is_ahead: bool,
 }
 
 #[derive(Debug)]
@@ -74,13 +88,19 @@ pub enum Message<'a> {
         /// The core's timeline, from its welcome.
         timeline: Timeline,
     },
-    /// The core answered the batch in flight.
+    /// The connection has room for a batch behind those in flight.
+    ReadyAhead {
+        /// The changes of the outbox behind the first [`Sender::ahead_after`].
+        outbox: &'a [UnsentChange],
+        timeline: Timeline,
+    },
+    /// The core answered the oldest batch in flight.
     Answered {
         answer: Pushed,
-        /// The same changes as at [`Message::Ready`], perhaps with more at the end.
+        /// The first changes of the outbox, at least [`Sender::compared`] if it has so many.
         outbox: &'a [UnsentChange],
     },
-    /// No answer came. The core may have taken the batch or not.
+    /// No answer came. The core may have taken the batches in flight or not.
     Lost,
 }
 
@@ -106,7 +126,7 @@ impl Sender {
     /// A sender that continues from the stored state.
     #[must_use]
     pub fn new(replica: Origin, shard: ShardId, heard: Acknowledged) -> Self {
-        Self { replica, shard, heard, in_flight: None }
+        Self { replica, shard, heard, in_flight: VecDeque::new(), may_send_ahead: false }
     }
 
     /// What the edge must store: the marks that the core has confirmed.
@@ -124,28 +144,65 @@ impl Sender {
     /// Whether a batch is in flight.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
-        self.in_flight.is_some()
+        !self.in_flight.is_empty()
     }
 
-    /// The incarnation of the batch in flight.
+    /// The incarnation of the batches in flight.
     #[must_use]
     pub fn sent(&self) -> Option<Incarnation> {
-        self.in_flight.as_ref().map(|push| push.incarnation)
+        self.in_flight.front().map(|batch| batch.incarnation)
+    }
+
+    /// The number of changes in flight, if a batch may follow them now.
+    #[must_use]
+    pub fn ahead_after(&self) -> Option<usize> {
+        let has_room = self.may_send_ahead && (1..limits::PUSH_WINDOW).contains(&self.in_flight.len());
+        has_room.then(|| self.in_flight.iter().map(|batch| batch.marks.len()).sum())
+    }
+
+    /// How many changes of the outbox the sender needs to understand an answer.
+    #[must_use]
+    pub fn compared(&self, answer: &Pushed) -> usize {
+        match answer {
+            Pushed::Elsewhere { incarnation: Some(incarnation), mark: Some(mark), .. }
+                if self.sent() == Some(*incarnation) =>
+            {
+                usize::try_from(mark.sequence.saturating_sub(self.before(incarnation).sequence)).unwrap_or(usize::MAX)
+            }
+            _ => 0,
+        }
     }
 
     #[must_use]
     pub fn step(self, message: Message<'_>) -> (Self, Option<Effect>) {
         match message {
             Message::Ready { outbox, timeline } => self.ready(outbox, timeline),
+            Message::ReadyAhead { outbox, timeline } => self.ready_ahead(outbox, timeline),
             Message::Answered { answer, outbox } => self.answered(answer, outbox),
-            Message::Lost => (Self { in_flight: None, ..self }, None),
+            Message::Lost => (Self { in_flight: VecDeque::new(), may_send_ahead: false, ..self }, None),
         }
     }
 
     fn ready(self, outbox: &[UnsentChange], timeline: Timeline) -> (Self, Option<Effect>) {
-        let Some(first) = outbox.first().filter(|_| self.in_flight.is_none()) else { return (self, None) };
+        let Some(first) = outbox.first().filter(|_| self.in_flight.is_empty()) else { return (self, None) };
         let before = self.before(&first.incarnation);
-        let mut bytes = 0;
+        self.send(before, outbox, timeline)
+    }
+
+    fn ready_ahead(self, outbox: &[UnsentChange], timeline: Timeline) -> (Self, Option<Effect>) {
+        let (Some(_), Some(last), Some(first)) = (self.ahead_after(), self.in_flight.back(), outbox.first()) else {
+            return (self, None);
+        };
+        let before = last.marks[last.marks.len() - 1];
+        if (first.incarnation, first.sequence) != (last.incarnation, before.sequence + 1) {
+            return (self, None);
+        }
+        self.send(before, outbox, timeline)
+    }
+
+    /// Sends the first of these changes, of which there is at least one.
+    fn send(mut self, before: ChainMark, outbox: &[UnsentChange], timeline: Timeline) -> (Self, Option<Effect>) {
+        let (first, is_ahead, mut bytes) = (&outbox[0], self.is_waiting(), 0);
         let changes = outbox
             .iter()
             .take(limits::PUSH_CHANGES_MAX)
@@ -166,21 +223,35 @@ impl Sender {
             before: before.chain,
             after: self.heard.last.filter(|_| before.sequence == 0),
             secret: None,
+            is_ahead,
             changes,
         };
-        (Self { in_flight: Some(push.clone()), ..self }, Some(Effect::Send(push)))
+        let marks = push.changes.iter().scan(before, |at, change| {
+            *at = at.then(change);
+            Some(*at)
+        });
+        self.in_flight.push_back(SentBatch { incarnation: first.incarnation, marks: marks.collect(), is_ahead });
+        (self, Some(Effect::Send(push)))
     }
 
     fn answered(mut self, answer: Pushed, outbox: &[UnsentChange]) -> (Self, Option<Effect>) {
-        let Some(push) = self.in_flight.take() else { return (self, None) };
+        // The later batches count as lost, unless all changes of this one were accepted.
+        let mut later = std::mem::take(&mut self.in_flight);
+        let Some(push) = later.pop_front() else { return (self, None) };
+        self.may_send_ahead = false;
+        // The batch may have overtaken the previous one. Then its answer is older than the confirmed mark.
+        if push.is_ahead && !matches!(answer, Pushed::Judged { .. }) {
+            return (self, None);
+        }
         self.heard.last = answer.last().or(self.heard.last);
         match answer {
-            Pushed::Judged { mark, verdicts, .. } => {
+            Pushed::Judged { mark, verdicts, takes_ahead, .. } => {
                 // If the batch is a longer repeat, the verdicts are only for its beginning.
-                let judged = push.changes.iter().take(verdicts.len());
-                let end = judged.fold(self.before(&push.incarnation), |at, change| at.then(change));
-                if end != mark || verdicts.is_empty() || verdicts.len() > push.changes.len() {
+                if verdicts.len().checked_sub(1).and_then(|last| push.marks.get(last)) != Some(&mark) {
                     return (self, Some(Effect::Fork));
+                }
+                if verdicts.len() == push.marks.len() && are_accepted(&verdicts) {
+                    (self.in_flight, self.may_send_ahead) = (later, takes_ahead);
                 }
                 self.settle(Confirmed { incarnation: push.incarnation, mark }, verdicts)
             }
@@ -316,7 +387,7 @@ mod tests {
             Judgement::Take(mark) => {
                 let verdicts = vec![Verdict::Accepted; push.changes.len()];
                 *watermark = Some(Watermark::after(watermark.as_ref(), push, mark, verdicts.clone()));
-                Pushed::Judged { mark, verdicts, published: None }
+                Pushed::Judged { mark, verdicts, published: None, takes_ahead: false }
             }
         }
     }

@@ -138,7 +138,7 @@ impl BatchSource {
 enum InstallError {
     Stop(Error),
     Diverged,
-    /// The batch has a patch for another state than the one here.
+    /// The batch has a patch for another state than the one here, or an echo of unknown changes.
     OtherState,
 }
 
@@ -264,6 +264,8 @@ impl Replica {
             bytes: None,
             takes_saved: true,
             takes_patches: self.needs_whole_states.is_empty(),
+            takes_echoes: self.needs_whole_states.is_empty(),
+            takes_compact: true,
             report: None,
         }))
     }
@@ -488,7 +490,13 @@ impl Replica {
             if !(is_fresh || replaces_equal) {
                 continue;
             }
-            let document = &*self.with_whole_state(&place, stored.head.as_ref(), document)?;
+            let document = &*match &document.echo {
+                Some(echo) => {
+                    let shown = stored.provisional.as_ref().and_then(|provisional| provisional.view.as_ref());
+                    Cow::Owned(self.complete_echo(&place, document, echo, shown)?.ok_or(InstallError::OtherState)?)
+                }
+                None => self.with_whole_state(&place, stored.head.as_ref(), document)?,
+            };
             let mut withheld = document.withheld.clone();
             let (content, seen) = match (&document.merge, self.engines.get(&document.collection)) {
                 (Some(state), Some(engine)) => {

@@ -8,7 +8,6 @@ use skerry_channel::push::sender::{Acknowledged, Confirmed, Effect, Message, Sen
 use skerry_model::{Incarnation, ShardId, Timeline, VersionId};
 use skerry_store::Limit;
 
-use super::outbox::EVERYTHING;
 use super::rebase::classify::{Evidence, Fate, classify};
 use super::{Error, Replica, Shard};
 use crate::keys;
@@ -69,24 +68,38 @@ impl Replica {
         }
         let limit = Limit { rows: channel_limits::PUSH_CHANGES_MAX, bytes };
         let outbox = self.outbox.unsent(&self.table, id, limit)?;
-        let effect = self.step(id, Message::Ready { outbox: &outbox, timeline: home.timeline });
-        match effect {
-            Some(Effect::Send(push)) => Ok(Some(Push { secret: self.identity.secret, ..push })),
-            _ => Ok(None),
-        }
+        Ok(self.batch(id, Message::Ready { outbox: &outbox, timeline: home.timeline }))
     }
 
-    /// Handles the core's answer to a shard's batch.
+    /// The batch behind those in flight. `None` if there is nothing to send, or if it must wait for their verdicts.
+    pub(crate) fn push_ahead(&mut self, id: ShardId, bytes: usize) -> Result<Option<Push>, Error> {
+        let sent = self.shards.get(&id).filter(|shard| shard.may_send()).and_then(|shard| shard.sender.ahead_after());
+        let (Some(home), Some(sent)) = (self.identity.home, sent) else { return Ok(None) };
+        let limit = Limit { rows: channel_limits::PUSH_CHANGES_MAX, bytes };
+        let outbox = self.outbox.unsent_after(&self.table, id, sent, limit)?;
+        Ok(self.batch(id, Message::ReadyAhead { outbox: &outbox, timeline: home.timeline }))
+    }
+
+    fn batch(&mut self, id: ShardId, ready: Message<'_>) -> Option<Push> {
+        let Some(Effect::Send(push)) = self.step(id, ready) else { return None };
+        Some(Push { secret: self.identity.secret, ..push })
+    }
+
+    /// Whether a batch of the shard is in flight.
+    pub(crate) fn is_pushing(&self, id: ShardId) -> bool {
+        self.shards.get(&id).is_some_and(|shard| shard.sender.is_waiting())
+    }
+
+    /// Handles the core's answer to the oldest batch in flight of a shard.
     ///
     /// # Errors
     /// [`Error`].
     pub fn pushed(&mut self, id: ShardId, answer: Pushed) -> Result<PushOutcome, Error> {
         let (known, runs) = known_of(&answer);
         let sent = self.shards.get(&id).and_then(|shard| shard.sender.sent());
-        // Only the comparison of chains needs the outbox, and then all of it.
-        let outbox = match answer {
-            Pushed::Elsewhere { .. } => self.outbox.unsent(&self.table, id, EVERYTHING)?,
-            _ => Vec::new(),
+        let outbox = match self.shards.get(&id).map_or(0, |shard| shard.sender.compared(&answer)) {
+            0 => Vec::new(),
+            rows => self.outbox.unsent(&self.table, id, Limit::rows(rows))?,
         };
         match self.step(id, Message::Answered { answer, outbox: &outbox }) {
             Some(Effect::Settle { verdicts, confirmed }) => self.take_verdicts(id, verdicts, confirmed, runs.published),
@@ -98,7 +111,7 @@ impl Replica {
         }
     }
 
-    /// Notes that a shard's batch gets no answer. It is sent again.
+    /// Notes that a shard's batches get no answer. They are sent again.
     pub fn push_lost(&mut self, id: ShardId) {
         let effect = self.step(id, Message::Lost);
         debug_assert!(effect.is_none(), "a lost batch asks for nothing");

@@ -122,6 +122,7 @@ mod tests {
             before: mark(before).chain,
             after: None,
             secret: None,
+            is_ahead: false,
             changes: changes.iter().map(|change| Bytes::from_static(change.as_bytes())).collect(),
         };
         View { pushes: vec![push], ..View::default() }

@@ -274,7 +274,7 @@ impl Core {
                 let verdicts: Vec<_> = push.changes.iter().map(|change| self.verdict(push, change)).collect();
                 let watermark = Watermark::after(self.watermarks.get(&who), push, mark, verdicts.clone());
                 self.watermarks.insert(who, watermark);
-                Pushed::Judged { mark, verdicts, published: self.newest(push.shard) }
+                Pushed::Judged { mark, verdicts, published: self.newest(push.shard), takes_ahead: false }
             }
         }
     }
@@ -398,6 +398,7 @@ impl Core {
             gone: None,
             more,
             counted: None,
+            is_compact: false,
         })
     }
 
@@ -424,6 +425,7 @@ impl Core {
             fallback: viewed.fallback,
             merge: Some(MergeState { saved: None, patches: Vec::new(), deltas, seen: Some(held.document.version()) }),
             withheld: None,
+            echo: None,
         }
     }
 }

@@ -2,6 +2,7 @@
 //! only the scenario writes. The seed decides the numbers of shards and the delays.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -13,7 +14,7 @@ use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{LINK_CONTACT, MAJORITY_TIMEOUT};
 use skerry_model::engine::Write;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, WriteRequest};
+use skerry_model::request::{Address, Consistency, WriteRequest};
 
 use super::super::edges::{CHANGING, COUNTING, GROWING, LOAD_BYTES, STRICT, TEXT, address};
 use super::super::faults::Flaw;
@@ -49,6 +50,8 @@ pub enum Scenario {
     Conflict,
     /// A conflict stays open until the home has it.
     ConflictAwayFromHome,
+    /// Edges and links send a backlog over lossy lines, with several batches in flight. Each write counts once.
+    Backlog,
 }
 
 impl Scenario {
@@ -75,6 +78,7 @@ impl Scenario {
                 Self::DeletedLongAgo => cities.deleted_long_ago(),
                 Self::Conflict => cities.conflict(),
                 Self::ConflictAwayFromHome => cities.conflict_away_from_home(),
+                Self::Backlog => cities.backlog(),
             }?;
             cities.world.rest()?;
             cities.world.check_version_vectors()
@@ -92,6 +96,39 @@ impl Cities {
         check(self.is_confirmed(MUNICH, &at, json!({ "munich": 1 }))?, "two of three clusters confirm no write")?;
         self.lines.mend();
         Ok(())
+    }
+
+    fn backlog(&mut self) -> Result<(), String> {
+        let (sum, keys) = (address(COUNTING, 0), 100..343);
+        self.world.rest()?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.world.cities().for_each(|city| city.edges.set_losses(0.1));
+        for (key, city) in keys.clone().zip(self.world.cities().collect::<Vec<_>>().into_iter().cycle()) {
+            city.edges.write(address(CHANGING, key), Write::Patch(json!({ "filling": "x".repeat(6_000) })));
+            city.edges.write(sum.clone(), increment(1));
+        }
+        self.world.pass(KEPT_FOR / 2)?;
+        self.lines.mend();
+        self.lines.set_stormy(true);
+        self.world.pass(A_WHILE)?;
+        self.lines.set_stormy(false);
+        self.world.cities().for_each(|city| city.edges.set_losses(0.0));
+        self.check_count(&sum, keys.len() as u64)?;
+        self.world.pass(A_WHILE)?;
+        let mut prefetched = 0;
+        for city in [BERLIN, MUNICH] {
+            let (keys, world) =
+                (keys.clone(), if city == BERLIN { &mut self.world } else { &mut self.world.linked[0].0 });
+            let read = world.call(0, A_WHILE, |services| async move {
+                for key in keys {
+                    services.documents.get(address(CHANGING, key), Consistency::Local).await.ok()?;
+                }
+                Some(services.links.counts().prefetched.load(Ordering::Relaxed))
+            });
+            prefetched += read?.flatten().ok_or("a document of the backlog is missing")?;
+        }
+        check(self.world.cities().any(|city| city.edges.pushes_ahead() > 0), "no batch was pushed ahead")?;
+        check(prefetched > 0, "no link has prefetched an answer")
     }
 
     fn restore(&mut self) -> Result<(), String> {

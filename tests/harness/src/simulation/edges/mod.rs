@@ -28,6 +28,7 @@ use skerry_model::{Origin, ShardId};
 
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
+use self::wire::Manners;
 pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOAD_BYTES, LOADING, STRICT, TEXT, address};
 use self::writers::{Writers, added, added_letters, documents, is_shelf, sold};
 use super::Setup;
@@ -110,6 +111,17 @@ impl Edges {
     pub(super) fn write(&self, at: Address, write: Write) {
         let Some(edge) = self.machines[0].edge().cloned() else { return };
         self.machines[0].spawn(async move { drop(edge.write(at, WriteRequest::new(write)).await) });
+    }
+
+    /// Lets the wires lose and repeat this share of the messages.
+    pub(super) fn set_losses(&self, share: f64) {
+        let manners = Manners { requests_lost: share, answers_lost: share, repeated: share, ..Manners::GOOD };
+        self.machines.iter().for_each(|edge| edge.wire.set_manners(manners));
+    }
+
+    /// How many batches were sent before the answer to the previous one.
+    pub(super) fn pushes_ahead(&self) -> usize {
+        self.machines.iter().map(|edge| edge.wire.pushes_ahead()).sum()
     }
 
     /// Restarts the last edge with the URLs of another cluster. Returns `false` if there is none.

@@ -62,6 +62,7 @@ struct State {
     /// Requests that nodes are working on, by their number.
     at_nodes: BTreeMap<u64, AtNode>,
     pushes: Vec<Push>,
+    pushes_ahead: usize,
     counts: Counts,
     trace: blake3::Hasher,
 }
@@ -111,6 +112,7 @@ impl EdgeWire {
             on_the_way: BTreeMap::new(),
             at_nodes: BTreeMap::new(),
             pushes: Vec::new(),
+            pushes_ahead: 0,
             counts: Counts::default(),
             trace: blake3::Hasher::new(),
         })))
@@ -137,6 +139,10 @@ impl EdgeWire {
     /// Returns the pushes that were sent since the last call, including lost ones.
     pub(crate) fn take_pushes(&self) -> Vec<Push> {
         std::mem::take(&mut self.0.lock().pushes)
+    }
+
+    pub(crate) fn pushes_ahead(&self) -> usize {
+        self.0.lock().pushes_ahead
     }
 
     /// A digest of all requests that arrived and all answers that nodes gave.
@@ -208,6 +214,7 @@ impl EdgeWire {
     fn send(&self, url: &str, request: &Bytes, again_after_us: Option<u64>, told: Told) {
         let state = &mut *self.0.lock();
         if let Ok(Request::Push(push)) = frame::decode(request) {
+            state.pushes_ahead += usize::from(push.is_ahead);
             state.pushes.push(push);
         }
         let now_us = state.now_us;

@@ -41,6 +41,7 @@ fn pull() -> Request {
         catalog: None,
         arriving: BTreeSet::new(),
         wish: Wish::Batch(Urgency::Patient),
+        ahead: None,
     };
     let call = Call::Linked { to: BERLIN, clock_ahead_ms: None, exchange: Exchange::Pull(Box::new(question), 65_536) };
     Request { protocol: PROTOCOL, from: MUNICH, call }
@@ -65,7 +66,14 @@ fn reply(catalog: Option<SharedCatalog>) -> Reply {
     let (version, after) = (CatalogVersion::new(9), VersionId::ZERO);
     let to = LinkCursor { source: AT_BERLIN, reader: AT_MUNICH, catalog: version, position: Position::Feed { after } };
     let reach = Reach::Batch { after, to, more: false };
-    let answer = Answer { version, catalog, births: [(accounts(), BIRTH)].into(), documents: vec![document], reach };
+    let answer = Answer {
+        version,
+        catalog,
+        births: [(accounts(), BIRTH)].into(),
+        documents: vec![document],
+        reach,
+        is_ahead: false,
+    };
     Reply { received_ms: 1_000, sent_ms: 1_001, body: ReplyBody::Answer(Box::new(answer)) }
 }
 

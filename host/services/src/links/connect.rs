@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
+use futures::future::{OptionFuture, join};
 use skerry_channel::pace::Pace;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{ClusterId, ShardId};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::LinkService;
-use super::message::{Call, Exchange, PROTOCOL, ReplyBody, Request};
+use super::message::{Answer, Call, Exchange, PROTOCOL, Question, ReplyBody, Request};
+use super::prefetch::{fits, predict};
 use super::wire::{Connection, Target};
+use super::{LinkService, count};
 use crate::access::clusters::credential;
 use crate::links::limits::{LINK_BATCH_BYTES_MAX, LINK_CLOCKS_APART_MAX, LINK_PAUSE_MAX, LINK_PAUSE_MIN, LINK_POLL};
 use crate::shard::keys::link::RemoteShard;
@@ -129,29 +131,59 @@ impl Caller<'_> {
     async fn pull(&mut self, shard: ShardId) -> Result<Infallible, Problem> {
         let (service, cluster) = (self.service, self.cluster);
         let mut question = service.first_question(RemoteShard { cluster, shard }).await?;
+        let (mut prefetched, mut source_reads_ahead) = (None, true);
         loop {
-            let (bytes, began) = (self.pace.bytes(), Instant::now());
-            let pull = Exchange::Pull(Box::new(question.clone()), u32::try_from(bytes).unwrap_or(u32::MAX));
-            let ReplyBody::Answer(answer) = self.call(pull).await? else { return Err(self.out_of_place()) };
-            self.pace.went(bytes, answer.document_bytes(), began.elapsed());
-            question = service.take(cluster, question, *answer).await?;
+            let answer = match prefetched.take() {
+                Some(answer) => answer,
+                None => self.fetch(&question).await?,
+            };
+            let predicted = predict(&question, &answer).filter(|next| source_reads_ahead || next.ahead.is_none());
+            let fetching = OptionFuture::from(predicted.as_ref().map(|next| self.fetch(next)));
+            let (fetched, asked) = join(fetching, service.take(cluster, question, answer)).await;
+            question = asked?;
+            if let Some((predicted, answer)) = predicted.zip(fetched.transpose()?) {
+                source_reads_ahead &= answer.is_ahead || predicted.ahead.is_none();
+                prefetched = fits(&predicted, &answer, &question).then_some(answer);
+                count(&service.counts.prefetched, prefetched.iter().len());
+            }
         }
     }
 
+    async fn fetch(&mut self, question: &Question) -> Result<Answer, Problem> {
+        let (bytes, began) = (self.pace.bytes(), Instant::now());
+        let pull = Exchange::Pull(Box::new(question.clone()), u32::try_from(bytes).unwrap_or(u32::MAX));
+        let ReplyBody::Answer(answer) = self.call(pull).await? else { return Err(self.out_of_place()) };
+        self.pace.went(bytes, answer.document_bytes(), began.elapsed());
+        Ok(*answer)
+    }
+
     async fn bring(&mut self, shard: ShardId) -> Result<Infallible, Problem> {
+        let (service, cluster) = (self.service, self.cluster);
         // The first call brings nothing. So no document leaves this cluster before the clocks are compared.
         let mut question = self.next_question(Exchange::Bring(shard, None)).await?;
+        let mut prefetched = None;
         while question.shard == shard {
             let bytes = self.pace.bytes();
-            let answer = self.service.answer(self.cluster, &question, bytes).await?;
-            let (sent, began) = (answer.document_bytes(), Instant::now());
-            question = self.next_question(Exchange::Bring(shard, Some(Box::new((question, answer))))).await?;
+            let answer = match prefetched.take() {
+                Some(answer) => answer,
+                None => service.answer(cluster, &question, bytes).await?,
+            };
+            let (sent, began, predicted) = (answer.document_bytes(), Instant::now(), predict(&question, &answer));
+            let reading = OptionFuture::from(predicted.as_ref().map(|next| service.answer(cluster, next, bytes)));
+            let bringing = self.next_question(Exchange::Bring(shard, Some(Box::new((question, answer)))));
+            let (asked, read) = join(bringing, reading).await;
+            question = asked?;
             self.pace.went(bytes, sent, began.elapsed());
+            // If the line has become slower, the answer is too large for it.
+            if let Some((predicted, answer)) = predicted.zip(read.transpose()?).filter(|_| self.pace.bytes() >= bytes) {
+                prefetched = fits(&predicted, &answer, &question).then_some(answer);
+                count(&service.counts.prefetched, prefetched.iter().len());
+            }
         }
         Err(self.out_of_place())
     }
 
-    async fn next_question(&mut self, bring: Exchange) -> Result<super::message::Question, Problem> {
+    async fn next_question(&mut self, bring: Exchange) -> Result<Question, Problem> {
         if let ReplyBody::Question(question) = self.call(bring).await? {
             Ok(*question)
         } else {

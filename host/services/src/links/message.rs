@@ -100,6 +100,9 @@ pub struct Question {
     /// Edges of the source that move to the reader. The source closes their chains before it answers [`Urgency::CatchUp`].
     pub arriving: BTreeSet<MovingEdge>,
     pub wish: Wish,
+    /// Asks for the batch after this cursor instead, which the reader has not committed yet. An older source ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<LinkCursor>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -164,6 +167,9 @@ pub struct Answer {
     pub births: BTreeMap<CollectionName, Birth>,
     pub documents: Vec<LinkedDocument>,
     pub reach: Reach,
+    /// Whether the source has followed [`Question::ahead`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ahead: bool,
 }
 
 /// How much of a [`Wish`] an answer covers.

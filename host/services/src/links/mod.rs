@@ -20,7 +20,8 @@
 //! a broken link.
 //!
 //! The documents of an answer are merged on the leaders of their shards (`merge.rs`). Only then does a record move the cursor.
-//! After a crash the batch is pulled again, and brings nothing new.
+//! After a crash the batch is pulled again, and brings nothing new. While the reader merges an answer, the connecting side
+//! already gets the next one (`prefetch.rs`).
 //!
 //! A document that cannot be merged is *held*: a row notes the reason, the cursor moves on, and the reader asks for the
 //! document again every minute.
@@ -46,6 +47,7 @@ pub mod limits;
 mod majority;
 mod merge;
 pub mod message;
+mod prefetch;
 mod reader;
 mod reports;
 mod serve;
@@ -112,6 +114,8 @@ pub struct LinkCounts {
     pub named: AtomicU64,
     /// Documents that it has sent because a cluster asked for them.
     pub asked: AtomicU64,
+    /// Answers that it had fetched or read before the reader asked for them.
+    pub prefetched: AtomicU64,
     /// Documents whose view here differs from that of the same version in another cluster.
     pub other_views: AtomicU64,
     /// Writes that a majority of the clusters has got in time.

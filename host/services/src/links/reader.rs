@@ -252,7 +252,7 @@ impl LinkService {
             return self.question(remote, may_retry);
         }
         let arriving = link.catch_up.as_ref().map(|catch_up| catch_up.arriving.clone()).unwrap_or_default();
-        Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, arriving, wish })
+        Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, arriving, wish, ahead: None })
     }
 
     /// Whether it is time to try the holds again, or the catalog or one of the first held documents has changed here.

@@ -22,6 +22,7 @@ use crate::shard::keys::link::{LinkCursor, Round};
 use crate::shard::keys::{edge_control, plugin};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
+use crate::sync::read_ahead::ReadAhead;
 
 impl LinkService {
     /// Answers a question of a cluster, with about `bytes` of documents.
@@ -47,7 +48,14 @@ impl LinkService {
         self.report(cluster, |known| drop(known.shards.insert(shard.id, report)));
         let bytes = bytes.clamp(PULL_BYTES_MIN, LINK_BATCH_BYTES_MAX);
         match &question.wish {
-            Wish::Batch(urgency) => self.next_batch(shard, question, (round, cursor), *urgency, bytes).await,
+            Wish::Batch(urgency) => {
+                let ahead = question.ahead.as_ref().filter(|ahead| is_of_this_round(ahead));
+                if let Some(ahead) = ahead {
+                    self.reach_cursor(shard, ahead).await?;
+                }
+                let answer = self.next_batch(shard, question, (round, ahead.or(cursor)), *urgency, bytes).await?;
+                Ok(Answer { is_ahead: ahead.is_some(), ..answer })
+            }
             Wish::Documents { wanted, .. } => {
                 // Another node may have named these documents, which was ahead of this one.
                 self.be_complete(shard).await?;
@@ -65,6 +73,7 @@ impl LinkService {
                     births: BTreeMap::new(),
                     documents: Vec::new(),
                     reach,
+                    is_ahead: false,
                 })
             }
         }
@@ -182,6 +191,7 @@ impl LinkService {
         let (own_name, reader, budget) =
             (catalog.links.name_of(self.own_id()), question.reader.timeline, Budget::new(bytes));
         self.read_aside(move || {
+            let rows = ReadAhead::new(&rows);
             let found = read(LinkFeed { rows: &rows, catalog: &catalog, progress, own_name, reader, budget })?;
             Ok((catalog, found))
         })
@@ -214,5 +224,5 @@ fn answer(
     let births: BTreeMap<_, _> = births.collect();
     let births = births.into_iter().map(|(name, birth)| (name.clone(), birth)).collect();
     let shared = sends_catalog(question, known, catalog).then(|| catalog.for_clusters());
-    Answer { version: catalog.version, catalog: shared, births, documents, reach }
+    Answer { version: catalog.version, catalog: shared, births, documents, reach, is_ahead: false }
 }

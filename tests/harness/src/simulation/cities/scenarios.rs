@@ -116,10 +116,10 @@ impl Cities {
         self.check_count(&sum, keys.len() as u64)?;
         self.world.pass(A_WHILE)?;
         let mut prefetched = 0;
-        for city in [BERLIN, MUNICH] {
-            let (keys, world) =
-                (keys.clone(), if city == BERLIN { &mut self.world } else { &mut self.world.linked[0].0 });
-            let read = world.call(0, A_WHILE, |services| async move {
+        for _ in [BERLIN, MUNICH] {
+            self.turn();
+            let keys = keys.clone();
+            let read = self.world.call(0, A_WHILE, |services| async move {
                 for key in keys {
                     services.documents.get(address(CHANGING, key), Consistency::Local).await.ok()?;
                 }

@@ -52,6 +52,13 @@ pub fn evaluate_writes(
     mut working: WorkingDocument,
     requests: &[&WriteRequest],
 ) -> WriteEvaluation {
+    if let [request] = requests
+        && let Some(first) = first_version(context, collection, &working, request)
+    {
+        working.create(&context.core, context.time_ms(), context.catalog.digest(&collection.policy), first);
+        let answers = vec![Ok(EvaluatedWrite { change: DocumentChange::Created, position: Some(0) })];
+        return WriteEvaluation { effect: working.effect(), working: Some(working), answers };
+    }
     let mut answers = Vec::with_capacity(requests.len());
     for request in requests {
         // A panic may damage the document in memory. It is dropped below and never used again.
@@ -78,6 +85,22 @@ pub fn evaluate_writes(
     renew_if_overgrown(context, collection, &mut working);
     let effect = working.effect();
     WriteEvaluation { working: Some(working), effect, answers }
+}
+
+/// The result of a write that creates a merge document, if the engine finds it without building the document.
+fn first_version(
+    context: &Context,
+    collection: &Collection,
+    working: &WorkingDocument,
+    request: &WriteRequest,
+) -> Option<engine::FirstVersion> {
+    if working.head().is_some() || request.base.is_some() || request.conditions.check(None).is_err() {
+        return None;
+    }
+    let engine = context.engine(collection).ok()??;
+    let (author, time_ms) = (&context.core_in(collection), context.time_ms());
+    let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
+    engine.first_write(&request.write, &circumstances, Basis::without_resolver(true))
 }
 
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.

@@ -36,6 +36,7 @@ use crate::wire::{Http, Wire};
 use crate::{limits, plugins};
 
 mod bulk;
+mod memory;
 #[cfg(test)]
 mod tests;
 
@@ -171,6 +172,7 @@ impl Edge {
         });
         let edge = opening.await.map_err(|_| OpenError::Stopping)??;
         tokio::spawn(watch_disk(disk, edge.owner.clone()));
+        tokio::spawn(memory::limit(edge.owner.clone(), memory));
         Ok(Self { memory, ..edge })
     }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skerry_model::NodeId;
+use skerry_model::memory::Share;
 use skerry_store::fjall::{FjallRaftLog, FjallState};
-use skerry_store::limits::RAFT_LOG_MEMORY_BYTES;
 use tokio_util::sync::CancellationToken;
 
 use super::start::{Options, StartError};
@@ -19,7 +19,7 @@ pub fn core_folder(node: NodeId) -> String {
 }
 
 pub(super) fn open_log(path: &Path) -> Result<FjallRaftLog, StartError> {
-    FjallRaftLog::open_within(path, RAFT_LOG_MEMORY_BYTES).map_err(|source| match source.is_damage() {
+    FjallRaftLog::open_within(path, Share::LogDatabase.bytes()).map_err(|source| match source.is_damage() {
         true => StartError::LogDamaged { source },
         false => source.into(),
     })
@@ -28,12 +28,13 @@ pub(super) fn open_log(path: &Path) -> Result<FjallRaftLog, StartError> {
 /// Opens the state database. A damaged one is moved aside and replaced with an empty one, which is rebuilt from the log
 /// and from peers.
 pub(super) fn open_state(path: &Path) -> Result<FjallState, StartError> {
-    match FjallState::open(path) {
+    let open = |path: &Path| FjallState::open_within(path, Share::Database.bytes());
+    match open(path) {
         Err(error) if error.is_damage() => {
             let aside = move_aside(path).map_err(|source| StartError::Aside { path: path.to_owned(), source })?;
             let (from, to) = (path.display(), aside.display());
             tracing::error!(%error, %from, %to, "the state database is damaged: it was moved aside and is rebuilt");
-            Ok(FjallState::open(&make_folder(path)?)?)
+            Ok(open(&make_folder(path)?)?)
         }
         opened => Ok(opened?),
     }

@@ -308,7 +308,7 @@ fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<sta
         reads: options.reads,
         audit: AuditOptions { one_in: options.audit_one_in, inputs: Some(options.data.join("divergence")) },
         retention: options.retention,
-        log_writer: Arc::new(LogWriter::start(Arc::clone(&log), Mode::Thread)?),
+        log_writer: Arc::new(LogWriter::start_within(Arc::clone(&log), Mode::Thread, Share::LogQueue.bytes())?),
         log,
         state: Arc::new(StateWriter::start_within(Arc::new(state), Mode::Thread, overlay_bytes)?),
         archive: archive::Options { stores: Arc::new(stores), ..archive::Options::default() },

@@ -487,12 +487,14 @@ async fn open_shards(
     // openraft takes applied entries for durable, but a killed process may have left state that is not synced yet.
     state.flush().await?;
     let of_shard = |share: Share| share.bytes() / usize::from(peers.founding().shards);
+    let recent_bytes = of_shard(Share::RecentEntries).min(log_store::RECENT_BYTES_MAX);
     let mut shards = Vec::new();
     for number in 0..peers.founding().shards {
         let shard = ShardId::new(number);
         let raft = |reason: String| StartError::Raft { shard, reason };
         let (database, writer) = (Arc::clone(&options.log), Arc::clone(log));
-        let opened = compute(&*options.executor, move || LogStore::open(shard, database, writer)).await;
+        let opened =
+            compute(&*options.executor, move || LogStore::open_within(shard, database, writer, recent_bytes)).await;
         let mut store: LogStore = opened.ok_or_else(|| raft("opening its log panicked".to_owned()))??;
         let generations = Generations::new(shard, Arc::clone(state), Arc::clone(&options.executor));
         let (mut machine, replica) = StateMachine::open(Parts {

@@ -13,6 +13,8 @@ pub const HEAVY_EVALUATION_MIN: usize = 128 << 10;
 /// Bytes and operations of all heavy evaluations that run at once. A larger evaluation runs alone. Each operation takes
 /// several hundred bytes of memory while it is evaluated.
 pub const HEAVY_WEIGHT_MAX: usize = 1 << 20;
+/// The memory budget that a node needs for each heavy evaluation that runs at once, and for each spare plugin thread.
+pub const BUDGET_BYTES_PER_EVALUATION: u64 = 256 << 20;
 /// After an evaluation in which a plugin failed, its place stays taken for this many times the duration of the
 /// evaluation. So a failing plugin slows down only the collections that use it.
 pub const PLUGIN_REST_FACTOR: u32 = 8;

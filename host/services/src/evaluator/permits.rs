@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_model::PluginDigest;
+use skerry_model::memory::MemoryBudget;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +17,8 @@ use crate::env::executor::{Executor, compute};
 use crate::env::slots::{HeldSlot, Slots};
 use crate::evaluate::Health;
 use crate::evaluator::limits::{
-    EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX, PLUGIN_REST_FACTOR,
-    PLUGIN_REST_MAX,
+    BUDGET_BYTES_PER_EVALUATION, EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX,
+    PLUGIN_REST_FACTOR, PLUGIN_REST_MAX,
 };
 
 /// The right to run one evaluation. It lasts until the evaluation has ended, even if nobody waits for it any more.
@@ -46,6 +47,12 @@ struct Inner {
     plugin_permits: Slots<PluginDigest>,
     /// Bytes and operations of the heavy evaluations that may run at once.
     heavy_permits: Arc<Semaphore>,
+}
+
+/// How many of the wanted evaluations the memory budget allows at once.
+fn affordable(wanted: usize) -> usize {
+    let count = MemoryBudget::of_process().bytes() / BUDGET_BYTES_PER_EVALUATION;
+    usize::try_from(count).unwrap_or(wanted).clamp(1, wanted)
 }
 
 impl Evaluator {
@@ -113,7 +120,7 @@ impl Evaluator {
         if weight < HEAVY_EVALUATION_MIN {
             return None;
         }
-        let share = weight.clamp(HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX);
+        let share = weight.clamp(HEAVY_WEIGHT_MAX / affordable(HEAVY_EVALUATIONS), HEAVY_WEIGHT_MAX);
         let share = u32::try_from(share).expect("limits.rs keeps it small");
         let permits = Arc::clone(&self.0.heavy_permits);
         Some(permits.acquire_many_owned(share).await.expect("the semaphore is never closed"))

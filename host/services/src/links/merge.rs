@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{ShardId, Timeline};
 use tokio::time::{Instant, sleep};
@@ -236,7 +237,8 @@ fn evaluate_part(
         let kept = evaluated.working.filter(|working| working.head().is_some());
         memory += kept.as_ref().and_then(WorkingDocument::document).map_or(0, |merged| merged.memory_bytes());
         part.working.extend(kept);
-        if logged >= GROUP_BYTES_MAX || memory >= PART_MEMORY_BYTES_MAX {
+        if logged >= GROUP_BYTES_MAX || memory >= PART_MEMORY_BYTES_MAX.min(Share::Links.bytes() / LINK_MERGES_AT_ONCE)
+        {
             break;
         }
     }

@@ -4,12 +4,17 @@
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use skerry_model::engine::MergeDocument;
+use skerry_model::limits::LIVE_DOCUMENT_OVERHEAD_BYTES;
 
 use super::Replica;
 use crate::keys::DocumentId;
 use crate::limits;
 
-pub(crate) struct LiveDocuments(Cache<DocumentId, Live, ByMemory>);
+pub(crate) struct LiveDocuments {
+    cache: Cache<DocumentId, Live, ByMemory>,
+    /// Whether a document was kept since the last [`Replica::drop_unused_documents`].
+    is_used: bool,
+}
 
 struct Live {
     document: Box<dyn MergeDocument>,
@@ -28,37 +33,48 @@ impl Weighter<DocumentId, Live> for ByMemory {
 impl Replica {
     /// Sets the size of the cache of merge documents, in bytes, until the replica is opened again.
     pub fn limit_live_documents(&mut self, bytes: u64) {
-        self.live.0.set_capacity(bytes);
+        self.live.cache.set_capacity(bytes);
+    }
+
+    /// Empties that cache if no document was put into it since the last call.
+    pub(crate) fn drop_unused_documents(&mut self) {
+        if !std::mem::take(&mut self.live.is_used) {
+            self.live.clear();
+        }
     }
 }
 
 impl LiveDocuments {
     pub(crate) fn new() -> Self {
-        Self(Cache::with_weighter(limits::LIVE_DOCUMENTS_ESTIMATE, limits::LIVE_DOCUMENTS_BYTES_MAX, ByMemory))
+        let cache = Cache::with_weighter(limits::LIVE_DOCUMENTS_ESTIMATE, limits::LIVE_DOCUMENTS_BYTES_MAX, ByMemory);
+        Self { cache, is_used: false }
     }
 
     /// A copy of the document, to evaluate a write on.
     pub(crate) fn scratch(&self, place: &DocumentId) -> Option<Box<dyn MergeDocument>> {
-        self.0.get(place).map(|live| live.document.scratch())
+        self.cache.get(place).map(|live| live.document.scratch())
     }
 
     pub(crate) fn keep(&mut self, place: DocumentId, document: Box<dyn MergeDocument>) {
-        let memory_bytes = u64::try_from(document.memory_bytes()).unwrap_or(u64::MAX).max(1);
-        self.0.insert(place, Live { document, memory_bytes });
+        self.is_used = true;
+        let memory_bytes = document.memory_bytes() as u64 + LIVE_DOCUMENT_OVERHEAD_BYTES;
+        // Two documents of any size fit. Otherwise each write of a large one would load its history again.
+        let memory_bytes = memory_bytes.min(self.cache.capacity() / 5 * 2).max(1);
+        self.cache.insert(place, Live { document, memory_bytes });
     }
 
     /// Updates a document if it is in the cache.
     pub(crate) fn refresh(&mut self, place: &DocumentId, document: Box<dyn MergeDocument>) {
-        if self.0.contains_key(place) {
+        if self.cache.contains_key(place) {
             self.keep(place.clone(), document);
         }
     }
 
     pub(crate) fn clear(&mut self) {
-        self.0.clear();
+        self.cache.clear();
     }
 
     pub(crate) fn forget(&mut self, place: &DocumentId) {
-        self.0.remove(place);
+        self.cache.remove(place);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skerry_guest::laws::Effort;
 
-/// Evaluations that run at once outside the tokio workers.
+/// Evaluations without a plugin that run at once outside the tokio workers.
 pub const EVALUATION_THREADS: usize = 4;
 /// Heavy evaluations that run at once. One thread is left for light evaluations.
 pub const HEAVY_EVALUATIONS: usize = EVALUATION_THREADS - 1;
@@ -20,8 +20,10 @@ pub const BUDGET_BYTES_PER_EVALUATION: u64 = 256 << 20;
 pub const PLUGIN_REST_FACTOR: u32 = 8;
 /// The longest time that the place of a failed plugin stays taken.
 pub const PLUGIN_REST_MAX: Duration = Duration::from_secs(2);
-/// Evaluations of one plugin version that run at once. So a slow plugin leaves threads to other collections.
+/// Evaluations of one plugin version that run at once.
 pub const EVALUATIONS_OF_A_PLUGIN: usize = EVALUATION_THREADS * 3 / 4;
+/// Threads that all plugins share. Each plugin version also has one of its own.
+pub const SPARE_PLUGIN_THREADS: usize = EVALUATIONS_OF_A_PLUGIN - 1;
 /// How many cases the law check tries before a plugin is deployed, and how long it may take.
 pub const LAW_EFFORT: Effort = Effort { cases: 100, time: Duration::from_secs(20), cases_min: LAW_CASES_MIN };
 /// A plugin that completes fewer cases than this with the fuel of the check is too slow to be checked.

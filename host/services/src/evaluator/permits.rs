@@ -1,39 +1,46 @@
 //! Runs evaluations, and bounds how much of a node they take.
 //!
-//! Heavy evaluations share a budget of bytes and operations, and leave one thread to light ones. A plugin version runs
-//! in at most three evaluations at once. After an evaluation in which the plugin failed, its permit stays taken for a
-//! while, so that a failing plugin slows down only the collections that use it.
+//! Evaluations without a plugin share the executor's threads. The heavy ones share a budget of bytes and operations, and
+//! leave one thread to light ones.
+//!
+//! Plugins may be slow, so they get nothing of that. Each plugin version has one thread of its own, and all share a few
+//! spare ones. After an evaluation in which the plugin failed, its permit stays taken for a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::Either;
 use skerry_model::PluginDigest;
 use skerry_model::memory::MemoryBudget;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::NodePlugins;
-use crate::env::executor::{Executor, compute};
+use crate::env::executor::{Executor, compute, compute_apart};
 use crate::env::slots::{HeldSlot, Slots};
 use crate::evaluate::Health;
 use crate::evaluator::limits::{
     BUDGET_BYTES_PER_EVALUATION, EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX,
-    PLUGIN_REST_FACTOR, PLUGIN_REST_MAX,
+    PLUGIN_REST_FACTOR, PLUGIN_REST_MAX, SPARE_PLUGIN_THREADS,
 };
+
+const THREAD_WEIGHT: usize = HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS;
 
 /// The right to run one evaluation. It lasts until the evaluation has ended, even if nobody waits for it any more.
 pub(crate) struct Permit {
-    plugins: Vec<PluginPermit>,
+    plugins: Option<(PluginPermit, PluginThread)>,
     heavy: Option<OwnedSemaphorePermit>,
 }
 
-/// The permit of one plugin version.
+/// The permit to call some plugin versions. An evaluation with several of them takes no permit of a single one.
 struct PluginPermit {
-    held: HeldSlot<PluginDigest>,
-    digest: PluginDigest,
+    held: HeldSlot<BTreeSet<PluginDigest>>,
+    digests: BTreeSet<PluginDigest>,
     began: Instant,
     failures: u64,
 }
+
+type PluginThread = Either<HeldSlot<Option<PluginDigest>>, OwnedSemaphorePermit>;
 
 /// Runs the evaluations of a node, and the plugins in them. Cheap to clone.
 #[derive(Clone)]
@@ -44,9 +51,14 @@ struct Inner {
     plugins: Arc<NodePlugins>,
     health: Arc<Health>,
     /// Evaluations that one version of a plugin may run at once.
-    plugin_permits: Slots<PluginDigest>,
+    plugin_permits: Slots<BTreeSet<PluginDigest>>,
+    /// `None` is the thread for evaluations with several plugins.
+    own_threads: Slots<Option<PluginDigest>>,
+    spare_threads: Arc<Semaphore>,
     /// Bytes and operations of the heavy evaluations that may run at once.
     heavy_permits: Arc<Semaphore>,
+    /// The same for evaluations with plugins. They need it only above the share of one thread.
+    heavy_plugin_permits: Arc<Semaphore>,
 }
 
 /// How many of the wanted evaluations the memory budget allows at once.
@@ -63,6 +75,9 @@ impl Evaluator {
             plugins: Arc::new(plugins),
             health: Arc::default(),
             plugin_permits: Slots::new(EVALUATIONS_OF_A_PLUGIN),
+            own_threads: Slots::new(1),
+            spare_threads: Arc::new(Semaphore::new(affordable(SPARE_PLUGIN_THREADS))),
+            heavy_plugin_permits: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
             heavy_permits: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
         }))
     }
@@ -89,10 +104,22 @@ impl Evaluator {
 
     /// Waits until one more evaluation of this kind may run.
     pub(crate) async fn permit(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Permit {
-        // The permits of the plugins come first. An evaluation that waits for a resting plugin must not block heavy
-        // evaluations that do not use this plugin.
-        let plugins = self.plugin_permits(plugins).await;
-        Permit { plugins, heavy: self.heavy_permit(weight).await }
+        if plugins.is_empty() {
+            return Permit {
+                plugins: None,
+                heavy: heavy_permit(&self.0.heavy_permits, weight, HEAVY_EVALUATION_MIN).await,
+            };
+        }
+        // An evaluation that waits for a resting plugin must hold nothing that other plugins need.
+        let held = self.0.plugin_permits.hold(plugins.clone()).await;
+        let heavy = heavy_permit(&self.0.heavy_plugin_permits, weight, THREAD_WEIGHT).await;
+        let thread = tokio::select! {
+            biased;
+            own = self.0.own_threads.hold(plugins.first().copied().filter(|_| plugins.len() == 1)) => Either::Left(own),
+            Ok(spare) = Arc::clone(&self.0.spare_threads).acquire_owned() => Either::Right(spare),
+        };
+        let permit = PluginPermit { held, began: Instant::now(), failures: self.failures(&plugins), digests: plugins };
+        Permit { plugins: Some((permit, thread)), heavy }
     }
 
     /// Runs an evaluation that has its permit. Returns `None` if it panicked.
@@ -101,59 +128,29 @@ impl Evaluator {
         permit: Permit,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if permit.plugins.is_empty() && permit.heavy.is_none() {
+        if permit.plugins.is_none() && permit.heavy.is_none() {
             return compute(&*self.0.executor, job).await;
         }
         let evaluator = self.clone();
         // If the client goes away, the evaluation still runs to its end and keeps its permit until then.
         let working = tokio::spawn(async move {
-            let Permit { plugins, heavy } = permit;
-            let computed = compute(&*evaluator.0.executor, job).await;
-            drop(heavy);
-            evaluator.end_permits(plugins);
+            let Permit { plugins, heavy: _heavy } = permit;
+            let Some((plugins, _thread)) = plugins else { return compute(&*evaluator.0.executor, job).await };
+            let computed = compute_apart(&*evaluator.0.executor, job).await;
+            evaluator.end_permit(plugins);
             computed
         });
         working.await.ok().flatten()
     }
 
-    async fn heavy_permit(&self, weight: usize) -> Option<OwnedSemaphorePermit> {
-        if weight < HEAVY_EVALUATION_MIN {
-            return None;
-        }
-        let share = weight.clamp(HEAVY_WEIGHT_MAX / affordable(HEAVY_EVALUATIONS), HEAVY_WEIGHT_MAX);
-        let share = u32::try_from(share).expect("limits.rs keeps it small");
-        let permits = Arc::clone(&self.0.heavy_permits);
-        Some(permits.acquire_many_owned(share).await.expect("the semaphore is never closed"))
+    fn failures(&self, digests: &BTreeSet<PluginDigest>) -> u64 {
+        digests.iter().map(|digest| self.0.health.failures(*digest)).sum()
     }
 
-    /// Takes the permits of all plugins together. While it waits for one of them it holds no other, so that a resting
-    /// plugin does not block the others.
-    async fn plugin_permits(&self, plugins: BTreeSet<PluginDigest>) -> Vec<PluginPermit> {
-        let slots = &self.0.plugin_permits;
-        let mut awaited: Option<(PluginDigest, HeldSlot<PluginDigest>)> = None;
-        let held = loop {
-            let mut hold = |digest: &PluginDigest| match awaited.take_if(|(had, _)| had == digest) {
-                Some((_, held)) => Some(held),
-                None => slots.try_hold(*digest),
-            };
-            let held: Vec<_> = plugins.iter().map_while(&mut hold).collect();
-            let Some(missing) = plugins.iter().nth(held.len()) else { break held };
-            drop((held, awaited.take()));
-            // This permit is kept for the next try. Otherwise waiting evaluations could take permits from each other
-            // forever.
-            awaited = Some((*missing, slots.hold(*missing).await));
-        };
-        let began = Instant::now();
-        let permit = |(held, digest)| PluginPermit { held, digest, began, failures: self.0.health.failures(digest) };
-        held.into_iter().zip(plugins).map(permit).collect()
-    }
-
-    /// Ends permits. The permit of a version that failed in the meantime stays taken for a while.
-    fn end_permits(&self, permits: Vec<PluginPermit>) {
-        for PluginPermit { held, digest, began, failures } in permits {
-            if self.0.health.failures(digest) == failures {
-                continue;
-            }
+    /// The permit of a version that failed in the meantime stays taken for a while.
+    fn end_permit(&self, permit: PluginPermit) {
+        let PluginPermit { held, digests, began, failures } = permit;
+        if self.failures(&digests) != failures {
             let rest = (began.elapsed() * PLUGIN_REST_FACTOR).min(PLUGIN_REST_MAX);
             tokio::spawn(async move {
                 sleep(rest).await;
@@ -161,4 +158,13 @@ impl Evaluator {
             });
         }
     }
+}
+
+async fn heavy_permit(permits: &Arc<Semaphore>, weight: usize, weight_min: usize) -> Option<OwnedSemaphorePermit> {
+    if weight < weight_min {
+        return None;
+    }
+    let share = weight.clamp(HEAVY_WEIGHT_MAX / affordable(HEAVY_EVALUATIONS), HEAVY_WEIGHT_MAX);
+    let share = u32::try_from(share).expect("limits.rs keeps it small");
+    Some(Arc::clone(permits).acquire_many_owned(share).await.expect("the semaphore is never closed"))
 }

@@ -13,7 +13,6 @@ use skerry_store::{Direction, Limit};
 
 use super::recorder::Recorder;
 use super::{PluginService, replays_since};
-use crate::env::executor::compute;
 use crate::evaluate::{WorkingDocument, diverges};
 use crate::node::shard::Shard;
 use crate::plugins::limits::{AUDIT_INPUTS_MAX, AUDIT_PAUSE};
@@ -114,7 +113,7 @@ impl PluginService {
                 Some(differs.then(|| inputs(&working, &recorder)))
             }
         };
-        let Some(Some(diverging)) = compute(self.node.executor(), job).await else { return };
+        let Some(Some(diverging)) = self.documents.evaluator().run([digest].into(), 0, job).await else { return };
         // If the document has changed meanwhile, the result may belong to another version.
         if !is_newest() {
             return;
@@ -141,7 +140,7 @@ impl PluginService {
             let _ = diverges(&context, &collection, &working);
             Some((working.head()?.version, inputs(&working, &recorder)))
         };
-        if let Some(Some((version, inputs))) = compute(self.node.executor(), job).await {
+        if let Some(Some((version, inputs))) = self.documents.evaluator().run([digest].into(), 0, job).await {
             self.keep_inputs(&at.collection, digest, version, &inputs);
         }
     }

@@ -14,7 +14,7 @@ use super::{PluginService, replays_since};
 use crate::documents::latches::Latching;
 use crate::documents::limits::SCAN_STEP;
 use crate::documents::write_path::{Footprint, Loader};
-use crate::env::executor::compute;
+use crate::env::executor::compute_apart;
 use crate::evaluate::{Resolvers, WorkingDocument, review, storage_problem};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -106,7 +106,8 @@ impl PluginService {
                 let range = range.clone();
                 move || selection.candidates(&range)
             };
-            let found = compute(self.node.executor(), job).await;
+            // The search may compile a plugin.
+            let found = compute_apart(self.node.executor(), job).await;
             let (places, rest) = found.unwrap_or_else(|| Err("reading the documents failed".to_owned()))?;
             for place in places {
                 match self.review_document(shard, &place).await {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::PluginService;
 use crate::consensus::network::message::{Lane, Request, Response};
-use crate::env::executor::{compute, compute_apart};
+use crate::env::executor::compute_apart;
 use crate::evaluate::storage_problem;
 use crate::messages::plugin::Deployment;
 use crate::node::refused::Refused;
@@ -241,7 +241,8 @@ impl PluginService {
         let late = |_elapsed| format!("plugin {digest} did not arrive in time");
         timeout(STAGE_TIMEOUT / 2, stored).await.map_err(late)??;
         let plugins = Arc::clone(self.documents.evaluator().plugins());
-        let compiled = compute(self.node.executor(), move || plugins.compiled(digest).map(|_| ())).await;
+        let compiled =
+            self.documents.evaluator().run([digest].into(), 0, move || plugins.compiled(digest).map(|_| ())).await;
         compiled.unwrap_or_else(|| Err("compiling failed".to_owned()))
     }
 }

@@ -44,19 +44,11 @@ impl Default for RecentReads {
 }
 
 impl RecentReads {
-    /// The answer for this state, or the one that `load` reads from the rows.
-    pub(super) fn get<E>(
-        &self,
-        state: DocumentState,
-        load: impl FnOnce() -> Result<Option<Read>, E>,
-    ) -> Result<Option<Read>, E> {
-        if let Some(read) = self.0.get(&state) {
-            return Ok(Some((*read).clone()));
-        }
-        let read = load()?;
-        if let Some(read) = &read {
-            self.0.insert(state, Arc::new(read.clone()));
-        }
-        Ok(read)
+    pub(super) fn get(&self, state: &DocumentState) -> Option<Read> {
+        self.0.get(state).map(|read| (*read).clone())
+    }
+
+    pub(super) fn insert(&self, state: DocumentState, read: &Read) {
+        self.0.insert(state, Arc::new(read.clone()));
     }
 }

@@ -43,11 +43,14 @@ impl Documents for DocumentService {
                 catalog.links.check_read(&at.collection, collection, self.node.timeline())?;
                 let state =
                     DocumentState { collection: collection.id, key: at.key.clone(), changes, catalog: catalog.version };
-                self.recent.get(state, || {
-                    let newest =
-                        read::newest(&rows, collection.id, &at.key).map_err(|error| storage_problem(&error))?;
-                    Ok::<_, Problem>(newest.and_then(|(_, seen)| self.read_of(&catalog, collection, &at.key, seen)))
-                })?
+                if let Some(read) = self.recent.get(&state) {
+                    return Ok(read);
+                }
+                let newest = rows.read(move |rows| (read::live(rows, state.collection, &state.key), state));
+                let (newest, state) = newest.await;
+                let newest = newest.map_err(|error| storage_problem(&error))?;
+                let read = newest.and_then(|seen| self.read_of(&catalog, collection, &at.key, seen));
+                read.inspect(|read| self.recent.insert(state, read))
             }
             Some(version) => {
                 let collection = collection_at(&rows, &catalog, &at.collection, version)?;

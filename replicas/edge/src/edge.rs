@@ -30,6 +30,7 @@ use crate::pace::LineSpeed;
 use crate::replica::{
     self, Answer, Counts, Progress, Reader, Replica, RequestError, Retried, StrandedChange, StrandedId,
 };
+use crate::scheduler::{Memoized, Scheduler};
 use crate::sync::{self, Exchange};
 use crate::sync_loop::{LinkState, SyncLoop};
 use crate::wire::{Http, Wire};
@@ -185,11 +186,13 @@ impl Edge {
         let core = CoreClient::new(wire, &cores)?;
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
         let resolvers = Arc::clone(&options.resolvers);
-        let replica = Replica::open(options)?;
+        let memoized = Arc::new(Memoized::new(Arc::clone(&resolvers)));
+        let replica = Replica::open(replica::Options { resolvers: memoized, ..options })?;
         let reader = replica.reader();
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
         let (line, activity) = (Arc::new(LineSpeed::new()), Arc::default());
-        let exchange = Exchange { owner: owner.clone(), core, line, activity, clock, resolvers };
+        let scheduler = Scheduler::start(owner.clone(), reader.clone());
+        let exchange = Exchange { owner: owner.clone(), scheduler, core, line, activity, clock, resolvers };
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
         let sync_loop = SyncLoop {
@@ -248,7 +251,7 @@ impl Edge {
         let request = request.into();
         self.check_disk()?;
         self.look_for(&at.collection).await;
-        self.owner.answer(move |replica| replica.write(&at, &request)).await
+        self.exchange.scheduler.answer(at, move |replica, at| replica.write(at, &request)).await
     }
 
     fn check_disk(&self) -> Answer<()> {
@@ -270,7 +273,7 @@ impl Edge {
     /// # Errors
     /// A [`Problem`].
     pub async fn conflicts(&self, at: Address) -> Answer<Conflicts> {
-        self.owner.answer(move |replica| replica.conflicts(&at)).await
+        self.exchange.scheduler.answer(at, |replica, at| replica.conflicts(at)).await
     }
 
     /// Lists the collections of the core, in the order of their names.
@@ -372,7 +375,11 @@ impl Edge {
     /// A [`Problem`] that says why not. The change then stays stranded.
     pub async fn retry_stranded(&self, id: StrandedId) -> Answer<Retried> {
         self.check_disk()?;
-        self.owner.answer(move |replica| replica.retry_stranded(id)).await
+        let StrandedChange { collection, key, .. } = self.stranded_one(id).await?;
+        match collection.map(|collection| Address { collection, key }) {
+            Some(at) => self.exchange.scheduler.answer(at, move |replica, _| replica.retry_stranded(id)).await,
+            None => self.owner.answer(move |replica| replica.retry_stranded(id)).await,
+        }
     }
 
     /// Deletes a stranded change for good.
@@ -465,6 +472,7 @@ impl Edge {
     /// # Errors
     /// [`Stopped`] if the edge had failed before.
     pub async fn close(&self) -> Result<(), Stopped> {
+        self.exchange.scheduler.close().await;
         self.owner.close().await
     }
 
@@ -473,12 +481,12 @@ impl Edge {
         read: impl FnOnce(&Reader) -> Result<T, RequestError> + Send + 'static,
     ) -> Answer<T> {
         let reader = self.reader.clone();
-        match self.owner.blocking(move || read(&reader)).await {
-            Ok(Ok(read)) => Ok(read),
-            Ok(Err(error)) => {
+        match self.owner.read(move || read(&reader)).await {
+            Some(Ok(read)) => Ok(read),
+            Some(Err(error)) => {
                 Err(error.refusal().unwrap_or_else(|error| Problem::new(ProblemKind::Internal, error.to_string())))
             }
-            Err(_stopping) => Err(Problem::unavailable(Outcome::NotProposed, "the edge is stopping")),
+            None => Err(Problem::unavailable(Outcome::NotProposed, "the edge is stopping")),
         }
     }
 }

@@ -35,6 +35,7 @@
 //! # Design
 //!
 //! [`replica`] is the edge as a pure state machine. Around it are one thread that owns the replica (owner.rs), the
+//! queues of steps that call plugins (scheduler.rs), the
 //! requests to the core (sync.rs, sync_loop.rs, core_client.rs, wire.rs), and [`Edge`], the handle for applications and
 //! for the HTTP API.
 
@@ -58,6 +59,7 @@ mod pace;
 #[cfg_attr(not(feature = "plugins"), path = "without_plugins.rs")]
 mod plugins;
 pub mod replica;
+mod scheduler;
 mod sync;
 mod sync_loop;
 mod table;

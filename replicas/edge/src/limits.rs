@@ -10,6 +10,12 @@ pub(crate) const RESTATED_DOCUMENT_BYTES_MAX: usize = 64 << 10;
 pub const OUTBOX_BYTES_MAX: usize = 256 << 20;
 /// The most commands that wait for the owner of the replica. Beyond that, requests are answered with 429.
 pub const QUEUE_COMMANDS_MAX: usize = 1_024;
+/// The most writes in one dry run.
+pub(crate) const DRY_RUN_STEPS_MAX: usize = 64;
+/// After this many dry runs the owner runs a step, even if it has to call plugins itself.
+pub(crate) const DRY_RUNS_MAX: usize = 8;
+/// The results of plugins that one dry run keeps, in bytes. The owner repeats further calls.
+pub(crate) const MEMOIZED_BYTES_MAX: usize = 16 << 20;
 /// The most commands in one commit.
 pub const GROUP_COMMANDS_MAX: usize = 256;
 /// The size of a commit, in bytes, from which no further command joins it.

@@ -2,14 +2,16 @@
 //! with one fsync, and only then answers. If the database fails, nobody knows what was stored. Then the owner answers
 //! nobody and stops the edge.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
+use skerry_store::Readers;
 use tokio::runtime;
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::limits;
@@ -38,8 +40,8 @@ pub enum RunsOn {
 }
 
 /// Answers the caller after the group has been committed. Dropped if the commit fails.
-type Finish = Box<dyn FnOnce() + Send>;
-type Work = Box<dyn FnOnce(&mut Replica) -> Result<Finish, replica::Error> + Send>;
+pub(crate) type Finish = Box<dyn FnOnce() + Send>;
+pub(crate) type Work = Box<dyn FnOnce(&mut Replica) -> Result<Finish, replica::Error> + Send>;
 
 enum Message {
     Work(Work),
@@ -57,6 +59,10 @@ struct Shared {
     runs: RunsOn,
     counts: watch::Sender<Counts>,
     changes: broadcast::Sender<Address>,
+    outdated: Mutex<BTreeSet<Address>>,
+    has_outdated: Notify,
+    readers: Readers,
+    runtime: runtime::Handle,
     stopped: CancellationToken,
     /// Why the edge stopped; not set if it was closed.
     failure: OnceLock<Stopped>,
@@ -74,6 +80,10 @@ impl Owner {
             runs,
             counts: watch::Sender::new(replica.counts()),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
+            outdated: Mutex::default(),
+            has_outdated: Notify::new(),
+            readers: Readers::default(),
+            runtime: runtime::Handle::current(),
             stopped: CancellationToken::new(),
             failure: OnceLock::new(),
             thread: Mutex::new(None),
@@ -102,6 +112,19 @@ impl Owner {
         }
     }
 
+    /// Like [`Owner::blocking`], for short reads of the database. `None` after a panic, or if the runtime is stopping.
+    pub(crate) async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let reading = match self.shared.runs {
+            RunsOn::InThread => {
+                // Callers on other runtimes share batches.
+                let _own_runtime = self.shared.runtime.enter();
+                self.shared.readers.read(read)
+            }
+            RunsOn::InTask => return Some(read()),
+        };
+        reading.await.ok()?.ok()
+    }
+
     /// Runs `work`, and returns when the rows that it staged are on the disk. Waits while the queue is full.
     ///
     /// # Errors
@@ -110,8 +133,8 @@ impl Owner {
         &self,
         work: impl FnOnce(&mut Replica) -> Result<T, replica::Error> + Send + 'static,
     ) -> Result<T, Stopped> {
-        let (message, answered) = message(work);
-        self.queue.send(message).await.map_err(|_| self.stopped_error())?;
+        let (work, answered) = work_for(work);
+        self.queue.send(Message::Work(work)).await.map_err(|_| self.stopped_error())?;
         answered.await.map_err(|_| self.stopped_error())
     }
 
@@ -120,20 +143,41 @@ impl Owner {
         &self,
         work: impl FnOnce(&mut Replica) -> Result<T, RequestError> + Send + 'static,
     ) -> Answer<T> {
-        let (message, answered) = message(|replica| match work(replica) {
-            Ok(done) => Ok(Ok(done)),
-            Err(error) => error.refusal().map(Err),
-        });
-        self.queue.try_send(message).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => {
-                let max = limits::QUEUE_COMMANDS_MAX;
-                Problem::new(ProblemKind::Overloaded, format!("{max} requests are waiting, the limit: try again later"))
-            }
-            mpsc::error::TrySendError::Closed(_) => {
-                Problem::unavailable(Outcome::NotProposed, self.stopped_error().to_string())
-            }
+        let (work, answered) = work_for(|replica| answer_of(work(replica)));
+        self.queue.try_send(Message::Work(work)).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => queue_full(),
+            mpsc::error::TrySendError::Closed(_) => self.not_queued(),
         })?;
         answered.await.map_err(|_| self.stopped_error())?
+    }
+
+    /// Like [`Owner::run`], but returns before the commit. `work` adds the answers that must wait for it to the list.
+    pub(crate) async fn stage<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Replica, &mut Vec<Finish>) -> Result<T, replica::Error> + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let (answer, answered) = oneshot::channel();
+        let work: Work = Box::new(move |replica| {
+            let mut finishes = Vec::new();
+            drop(answer.send(work(replica, &mut finishes)?));
+            Ok(Box::new(|| finishes.into_iter().for_each(|finish| finish())))
+        });
+        self.queue.send(Message::Work(work)).await.map_err(|_| self.stopped_error())?;
+        answered.await.map_err(|_| self.stopped_error())
+    }
+
+    /// Waits for documents whose view a plugin must compute again, and takes some. `None` when the edge has stopped.
+    pub(crate) async fn outdated_views(&self) -> Option<Vec<Address>> {
+        while self.shared.outdated.lock().is_empty() {
+            self.shared.stopped.run_until_cancelled(self.shared.has_outdated.notified()).await?;
+        }
+        let mut outdated = self.shared.outdated.lock();
+        Some(std::iter::from_fn(|| outdated.pop_first()).take(limits::UPKEEP_STEPS_MAX).collect())
+    }
+
+    /// The answer to a request that arrives after the edge has begun to stop.
+    pub(crate) fn not_queued(&self) -> Problem {
+        Problem::unavailable(Outcome::NotProposed, self.stopped_error().to_string())
     }
 
     /// The state of the edge in numbers, as of the last commit. The receiver is notified when they change.
@@ -175,9 +219,20 @@ impl Owner {
     }
 }
 
-fn message<T: Send + 'static>(
+pub(crate) fn queue_full() -> Problem {
+    let max = limits::QUEUE_COMMANDS_MAX;
+    Problem::new(ProblemKind::Overloaded, format!("{max} requests are waiting, the limit: try again later"))
+}
+
+/// Separates the answer for a client from an error that stops the edge.
+pub(crate) fn answer_of<T>(outcome: Result<T, RequestError>) -> Result<Answer<T>, replica::Error> {
+    outcome.map(Ok).or_else(|error| error.refusal().map(Err))
+}
+
+/// The receiver gets the outcome after the commit.
+pub(crate) fn work_for<T: Send + 'static>(
     work: impl FnOnce(&mut Replica) -> Result<T, replica::Error> + Send + 'static,
-) -> (Message, oneshot::Receiver<T>) {
+) -> (Work, oneshot::Receiver<T>) {
     let (answer, answered) = oneshot::channel();
     let work = move |replica: &mut Replica| {
         let outcome = work(replica)?;
@@ -185,7 +240,7 @@ fn message<T: Send + 'static>(
         let finish: Finish = Box::new(move || drop(answer.send(outcome)));
         Ok(finish)
     };
-    (Message::Work(Box::new(work)), answered)
+    (Box::new(work), answered)
 }
 
 /// Runs the owner until the edge stops.
@@ -206,6 +261,10 @@ async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &
         let next = match queue.try_recv() {
             Ok(message) => Some(message),
             Err(mpsc::error::TryRecvError::Empty) if upkeep => {
+                for at in replica.take_outdated_with_plugins() {
+                    shared.outdated.lock().insert(at);
+                    shared.has_outdated.notify_one();
+                }
                 upkeep = replica.upkeep()?;
                 replica.commit()?;
                 publish(&mut replica, shared);

@@ -101,6 +101,7 @@ mod base;
 mod conversion;
 mod decider;
 mod document;
+mod dry_run;
 mod echo;
 mod history;
 mod install;
@@ -327,6 +328,7 @@ pub struct Replica {
 }
 
 /// What this edge knows of one shard.
+#[derive(Clone)]
 struct Shard {
     sender: Sender,
     /// The position of the main feed.

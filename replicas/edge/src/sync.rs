@@ -26,6 +26,7 @@ use crate::limits;
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
 use crate::replica::{ChangeId, Counts, Findings, Installed, Replica, Resolvers, Welcomed};
+use crate::scheduler::Scheduler;
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -108,6 +109,7 @@ pub enum Error {
 #[derive(Clone)]
 pub(crate) struct Exchange {
     pub(crate) owner: Owner,
+    pub(crate) scheduler: Scheduler,
     pub(crate) core: CoreClient,
     pub(crate) line: Arc<LineSpeed>,
     pub(crate) activity: Arc<Activity>,
@@ -169,7 +171,7 @@ impl Exchange {
         let welcome = match self.core.exchange(&Request::Hello(hello), Duration::ZERO).await? {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
-                self.owner.run(move |replica| replica.leave_name(&name)).await?;
+                self.scheduler.sync([].into(), name, |replica, name| replica.leave_name(&name)).await?;
                 return Err(Error::NameTaken);
             }
             Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
@@ -186,16 +188,21 @@ impl Exchange {
             if restored.linked.is_some() {
                 findings.contained = self.look_up(name, welcome.clone()).await?;
             }
-            // The questions have taken some time, which must not count as a difference of the clocks.
-            let waited_ms = self.clock.counted_ms().saturating_sub(welcomed_ms);
-            let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
-            let (sent_ms, is_move) = (sent_ms.saturating_add(waited_ms), welcome.is_move());
-            let follow = move |replica: &mut Replica| match is_move && replica.hello().incarnation != incarnation {
+            let (clock, findings, is_move) = (Arc::clone(&self.clock), Arc::new(findings), welcome.is_move());
+            let follow = move |replica: &mut Replica, welcome: Welcome| {
                 // The old cluster has closed only the chains up to the incarnation in the hello.
-                true => Ok(Welcomed::OtherTimeline(welcome.timeline)),
-                false => replica.welcomed_with(welcome, sent_ms, &findings),
+                if is_move && replica.hello().incarnation != incarnation {
+                    return Ok(Welcomed::OtherTimeline(welcome.timeline));
+                }
+                // The questions have taken some time, which must not count as a difference of the clocks.
+                let waited_ms = clock.counted_ms().saturating_sub(welcomed_ms);
+                let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
+                replica.welcomed_with(welcome, sent_ms.saturating_add(waited_ms), &findings)
             };
-            self.check_welcome(self.owner.run(follow).await?)?;
+            // Kept changes of any collection may become pending again.
+            let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
+            let all = known.collections().map(|collection| collection.id).collect();
+            self.check_welcome(self.scheduler.sync(all, welcome, follow).await?)?;
             // Only the next hello finds out whether the edge's name is free in the new cluster.
             return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }
@@ -373,7 +380,8 @@ impl Exchange {
         // Installed one by one, so that a local write need not wait for all of them.
         for batch in pulled.batches {
             let shard = batch.to.shard;
-            let installed = self.owner.run(move |replica| replica.install(batch)).await?;
+            let collections = batch.documents.iter().map(|document| document.collection).collect();
+            let installed = self.scheduler.sync(collections, batch, Replica::install).await?;
             tracing::debug!(shard = shard.get(), ?installed, "pulled");
             match installed {
                 Installed::Taken { .. } => {}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, Row};
+use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row};
 
 use crate::limits;
 
@@ -20,6 +20,12 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new(database: Arc<dyn LogDb>) -> Self {
         Self { database, staged: BTreeMap::new(), staged_bytes: 0 }
+    }
+
+    /// A copy that later commits do not change, and that cannot commit. `None` if the database has no snapshots.
+    pub(crate) fn snapshot(&self) -> Option<Self> {
+        let database = Arc::new(Snapshot(self.database.snapshot()?));
+        Some(Self { database, staged: self.staged.clone(), staged_bytes: self.staged_bytes })
     }
 
     pub(crate) fn database(&self) -> &Arc<dyn LogDb> {
@@ -117,6 +123,24 @@ impl Table {
         std::mem::take(&mut self.staged).into_iter().for_each(|(key, value)| batch.push(key, value));
         self.staged_bytes = 0;
         self.database.commit(batch, Durability::Synced)
+    }
+}
+
+struct Snapshot(Box<dyn OrderedStore>);
+
+impl OrderedStore for Snapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.0.get(key)
+    }
+
+    fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
+        self.0.scan(range, limit, direction)
+    }
+}
+
+impl LogDb for Snapshot {
+    fn commit(&self, _: Batch, _: Durability) -> Result<(), Error> {
+        Err(Error::Closed { writer: "a snapshot of the edge's database".to_owned() })
     }
 }
 

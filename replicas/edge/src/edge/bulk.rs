@@ -25,9 +25,11 @@ impl Edge {
             .map(|(key, request)| (Address { collection: collection.clone(), key }, request))
             .collect();
         let mut results = Vec::with_capacity(writes.len());
+        let scheduler = &self.exchange.scheduler;
         while results.len() < writes.len() {
             let (shared, done) = (Arc::clone(&writes), results.len());
             let group = match self.check_disk() {
+                Ok(()) if scheduler.has_plugin(&collection) => scheduler.write_some(&collection, &writes[done..]).await,
                 Ok(()) => self.owner.answer(move |replica| write_group(replica, &shared[done..])).await,
                 Err(problem) => Err(problem),
             };

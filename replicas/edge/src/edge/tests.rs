@@ -1,5 +1,7 @@
 //! Tests a whole edge over HTTP, with a real database, against the small core of the replica tests.
 
+mod slow_plugins;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 //! A cache of merge documents as readers see them: the published state with the pending changes. It only saves loading
 //! documents. Every answer is the same without it.
 
+use std::collections::BTreeSet;
+
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use skerry_model::engine::MergeDocument;
@@ -48,6 +50,16 @@ impl LiveDocuments {
     pub(crate) fn new() -> Self {
         let cache = Cache::with_weighter(limits::LIVE_DOCUMENTS_ESTIMATE, limits::LIVE_DOCUMENTS_BYTES_MAX, ByMemory);
         Self { cache, is_used: false }
+    }
+
+    pub(crate) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
+        let mut copy = Self(Cache::with_weighter(places.len().max(1), self.0.capacity(), ByMemory));
+        for place in places {
+            if let Some(document) = self.scratch(place) {
+                copy.keep(place.clone(), document);
+            }
+        }
+        copy
     }
 
     /// A copy of the document, to evaluate a write on.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::push::sender::UnsentChange;
-use skerry_model::ShardId;
+use skerry_model::{CollectionId, ShardId};
 use skerry_store::Limit;
 
 use super::{Error, stored_value};
@@ -69,6 +69,7 @@ pub(super) struct Outbox {
     index: BTreeMap<(DocumentDigest, u64), IndexedChange>,
     waiting_counts: BTreeMap<ShardId, u64>,
     waiting_bytes: usize,
+    collections: BTreeSet<CollectionId>,
 }
 
 /// Stands for a document, however long its key is. 128 bits of BLAKE3 do not collide.
@@ -99,21 +100,37 @@ impl Outbox {
         let mut outbox = Self::default();
         for phase in PendingPhase::ALL {
             states.read(table, states.all_slots(phase), usize::MAX, |slot, entry, row_bytes| {
-                outbox.add(
-                    DocumentDigest::of(&entry.place()?),
-                    PendingChange { slot, phase },
-                    entry.covered,
-                    row_bytes,
-                );
+                let place = entry.place()?;
+                outbox.collections.insert(place.collection);
+                outbox.add(DocumentDigest::of(&place), PendingChange { slot, phase }, entry.covered, row_bytes);
                 Ok(())
             })?;
         }
         Ok(outbox)
     }
 
+    /// A copy that knows only the changes of these documents.
+    pub(super) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
+        let (waiting_counts, waiting_bytes) = (self.waiting_counts.clone(), self.waiting_bytes);
+        let mut copy = Self { waiting_counts, waiting_bytes, ..Self::default() };
+        let changes = places.iter().map(DocumentDigest::of).flat_map(|it| self.index.range((it, 0)..=(it, u64::MAX)));
+        copy.index = changes.map(|(key, change)| (*key, *change)).collect();
+        for ((_, position), change) in &copy.index {
+            let page = OutboxSlot { shard: change.shard, position: *position }.page();
+            copy.pages.entry(page).or_insert_with(|| self.bits(page));
+        }
+        copy
+    }
+
+    /// The collections that have had pending changes since the outbox was last empty.
+    pub(super) fn collections(&self) -> &BTreeSet<CollectionId> {
+        &self.collections
+    }
+
     /// Adds a change, or replaces the one in its slot.
     pub(super) fn put(&mut self, table: &mut Table, place: &DocumentId, pending: PendingChange, entry: &OutboxEntry) {
         let (document, row) = (DocumentDigest::of(place), keys::change::encode(entry));
+        self.collections.insert(place.collection);
         self.take(document, pending.slot);
         self.add(document, pending, entry.covered, row.len());
         self.stage_page(table, pending.slot.page());
@@ -133,6 +150,9 @@ impl Outbox {
     pub(super) fn release(&mut self, table: &mut Table, place: &DocumentId, slot: OutboxSlot) -> Option<usize> {
         let row_bytes = self.take(DocumentDigest::of(place), slot)?;
         self.stage_page(table, slot.page());
+        if self.index.is_empty() {
+            self.collections.clear();
+        }
         Some(row_bytes)
     }
 

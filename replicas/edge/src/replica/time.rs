@@ -20,12 +20,14 @@ pub(super) struct LatestTime {
     counted_ms: u64,
     /// The time that was last stored.
     stored_ms: i64,
+    /// Set during [`Replica::at_time`].
+    pinned_ms: Option<i64>,
 }
 
 impl LatestTime {
     /// Continues from the stored time.
     pub(super) fn stored(known_ms: i64, counted_ms: u64) -> Self {
-        Self { known_ms, counted_ms, stored_ms: known_ms }
+        Self { known_ms, counted_ms, stored_ms: known_ms, pinned_ms: None }
     }
 
     fn at(self, counted_ms: u64) -> i64 {
@@ -36,6 +38,9 @@ impl LatestTime {
 impl Replica {
     /// The edge's time, in milliseconds since 1970.
     pub(super) fn now_ms(&self) -> i64 {
+        if let Some(pinned_ms) = self.latest.pinned_ms {
+            return pinned_ms;
+        }
         let own = i64::try_from(self.clock.now_ms()).unwrap_or(i64::MAX);
         own.saturating_add(self.identity.clock_offset_ms).max(self.latest.at(self.clock.counted_ms()))
     }
@@ -43,6 +48,14 @@ impl Replica {
     /// The latest time that is certain, whatever the edge's own clock says.
     pub(super) fn certain_ms(&self) -> u64 {
         u64::try_from(self.latest.at(self.clock.counted_ms())).unwrap_or_default()
+    }
+
+    /// Runs a step while the edge's time stands still. Plugins see the time of a write, so it must be that of the dry run.
+    pub(crate) fn at_time<T>(&mut self, time_ms: i64, step: impl FnOnce(&mut Self) -> T) -> T {
+        self.latest.pinned_ms = Some(time_ms);
+        let outcome = step(self);
+        self.latest.pinned_ms = None;
+        outcome
     }
 
     /// The feed has reached a change that was made at this time. If that is far ahead, it is ignored: a single wrong
@@ -59,7 +72,7 @@ impl Replica {
     pub(super) fn set_time(&mut self, core_ms: i64) {
         let counted_ms = self.clock.counted_ms();
         if core_ms < self.latest.at(counted_ms).saturating_sub(WELCOME_BEHIND_MS_MAX) {
-            self.latest = LatestTime { known_ms: core_ms, counted_ms, stored_ms: self.latest.stored_ms };
+            self.latest = LatestTime { known_ms: core_ms, counted_ms, ..self.latest };
             self.store_time(true);
         } else {
             self.note_time(core_ms);

@@ -87,8 +87,9 @@ impl Exchange {
     /// Also cancels the `later` batches, if the replica has given them up.
     async fn take_verdicts(&self, shard: ShardId, answer: Pushed, later: &mut VecDeque<Flight>) -> Result<(), Error> {
         self.activity.has_pushed.store(true, Ordering::Relaxed);
-        let settle = move |replica: &mut Replica| Ok((replica.pushed(shard, answer)?, replica.is_pushing(shard)));
-        let (settled, is_pushing) = self.owner.run(settle).await?;
+        let settle =
+            move |replica: &mut Replica, answer| Ok((replica.pushed(shard, answer)?, replica.is_pushing(shard)));
+        let (settled, is_pushing) = self.scheduler.sync([].into(), answer, settle).await?;
         tracing::debug!(shard = shard.get(), ?settled, "pushed");
         if !is_pushing {
             later.clear();

@@ -196,6 +196,10 @@ impl OrderedStore for Fused {
 }
 
 impl LogDb for Fused {
+    fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
+        self.log.snapshot()
+    }
+
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
         let stop = {
             let fuse = &mut *self.fuse.0.lock();

@@ -1,0 +1,104 @@
+//! Copies of the replica for dry runs (`scheduler.rs`). A copy reads a snapshot of the database and is never committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use skerry_model::ids::shard_of;
+use skerry_model::request::Address;
+use skerry_model::{CatalogVersion, CollectionId, Incarnation, PluginDigest};
+
+use super::known::ClusterView;
+use super::{Replica, RequestError};
+use crate::keys::DocumentId;
+
+/// The time and the sequence number that a write gets.
+#[derive(Clone, Copy)]
+pub(crate) struct WriteStamp {
+    pub(crate) time_ms: i64,
+    pub(crate) sequence: u64,
+}
+
+/// If this changes, a write calls other plugins, or with other arguments.
+#[derive(PartialEq, Eq)]
+pub(crate) struct PluginSetup(CatalogVersion, BTreeSet<PluginDigest>, Incarnation);
+
+impl Replica {
+    /// A copy for any step. `None` if the database has no snapshots.
+    pub(crate) fn copy(&self) -> Option<Self> {
+        Some(Self { outbox: self.outbox.clone(), ..self.copy_for(&[])? })
+    }
+
+    /// A cheaper copy, for steps on these documents.
+    pub(crate) fn copy_for(&self, documents: &[Address]) -> Option<Self> {
+        let places = documents.iter().filter_map(|at| self.place_of(at)).collect();
+        Some(Self {
+            table: self.table.snapshot()?,
+            clock: Arc::clone(&self.clock),
+            random: Arc::clone(&self.random),
+            resolvers: Arc::clone(&self.resolvers),
+            identity: self.identity.clone(),
+            subscribed: self.subscribed.clone(),
+            needs_whole_states: self.needs_whole_states.clone(),
+            known: Arc::clone(&self.known),
+            shared: Arc::clone(&self.shared),
+            engines: self.engines.clone(),
+            shards: self.shards.clone(),
+            outbox: self.outbox.copy_for(&places),
+            live: self.live.copy_for(&places),
+            withheld: self.withheld.clone(),
+            components: self.components.clone(),
+            leaving: None,
+            stale: BTreeSet::new(),
+            unsettled: BTreeSet::new(),
+            vanished: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            committed: BTreeSet::new(),
+            ..*self
+        })
+    }
+
+    /// Whether one of these collections, or one with pending changes, has a plugin.
+    pub(crate) fn may_call_plugins(&self, collections: &BTreeSet<CollectionId>) -> bool {
+        let mut all = collections.iter().chain(self.outbox.collections());
+        all.any(|id| self.known.by_id(*id).is_some_and(|collection| collection.plugin.is_some()))
+    }
+
+    pub(crate) fn plugin_setup(&self) -> PluginSetup {
+        PluginSetup(self.known.catalog, self.components.clone(), self.identity.incarnation)
+    }
+
+    pub(crate) fn next_stamp(&self, at: &Address) -> WriteStamp {
+        let shard = self.known.home.map(|home| shard_of(&at.collection, &at.key, home.shards));
+        WriteStamp { time_ms: self.now_ms(), sequence: shard.map_or(1, |shard| self.next_sequence(shard)) }
+    }
+
+    /// The documents with a plugin that have changed since the copy was made.
+    pub(crate) fn changed_with_plugins(&self) -> Vec<Address> {
+        self.changed.iter().filter_map(|place| with_plugin(&self.known, place)).collect()
+    }
+
+    /// Takes the views that need a plugin away from [`Replica::upkeep`]. The caller must recompute them.
+    pub(crate) fn take_outdated_with_plugins(&mut self) -> Vec<Address> {
+        let taken = self.stale.iter().filter_map(|place| with_plugin(&self.known, place)).collect();
+        self.stale.retain(|place| with_plugin(&self.known, place).is_none());
+        taken
+    }
+
+    pub(crate) fn recompute_view(&mut self, at: &Address) -> Result<(), RequestError> {
+        let Some(place) = self.place_of(at) else { return Ok(()) };
+        // Without pending changes, readers see the core's view by now.
+        if self.outbox.last_of(&place).is_some() || self.stored(&place)?.provisional.is_some() {
+            self.rebuild(&place)?;
+        }
+        Ok(())
+    }
+
+    fn place_of(&self, at: &Address) -> Option<DocumentId> {
+        Some(DocumentId { collection: self.known.collection(&at.collection).ok()?.id, key: at.key.clone() })
+    }
+}
+
+fn with_plugin(known: &ClusterView, place: &DocumentId) -> Option<Address> {
+    let collection = known.by_id(place.collection).filter(|collection| collection.plugin.is_some())?;
+    Some(Address { collection: collection.name.clone(), key: place.key.clone() })
+}

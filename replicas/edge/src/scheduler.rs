@@ -1,0 +1,339 @@
+//! Keeps plugins away from the owner of the replica, so that a slow plugin delays only its own collections.
+//!
+//! A step of the replica cannot stop halfway to wait for a plugin. So a step that may call one runs twice:
+//!
+//! 1. The *dry run* works on a copy of the replica, on another thread. It compiles and calls the plugins, and only their
+//!    results are kept (`calls`).
+//! 2. The owner runs the step on the replica, with these results. If one is missing, the owner calls the plugin itself.
+//!    So a dry run only saves time, and correctness never depends on it.
+//!
+//! The results fit as long as nobody changes the step's documents between the two runs:
+//!
+//! - Steps on one document, such as writes, wait in the queue of their collection. One task for each collection takes
+//!   them in batches, in their order, and holds the collection's latch meanwhile.
+//! - Steps of the sync span collections, and run one at a time. They begin without latches. If a document that they
+//!   change was written meanwhile, they take the latch of its collection and repeat the dry run. Latches are fair, so
+//!   neither side starves.
+
+mod calls;
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::{Arc, LazyLock, Weak};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use skerry_model::request::{Address, WriteRequest, Written};
+use skerry_model::{CollectionId, CollectionName};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio_util::task::TaskTracker;
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
+
+use self::calls::CallResults;
+pub(crate) use self::calls::Memoized;
+use crate::limits::{DRY_RUN_STEPS_MAX, DRY_RUNS_MAX, QUEUE_COMMANDS_MAX};
+use crate::owner::{self, Owner, Stopped, Work};
+use crate::replica::{self, Answer, Reader, Replica, RequestError};
+
+/// Clones share the same queues.
+#[derive(Clone)]
+pub(crate) struct Scheduler(Arc<Shared>);
+
+struct Shared {
+    owner: Owner,
+    reader: Reader,
+    runtime: Handle,
+    tasks: TaskTracker,
+    sync_latch: Arc<Semaphore>,
+    queues: Mutex<Queues>,
+}
+
+#[derive(Default)]
+struct Queues {
+    /// A queue exists while its task runs.
+    by_collection: BTreeMap<CollectionName, Queue>,
+    latches: BTreeMap<CollectionName, Weak<Semaphore>>,
+    /// The documents of all batches that have overlapped with the present dry run of the sync.
+    written: Weak<Mutex<BTreeSet<Address>>>,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<DocumentStep>,
+    /// The documents of the batch that holds the latch.
+    running: Vec<Address>,
+}
+
+struct DocumentStep {
+    at: Address,
+    dry_run: Arc<dyn Fn(&mut Replica) + Send + Sync>,
+    work: Work,
+}
+
+impl DocumentStep {
+    fn new<T: Send + 'static>(
+        at: Address,
+        step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
+    ) -> (Self, oneshot::Receiver<Answer<T>>) {
+        let real = Arc::new((step, at.clone()));
+        let dry = Arc::clone(&real);
+        let (work, answered) = owner::work_for(move |replica| owner::answer_of((real.0)(replica, &real.1)));
+        (Self { at, dry_run: Arc::new(move |copy: &mut Replica| drop((dry.0)(copy, &dry.1))), work }, answered)
+    }
+}
+
+impl Scheduler {
+    /// The replica must get its plugins from [`Memoized`]. Call this within a tokio runtime.
+    pub(crate) fn start(owner: Owner, reader: Reader) -> Self {
+        let (runtime, tasks, sync_latch) = (Handle::current(), TaskTracker::new(), Arc::new(Semaphore::new(1)));
+        let scheduler = Self(Arc::new(Shared { owner, reader, runtime, tasks, sync_latch, queues: Mutex::default() }));
+        tokio::spawn(scheduler.clone().recompute_views());
+        scheduler
+    }
+
+    /// Like [`Owner::answer`], for a step that may call the plugin of one document.
+    pub(crate) async fn answer<T: Send + 'static>(
+        &self,
+        at: Address,
+        step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
+    ) -> Answer<T> {
+        if !self.has_plugin(&at.collection) {
+            return self.0.owner.answer(move |replica| step(replica, &at)).await;
+        }
+        self.admit(&at.collection)?;
+        self.enqueue(at, step).await.map_err(|_| self.0.owner.stopped_error())?
+    }
+
+    /// Writes documents of a collection that has a plugin, in their order: as many as fit into one dry run.
+    pub(crate) async fn write_some(
+        &self,
+        collection: &CollectionName,
+        writes: &[(Address, WriteRequest)],
+    ) -> Answer<Vec<Answer<Written>>> {
+        self.admit(collection)?;
+        let mut answers = Vec::new();
+        for (at, request) in writes.iter().take(DRY_RUN_STEPS_MAX).cloned() {
+            answers.push(self.enqueue(at, move |replica, at| replica.write(at, &request)));
+        }
+        let answers = join_all(answers).await.into_iter();
+        Ok(answers.map(|answer| answer.unwrap_or_else(|_| Err(self.0.owner.stopped_error().into()))).collect())
+    }
+
+    /// Like [`Owner::run`], for a step of the sync. It may call the plugins of pending changes and of `collections`.
+    pub(crate) async fn sync<I: Clone + Send + 'static, T: Send + 'static>(
+        &self,
+        collections: BTreeSet<CollectionId>,
+        input: I,
+        step: impl Fn(&mut Replica, I) -> Result<T, replica::Error> + Clone + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let owner = &self.0.owner;
+        let turn = Arc::new(acquire(Arc::clone(&self.0.sync_latch)).await);
+        let (mut input, mut results, mut latches) = (input, CallResults::default(), BTreeMap::new());
+        // The documents that the last dry run has changed, and those that others have written since it began.
+        let (mut changed, mut written) = (None::<Vec<Address>>, self.watch_writes());
+        let mut dry_runs = 0;
+        loop {
+            let (collections, real, others) = (collections.clone(), step.clone(), Arc::clone(&written));
+            let attempt = owner.stage(move |replica, finishes| {
+                let next = match changed {
+                    _ if dry_runs == DRY_RUNS_MAX => None,
+                    None if !replica.may_call_plugins(&collections) => None,
+                    None => replica.copy().map(|copy| BeforeSync::DryRun(Box::new(copy))),
+                    Some(changed) => {
+                        let others = others.lock();
+                        let both: BTreeSet<_> =
+                            changed.into_iter().filter(|at| others.contains(at)).map(|at| at.collection).collect();
+                        (!both.is_empty()).then_some(BeforeSync::Latch(both))
+                    }
+                };
+                if let Some(next) = next {
+                    return Ok(ControlFlow::Continue((next, input, results)));
+                }
+                let (work, answered) = owner::work_for(move |replica| real(replica, input));
+                finishes.push(results.during(|| work(replica))?);
+                Ok(ControlFlow::Break(answered))
+            });
+            let next;
+            (next, input, results) = match attempt.await? {
+                ControlFlow::Continue(unfinished) => unfinished,
+                ControlFlow::Break(answered) => {
+                    drop((turn, latches, written));
+                    return answered.await.map_err(|_| owner.stopped_error());
+                }
+            };
+            match next {
+                BeforeSync::DryRun(mut copy) => {
+                    // If the caller goes away, the next step still waits for the thread.
+                    let (step, input, turn) = (step.clone(), input.clone(), Arc::clone(&turn));
+                    let dry_run = self.dry_run(results, move || {
+                        drop((step(&mut copy, input), turn));
+                        copy.changed_with_plugins()
+                    });
+                    let (found, documents) = dry_run.await;
+                    (results, changed, dry_runs) = (found, Some(documents), dry_runs + 1);
+                }
+                BeforeSync::Latch(collections) => {
+                    for collection in collections {
+                        if let Entry::Vacant(missing) = latches.entry(collection) {
+                            let latch = acquire(self.latch(missing.key())).await;
+                            missing.insert(latch);
+                        }
+                    }
+                    (changed, written) = (None, self.watch_writes());
+                }
+            }
+        }
+    }
+
+    /// Waits until the owner has all queued steps, and takes no further ones.
+    pub(crate) async fn close(&self) {
+        self.0.tasks.close();
+        self.0.tasks.wait().await;
+    }
+
+    pub(crate) fn has_plugin(&self, collection: &CollectionName) -> bool {
+        self.0.reader.known().collection(collection).is_ok_and(|collection| collection.plugin.is_some())
+    }
+
+    fn admit(&self, collection: &CollectionName) -> Answer<()> {
+        if self.0.tasks.is_closed() || self.0.owner.stopped().is_cancelled() {
+            return Err(self.0.owner.not_queued());
+        }
+        let waiting = self.0.queues.lock().by_collection.get(collection).map_or(0, |queue| queue.waiting.len());
+        if waiting < QUEUE_COMMANDS_MAX { Ok(()) } else { Err(owner::queue_full()) }
+    }
+
+    fn enqueue<T: Send + 'static>(
+        &self,
+        at: Address,
+        step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
+    ) -> oneshot::Receiver<Answer<T>> {
+        let (step, answered) = DocumentStep::new(at, step);
+        let mut queues = self.0.queues.lock();
+        let queue = queues.by_collection.entry(step.at.collection.clone()).or_insert_with_key(|collection| {
+            self.0.tasks.spawn_on(self.clone().work(collection.clone()), &self.0.runtime);
+            Queue::default()
+        });
+        queue.waiting.push_back(step);
+        answered
+    }
+
+    /// Works on a collection's queue until it is empty.
+    async fn work(self, collection: CollectionName) {
+        loop {
+            let _latch = acquire(self.latch(&collection)).await;
+            let Some(steps) = self.0.queues.lock().next_batch(&collection) else { return };
+            // If the edge has stopped, the dropped steps tell their callers.
+            drop(self.run_batch(steps).await);
+            self.0.queues.lock().by_collection.entry(collection.clone()).and_modify(|queue| queue.running.clear());
+        }
+    }
+
+    async fn run_batch(&self, mut steps: Vec<DocumentStep>) -> Result<(), Stopped> {
+        for dry_runs in 1.. {
+            let documents: Vec<_> = steps.iter().map(|step| step.at.clone()).collect();
+            let copied =
+                self.0.owner.stage(move |replica, _| Ok((replica.copy_for(&documents), replica.plugin_setup())));
+            let (copy, setup) = copied.await?;
+            let dry: Vec<_> = steps.iter().map(|step| (step.at.clone(), Arc::clone(&step.dry_run))).collect();
+            let dry_run = self.dry_run(CallResults::default(), move || {
+                let Some(mut copy) = copy else { return Vec::new() };
+                let mut stamps = Vec::new();
+                for (at, step) in dry {
+                    let stamp = copy.next_stamp(&at);
+                    copy.at_time(stamp.time_ms, |copy| step(copy));
+                    stamps.push(stamp);
+                }
+                stamps
+            });
+            let (mut results, stamps) = dry_run.await;
+            let attempt = self.0.owner.stage(move |replica, finishes| {
+                if replica.plugin_setup() != setup && dry_runs < DRY_RUNS_MAX {
+                    return Ok(steps);
+                }
+                let (mut stamps, calls) = (stamps.into_iter(), results.calls);
+                for DocumentStep { at, work, .. } in steps {
+                    let now = replica.next_stamp(&at);
+                    // Once a plugin has seen a present number, it must not get an earlier one.
+                    let stamp = stamps.next().filter(|_| results.calls == calls).unwrap_or(now);
+                    results.renumbered = Some((stamp.sequence, now.sequence));
+                    finishes.push(results.during(|| replica.at_time(stamp.time_ms, work))?);
+                }
+                Ok(Vec::new())
+            });
+            steps = attempt.await?;
+            if steps.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn dry_run<T: Default + Send + 'static>(
+        &self,
+        mut results: CallResults,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> (CallResults, T) {
+        // The real run logs the same events. `Dispatch::none` could disable their call sites for all threads.
+        static SILENT: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
+        let running = self.0.owner.blocking(move || {
+            let outcome = tracing::dispatcher::with_default(&SILENT, || results.during(step));
+            (results, outcome)
+        });
+        running.await.unwrap_or_default()
+    }
+
+    /// Computes the outdated views that the owner's upkeep leaves out, a few at a time, so that writes come between them.
+    async fn recompute_views(self) {
+        while let Some(outdated) = self.0.owner.outdated_views().await.filter(|_| !self.0.tasks.is_closed()) {
+            let steps: Vec<_> = outdated.into_iter().map(|at| self.enqueue(at, Replica::recompute_view)).collect();
+            join_all(steps).await;
+        }
+    }
+
+    fn latch(&self, collection: &CollectionName) -> Arc<Semaphore> {
+        let latches = &mut self.0.queues.lock().latches;
+        latches.get(collection).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let latch = Arc::new(Semaphore::new(1));
+            latches.retain(|_, latch| latch.strong_count() > 0);
+            latches.insert(collection.clone(), Arc::downgrade(&latch));
+            latch
+        })
+    }
+
+    /// The documents of the running batches. Later batches add theirs.
+    fn watch_writes(&self) -> Arc<Mutex<BTreeSet<Address>>> {
+        let mut queues = self.0.queues.lock();
+        let running = queues.by_collection.values().flat_map(|queue| queue.running.iter().cloned());
+        let written = Arc::new(Mutex::new(running.collect()));
+        queues.written = Arc::downgrade(&written);
+        written
+    }
+}
+
+/// What a step of the sync needs before the owner runs it.
+enum BeforeSync {
+    DryRun(Box<Replica>),
+    Latch(BTreeSet<CollectionName>),
+}
+
+impl Queues {
+    /// Removes the queue if it is empty.
+    fn next_batch(&mut self, collection: &CollectionName) -> Option<Vec<DocumentStep>> {
+        let mut queue = self.by_collection.remove(collection).filter(|queue| !queue.waiting.is_empty())?;
+        let steps: Vec<_> = queue.waiting.drain(..queue.waiting.len().min(DRY_RUN_STEPS_MAX)).collect();
+        queue.running = steps.iter().map(|step| step.at.clone()).collect();
+        if let Some(written) = self.written.upgrade() {
+            written.lock().extend(queue.running.iter().cloned());
+        }
+        self.by_collection.insert(collection.clone(), queue);
+        Some(steps)
+    }
+}
+
+async fn acquire(latch: Arc<Semaphore>) -> OwnedSemaphorePermit {
+    latch.acquire_owned().await.expect("a latch is never closed")
+}

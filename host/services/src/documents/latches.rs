@@ -1,15 +1,20 @@
 //! Mutual exclusion between the writers of a document, on its leader.
 //!
 //! A writer holds the **latch** of a document while it evaluates and proposes. That takes a short time. A transaction can
-//! keep other writers out for longer with a **lock** (`locks.rs`). Nobody holds a latch while waiting for a lock.
+//! keep other writers out for longer with a **lock** (`locks.rs`). Nobody holds a latch while waiting for a lock, except a
+//! push for a limited time.
+//!
+//! Latches are taken in the order of the documents. Pushes and transactions can span plugins, and follow [`plugin_order`]
+//! first. That order changes with the catalog, so these two wait only for a limited time.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use skerry_model::ShardId;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{CollectionId, PluginDigest, ShardId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,6 +26,7 @@ use crate::env::slots::HeldSlot;
 use crate::messages::transaction::LockOwner;
 use crate::node::intents::WaitCounts;
 use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
 
 /// The locks of one shard on this node.
 #[derive(Default)]
@@ -141,15 +147,25 @@ impl DocumentService {
             return self.latch_in_queue(shard, writes).await;
         };
         let slots = if latches_reads {
-            self.hold_all(&(writes | reads)).await
+            self.hold_by_plugin(&(writes | reads)).await
         } else {
             // Writers that wait already come first. Otherwise the intents of readers could keep them waiting for ever.
             for document in reads {
                 drop(self.hold(document.clone()).await);
             }
-            self.hold_all(writes).await
+            self.hold_by_plugin(writes).await
         };
         if self.locks(shard).meets(writes, owner) { Err(locked()) } else { Ok(Latches { _slots: slots, _locks: None }) }
+    }
+
+    async fn hold_by_plugin(&self, documents: &BTreeSet<DocumentId>) -> Vec<HeldSlot<DocumentId>> {
+        let (catalog, mut ordered) = (self.node.catalog_shard().state.catalog(), Vec::from_iter(documents));
+        ordered.sort_by_cached_key(|id| plugin_order(&catalog, id.0));
+        let mut held = Vec::with_capacity(ordered.len());
+        for id in ordered {
+            held.push(self.hold(id.clone()).await);
+        }
+        held
     }
 
     async fn latch_in_queue(&self, shard: ShardId, documents: &BTreeSet<DocumentId>) -> Result<Latches, Problem> {
@@ -165,6 +181,11 @@ impl DocumentService {
         }
         Ok(Latches { _slots: self.hold_all(documents).await, _locks: Some(own) })
     }
+}
+
+/// Collections without a plugin come last, so that nobody holds their latches while it waits behind a plugin.
+pub(crate) fn plugin_order(catalog: &Catalog, collection: CollectionId) -> Reverse<Option<PluginDigest>> {
+    Reverse(catalog.collection_by_id(collection).and_then(|(_, collection)| catalog.digest(&collection.policy)))
 }
 
 pub(crate) fn locked() -> Problem {

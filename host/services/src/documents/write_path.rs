@@ -89,8 +89,8 @@ impl DocumentService {
     }
 }
 
-impl LatchedWrite<'_> {
-    pub(crate) async fn attempt(&self) -> Result<WriteAttempt<'_>, Refused> {
+impl<'a> LatchedWrite<'a> {
+    pub(crate) async fn attempt(&self) -> Result<WriteAttempt<'a>, Refused> {
         let Self { service, shard, .. } = *self;
         service.node.ensure_leads(shard).await?;
         shard.await_intents(self.footprint.accesses()).await?;

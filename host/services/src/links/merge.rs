@@ -72,9 +72,12 @@ impl LinkService {
             true => self.compare_here(documents).await?,
             false => (documents.clone(), vec![None; documents.len()]),
         };
-        let mut by_shard: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
+        // A part has only one plugin, because its documents stay latched while that runs.
+        let catalog = self.node.catalog_shard().state.catalog();
+        let mut by_shard: BTreeMap<(ShardId, _), Vec<usize>> = BTreeMap::new();
         for (at, (_, document)) in documents.iter().enumerate().filter(|(at, _)| outcomes[*at].is_none()) {
-            by_shard.entry(self.node.shard_of(&document.collection, &document.key).id).or_default().push(at);
+            let plugin = catalog.collection(&document.collection).and_then(|known| catalog.digest(&known.policy));
+            by_shard.entry((self.node.shard_of(&document.collection, &document.key).id, plugin)).or_default().push(at);
         }
         let parts = by_shard.values().flat_map(|positions| positions.chunks(LINK_PART_DOCUMENTS_MAX));
         let merge = |positions: &[usize]| {

@@ -3,6 +3,9 @@
 //! A batch is compared with the watermark and proposed under the latch of its chain. It is evaluated before it has this
 //! latch, so the evaluation can overlap the commit of the previous batch (`pipeline.rs`). The holder of a chain's latch never
 //! waits for the latch of a document.
+//!
+//! The documents are latched and evaluated plugin by plugin, and those without a plugin last. So their other writers wait
+//! for no plugin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,12 +19,13 @@ use skerry_model::engine::json::operations;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Origin, Secret};
 use skerry_store::OrderedStore;
+use tokio::time::timeout;
 
 use super::SyncService;
 use super::frames::failed;
 use super::moves::is_closed;
 use super::pipeline::PipelinedBatch;
-use crate::documents::latches::Latching;
+use crate::documents::latches::{Latching, plugin_order};
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::env::executor::compute;
 use crate::evaluate::{
@@ -37,7 +41,7 @@ use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::format::Format;
 use crate::shard::read;
-use crate::sync::limits::{PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
+use crate::sync::limits::{PUSH_LATCH_WAIT_MAX, PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
 
 impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
@@ -111,18 +115,30 @@ impl SyncService {
             move || service.decode_changes(&context, &push, &rights)
         };
         let (changes, refused, operations) = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
-        let footprint = Footprint::writing(changes.keys().cloned());
-        let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await.map_err(for_edges)?;
-        let attempt = write.attempt().await?;
-        if attempt.context.catalog.version != context.catalog.version || has_judged(shard, push, push.first)? {
-            return Ok(PushStep::Stale);
+        let groups = by_plugin(&context.catalog, changes);
+        let footprints: Vec<_> = groups.iter().map(|group| Footprint::writing(group.keys().cloned())).collect();
+        let (unmixed, mut writes, mut judged) = (unmixed_changes(&groups), Vec::new(), vec![refused]);
+        for (group, footprint) in groups.into_iter().zip(&footprints) {
+            let latching = self.documents.begin_write(shard, footprint, Latching::Plain);
+            let write =
+                if writes.is_empty() { Ok(latching.await) } else { timeout(PUSH_LATCH_WAIT_MAX, latching).await };
+            let Ok(write) = write else { return Ok(PushStep::OnlyFirst(unmixed)) };
+            let write = write.map_err(for_edges)?;
+            let attempt = write.attempt().await?;
+            if attempt.context.catalog.version != context.catalog.version || has_judged(shard, push, push.first)? {
+                return Ok(PushStep::Stale);
+            }
+            let parts: Vec<_> =
+                parts(group).into_iter().map(|part| self.judge_part(&attempt, push, &operations, part)).collect();
+            for part in futures::future::join_all(parts).await {
+                judged.push(part?);
+            }
+            if attempt.is_outdated().await {
+                return Ok(PushStep::Stale);
+            }
+            writes.push((write, attempt));
         }
-        let parts: Vec<_> =
-            parts(changes).into_iter().map(|part| self.judge_part(&attempt, push, &operations, part)).collect();
-        let mut judged = vec![refused];
-        for part in futures::future::join_all(parts).await {
-            judged.push(part?);
-        }
+        let (_, attempt) = writes.last().expect("a push has at least one group");
         let _latch = self.documents.hold(push_place(push)).await;
         // Checked after the context was taken. A later step that closes the chain makes the record stale.
         let (known, end) = match self.admit_batch(shard, push).await? {
@@ -288,7 +304,7 @@ fn refuse_beyond(changes: &mut [Result<Change, Refusal>], catalog: &Catalog, rig
 /// The result of judging all changes of a push together.
 enum PushStep {
     Answered(Pushed),
-    /// Nothing was taken, because a change belongs to an epoch that has ended. This is the number of changes before it.
+    /// Nothing was taken, because the epoch of a change has ended or its document is busy. So many changes come before it.
     OnlyFirst(usize),
     /// The catalog, a document or the watermark has changed meanwhile.
     Stale,
@@ -298,6 +314,21 @@ enum PushStep {
 enum Admission {
     Take { known: Option<Watermark>, end: ChainMark },
     Answer(Pushed),
+}
+
+/// At least one group, in the order in which they are latched.
+fn by_plugin(catalog: &Catalog, documents: ByDocument) -> Vec<ByDocument> {
+    let mut groups = BTreeMap::<_, ByDocument>::new();
+    for (id, changes) in documents {
+        groups.entry(plugin_order(catalog, id.0)).or_default().insert(id, changes);
+    }
+    if groups.is_empty() { vec![ByDocument::new()] } else { groups.into_values().collect() }
+}
+
+/// The number of changes before a second group begins.
+fn unmixed_changes(groups: &[ByDocument]) -> usize {
+    let starts = groups.iter().filter_map(|group| group.values().flatten().map(|(at, _)| *at).min());
+    starts.collect::<BTreeSet<_>>().into_iter().nth(1).unwrap_or(usize::MAX)
 }
 
 /// Splits a push into one part for each evaluation thread, with about the same number of documents in each. A small

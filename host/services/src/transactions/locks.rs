@@ -119,7 +119,9 @@ impl TransactionService {
         let is_held = self.0.documents.locks(shard.id).acquire(owner, &documents, Some(end_of_lease())).await?;
         if is_held {
             // A writer that began before the lock must finish before the owner reads.
-            drop(self.0.documents.hold_all(&documents).await);
+            for document in documents {
+                drop(self.0.documents.hold(document).await);
+            }
         }
         Ok(is_held)
     }

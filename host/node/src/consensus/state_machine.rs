@@ -326,10 +326,8 @@ impl StateMachine {
                 group = Some(header::encode_membership(&self.membership));
             }
             EntryPayload::Normal(command) => {
-                let record = Record::decode(&command).map_err(|source| Error::Record { shard, index, source })?;
                 let known = self.state.catalog();
-                let application =
-                    self.application(&known, index, &record).map_err(|source| Error::Apply { shard, index, source })?;
+                let (record, application) = self.application(index, command).await?;
                 changed = changed_slots(&known, &record.effect, &application);
                 (new_intents, ended_intents) = (application.new_intents, application.ended_intents);
                 changes_tokens = matches!(record.effect, Effect::Token { .. } | Effect::Edge { .. });
@@ -398,9 +396,16 @@ impl StateMachine {
         landmark.filter(|_| self.state.catalog().format >= Format::LANDMARKS)
     }
 
-    fn application(&self, catalog: &Catalog, index: u64, record: &Record) -> Result<Application, apply::Error> {
-        let intents = self.state.intents();
-        apply(ShardView { header: &self.header, catalog, intents: &intents, rows: &self.store }, index, record)
+    /// Runs on a reader thread, because the rows of preconditions may be on the disk.
+    fn application(&self, index: u64, command: Command) -> impl Future<Output = Result<(Record, Application), Error>> {
+        let (state, header) = (Arc::clone(&self.state), self.header.clone());
+        self.store.read(move |rows| {
+            let (shard, catalog, intents) = (state.id, state.catalog(), state.intents());
+            let record = Record::decode(&command).map_err(|source| Error::Record { shard, index, source })?;
+            let view = ShardView { header: &header, catalog: &catalog, intents: &intents, rows };
+            let application = apply(view, index, &record).map_err(|source| Error::Apply { shard, index, source })?;
+            Ok((record, application))
+        })
     }
 }
 

@@ -36,6 +36,8 @@ struct Shared {
     memory_bytes: usize,
     /// Locked exclusively while the journal is replaced. An error if the files did not open again after that.
     files: RwLock<Result<LogFiles, Error>>,
+    requested: Discarded,
+    /// The requested ranges whose earlier commits are flushed. So not even a damaged journal leaves deletions without them.
     discarded: Discarded,
     activity: Mutex<Activity>,
     /// Wakes the reclaimer.
@@ -72,6 +74,7 @@ impl FjallRaftLog {
             path: path.to_owned(),
             memory_bytes,
             files: RwLock::new(Ok(migration::open(path, memory_bytes, &discarded)?)),
+            requested: Discarded::default(),
             discarded,
             activity: Mutex::default(),
             wake: Condvar::new(),
@@ -110,8 +113,7 @@ impl LogDb for FjallRaftLog {
     }
 
     fn discard(&self, keys: Range<Bytes>) -> Result<(), Error> {
-        self.commit(Batch::new(), Durability::Synced)?;
-        self.shared.discarded.add(keys);
+        self.shared.requested.add(keys);
         self.shared.activity.lock().has_discarded = true;
         self.shared.wake.notify_one();
         Ok(())
@@ -123,7 +125,7 @@ impl Shared {
         work(self.files.read().as_ref().map_err(Error::clone)?)
     }
 
-    /// Reclaims space after each discard, and once more when the log has become quiet.
+    /// Deletes files after each discard, and replaces the journal once the log has become quiet.
     fn run(&self) {
         let mut is_quiet = true;
         loop {
@@ -135,10 +137,9 @@ impl Shared {
                 return;
             }
             is_quiet = activity.committed_bytes < limits::RAFT_LOG_QUIET_BYTES_MAX;
-            let is_due = std::mem::take(&mut activity.has_discarded) || is_quiet;
+            let has_discarded = std::mem::take(&mut activity.has_discarded);
             drop(activity);
-            // Deleting files comes first, because the disk may be too full for anything else.
-            let deleted = if is_due { self.delete_discarded() } else { Ok(()) };
+            let deleted = if has_discarded { self.delete_discarded() } else { Ok(()) };
             if let Err(error) = deleted.and_then(|()| if is_quiet { self.replace_journal() } else { Ok(()) }) {
                 tracing::warn!(?error, "the space of purged log entries was not freed");
             }
@@ -146,6 +147,11 @@ impl Shared {
     }
 
     fn delete_discarded(&self) -> Result<(), Error> {
+        let requested = self.requested.ranges();
+        if requested != self.discarded.ranges() {
+            self.with_files(LogFiles::flush)?;
+            requested.into_iter().for_each(|(start, end)| self.discarded.add(start..end));
+        }
         self.with_files(|files| files.delete(&self.discarded))
     }
 
@@ -165,7 +171,6 @@ impl Shared {
         // A start would take a journal without any batch for one that has lost its batches.
         let mut nothing = Batch::new();
         nothing.delete(BEHIND_UNSYNCED);
-        self.with_files(|files| files.commit(nothing, Durability::Synced))?;
-        self.delete_discarded()
+        self.with_files(|files| files.commit(nothing, Durability::Synced))
     }
 }

@@ -96,18 +96,24 @@ impl LogFiles {
         if tree.active_memtable().size() >= self.memtable_bytes {
             // Back-pressure. fjall would collect four memtables, and then sleep for 100 ms at a time.
             if tree.sealed_memtable_count() > 0 {
-                self.database.persist(PersistMode::SyncData)?;
-                tree.flush(&tree.get_flush_lock(), 0)?;
+                self.flush_sealed()?;
             }
             self.keyspace.rotate_memtable()?;
         }
         Ok(())
     }
 
-    /// Writes all memtables to synced files. No commit may run meanwhile.
+    /// Writes all earlier commits to synced files.
     pub(super) fn flush(&self) -> Result<(), Error> {
-        self.commit(Batch::new(), Durability::Synced)?;
-        self.keyspace.tree.flush_active_memtable(0).map_err(cannot("flush"))
+        self.keyspace.rotate_memtable().and_then(|_| self.flush_sealed()).map_err(cannot("flush"))
+    }
+
+    /// Does the work of fjall's worker, or waits for it.
+    fn flush_sealed(&self) -> ::fjall::Result<()> {
+        self.database.persist(PersistMode::SyncData)?;
+        let tree = &self.keyspace.tree;
+        tree.flush(&tree.get_flush_lock(), 0)?;
+        Ok(())
     }
 
     pub(super) fn journal_bytes(&self) -> Result<u64, Error> {

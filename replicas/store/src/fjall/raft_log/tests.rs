@@ -97,6 +97,7 @@ fn a_quiet_log_keeps_only_the_space_of_its_entries() {
     }
     append(&log, 0, 300..303);
     log.discard(key(0, 0)..key(0, 301)).unwrap();
+    log.shared.delete_discarded().unwrap();
     log.shared.replace_journal().unwrap();
     append(&log, 0, 303..305);
     drop(log);
@@ -155,6 +156,18 @@ fn a_torn_journal_is_cut_and_a_damaged_one_is_refused() {
             Durability::Synced => assert!(matches!(FjallRaftLog::open(folder.path()), Err(Error::Journal { .. }))),
         }
     }
+}
+
+#[test]
+fn deletions_do_not_outlive_earlier_commits_if_the_journal_is_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = open(folder.path());
+    append(&log, 0, 0..35);
+    log.discard(key(0, 0)..key(0, 32)).unwrap();
+    log.shared.delete_discarded().unwrap();
+    drop(log);
+    fs::write(folder.path().join("0.jnl"), "").unwrap();
+    check(&open(folder.path()), 0, 32..35);
 }
 
 #[test]

@@ -53,7 +53,8 @@ impl LiveDocuments {
     }
 
     pub(crate) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
-        let mut copy = Self(Cache::with_weighter(places.len().max(1), self.0.capacity(), ByMemory));
+        let cache = Cache::with_weighter(places.len().max(1), self.cache.capacity(), ByMemory);
+        let mut copy = Self { cache, is_used: false };
         for place in places {
             if let Some(document) = self.scratch(place) {
                 copy.keep(place.clone(), document);

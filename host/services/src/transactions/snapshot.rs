@@ -94,7 +94,7 @@ impl TransactionService {
         let plans = Arc::clone(&part.documents);
         let job = move || snapshot(&rows, &context, &plans, VersionId::last_of(scn), bytes_left);
         if part.documents.len() <= DOCUMENTS_READ_INLINE_MAX {
-            return job();
+            return part.shard.state.store().read(move |_| job()).await;
         }
         compute(self.0.node.readers(), job).await.ok_or_else(panicked)?
     }

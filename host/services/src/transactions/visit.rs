@@ -1,10 +1,12 @@
 //! The visit of a transaction to a shard, on its leader: waits for the documents, evaluates them, and logs a Prepare or
 //! the Commit.
 
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Scn, VersionId};
+use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
 
 use super::TransactionService;
@@ -12,14 +14,15 @@ use super::plan::written_bytes;
 use crate::documents::latches::Latching;
 use crate::documents::limits::EVALUATED_INLINE_BYTES_MAX;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt, behind};
+use crate::evaluate::storage_problem;
 use crate::evaluate::transaction::{PartEvaluation, PartRefusal, PlannedDocument, evaluate_part};
 use crate::messages::transaction::{DocumentPlan, Role, Visit, Visited};
 use crate::node::Shard;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
-use crate::shard::DocumentId;
 use crate::shard::mistake::Mistake;
 use crate::shard::transaction::{Answer, Attempt, Commit, ShardChange, later};
+use crate::shard::{DocumentId, read};
 use crate::transactions::limits::{ATTEMPT_DEADLINE, DOCUMENT_WEIGHT_MIN, UNQUEUED_READS_MAX, VISIT_PATIENCE};
 
 impl TransactionService {
@@ -138,17 +141,13 @@ fn footprint(plans: &[DocumentPlan], ids: &[DocumentId]) -> Footprint {
     footprint
 }
 
-/// Evaluates the part. Only a small one with strict documents is evaluated on the tokio worker.
+/// Evaluates the part. A small one with strict documents needs no permit, and stays on the reader thread.
 async fn evaluate(
     attempt: &WriteAttempt<'_>,
     visit: &Visit,
     footprint: &Footprint,
     ids: Vec<DocumentId>,
 ) -> Result<Result<PartEvaluation, Box<PartRefusal>>, Problem> {
-    let mut weight = 0;
-    for (plan, id) in visit.documents.iter().zip(&ids) {
-        weight += DOCUMENT_WEIGHT_MIN + written_bytes(plan) + plan.writes.len().max(1) * attempt.stored_bytes([id])?;
-    }
     let catalog = &attempt.context.catalog;
     let merges = footprint
         .writes
@@ -156,6 +155,7 @@ async fn evaluate(
         .filter_map(|id| catalog.collection_by_id(id.0))
         .any(|(_, collection)| collection.policy.merges());
     let (plans, read_bytes_left) = (Arc::clone(&visit.documents), visit.read_bytes_left);
+    let weighed = (Arc::clone(&plans), ids.clone());
     let job = move |loader: &mut Loader| {
         let planned = plans.iter().zip(&ids).map(|(plan, id)| {
             let (_, collection) = loader.context.catalog.collection_by_id(id.0).expect("the catalog has not changed");
@@ -166,10 +166,21 @@ async fn evaluate(
         loader.folds.append(&mut evaluation.folds);
         Ok(evaluation)
     };
-    if !merges && weight <= EVALUATED_INLINE_BYTES_MAX {
-        return Ok(job(&mut attempt.loader()));
+    let mut loader = attempt.loader();
+    let weigh = move |rows: &ShardStore| {
+        let mut weight = 0;
+        for (plan, id) in weighed.0.iter().zip(&weighed.1) {
+            let head = read::head(rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
+            let stored = head.map_or(0, |head| head.stored.bytes as usize);
+            weight += DOCUMENT_WEIGHT_MIN + written_bytes(plan) + plan.writes.len().max(1) * stored;
+        }
+        let is_light = !merges && weight <= EVALUATED_INLINE_BYTES_MAX;
+        Ok::<_, Problem>(if is_light { Break(job(&mut loader)) } else { Continue((weight, job)) })
+    };
+    match attempt.shard.state.store().read(weigh).await? {
+        Break(evaluated) => Ok(evaluated),
+        Continue((weight, job)) => attempt.evaluate(attempt.permit(&footprint.writes, weight).await, job).await,
     }
-    attempt.evaluate(attempt.permit(&footprint.writes, weight).await, job).await
 }
 
 /// `None` if the attempt has no deadline yet, or needs none.

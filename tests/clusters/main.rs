@@ -75,6 +75,8 @@ mod restore_fence;
 #[cfg(test)]
 mod shares;
 #[cfg(test)]
+mod slow;
+#[cfg(test)]
 mod snapshot;
 #[cfg(test)]
 mod story;

@@ -70,7 +70,7 @@ impl Drop for OneWorker {
     }
 }
 
-fn options(node: NodeId, members: &[(NodeId, NodeAddress)], disk: &Disk) -> Options {
+pub(crate) fn options(node: NodeId, members: &[(NodeId, NodeAddress)], disk: &Disk) -> Options {
     let log: Arc<dyn LogDb> = Arc::new(disk.log());
     let listen = members.iter().find(|(id, _)| *id == node).unwrap().1.node.clone();
     Options {

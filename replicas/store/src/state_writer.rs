@@ -296,17 +296,6 @@ impl ShardStore {
         }
     }
 
-    /// Like [`Self::get`], but reads the disk on a reader thread.
-    ///
-    /// # Errors
-    /// [`Error::Read`] if the keyspace cannot be read.
-    pub async fn fetch(&self, key: Bytes) -> Result<Option<Bytes>, Error> {
-        if let Some(value) = self.shard.overlay.read().get(&key) {
-            return Ok(value.clone());
-        }
-        self.read(move |rows| rows.get(&key)).await
-    }
-
     /// The value of `key`, with all installs so far. May read from the disk.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ pub const ATTEMPTS_BYTES_MAX: usize = 256 << 20;
 pub const ATTEMPT_BYTES_MIN: usize = 64 << 10;
 /// Bytes that even the smallest document of a transaction counts for.
 pub const DOCUMENT_WEIGHT_MIN: usize = 1 << 10;
-/// A transaction reads this many documents of a shard on the tokio worker, and more on another thread.
+/// A transaction reads this many documents of a shard in a batch with other reads, and more like a scan.
 pub const DOCUMENTS_READ_INLINE_MAX: usize = 16;
 /// How often writers may spoil what a transaction reads, before it makes them wait.
 pub const UNQUEUED_READS_MAX: usize = 3;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use ::fjall::{Database, KeyspaceCreateOptions};
+use ::fjall::{Database, KeyspaceCreateOptions, OwnedWriteBatch};
 use bytes::Bytes;
 use lsm_tree::{AbstractTree as _, AnyTree, Guard as _, SeqNo};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::compaction::{Compaction, merge_level_0};
 use super::workers::Workers;
@@ -24,13 +24,20 @@ pub(super) struct FjallKeyspace {
     /// The compaction is busy below level 0, maybe for minutes.
     pub(super) is_compacting_fully: AtomicBool,
     pub(super) is_deleted: AtomicBool,
-    /// How many snapshots are open at each sequence number.
-    snapshots: Mutex<BTreeMap<SeqNo, usize>>,
+    snapshots: Mutex<Snapshots>,
     /// When the writes last added up to [`limits::QUIET_BYTES_MAX`], and the bytes since then.
     written: Mutex<(Instant, usize)>,
     /// The number of slow scans, and the keys that the last one has passed.
     slow_scans: Mutex<Option<(u64, KeyRange)>>,
     pub(super) compaction: Mutex<Compaction>,
+}
+
+#[derive(Default)]
+struct Snapshots {
+    /// How many are open at each sequence number.
+    open: BTreeMap<SeqNo, usize>,
+    /// The moment before the commit that is filling the memtable.
+    before_commit: Option<SeqNo>,
 }
 
 impl FjallKeyspace {
@@ -66,15 +73,31 @@ impl FjallKeyspace {
 
     pub(super) fn snapshot(self: &Arc<Self>) -> Snapshot {
         let mut snapshots = self.snapshots.lock();
-        let seqno = self.database.visible_seqno();
-        *snapshots.entry(seqno).or_default() += 1;
+        let seqno = snapshots.before_commit.unwrap_or_else(|| self.database.visible_seqno());
+        *snapshots.open.entry(seqno).or_default() += 1;
         Snapshot { keyspace: Arc::clone(self), seqno }
+    }
+
+    /// Hides the batch from snapshots until it is whole. With fjall alone, a compaction that ends meanwhile would make its
+    /// first rows visible. The caller allows one commit at a time.
+    pub(super) fn commit(&self, batch: OwnedWriteBatch) -> ::fjall::Result<()> {
+        let mut snapshots = self.snapshots.lock();
+        snapshots.before_commit = Some(self.database.visible_seqno());
+        let committed = MutexGuard::unlocked(&mut snapshots, || batch.commit());
+        snapshots.before_commit = None;
+        committed
     }
 
     /// No present or future snapshot has a lower sequence number.
     pub(super) fn oldest_snapshot(&self) -> SeqNo {
         let snapshots = self.snapshots.lock();
-        snapshots.keys().next().copied().unwrap_or_else(|| self.database.visible_seqno())
+        snapshots
+            .open
+            .keys()
+            .next()
+            .copied()
+            .or(snapshots.before_commit)
+            .unwrap_or_else(|| self.database.visible_seqno())
     }
 
     /// Frees the memtables and files that no snapshot needs.
@@ -174,6 +197,7 @@ impl FjallKeyspace {
     }
 }
 
+/// Sees whole tables, but a memtable row by row. A keyspace with a memtable is read through snapshots.
 impl OrderedStore for FjallKeyspace {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.get_at(SeqNo::MAX, key)
@@ -213,9 +237,9 @@ impl OrderedStore for Snapshot {
 impl Drop for Snapshot {
     fn drop(&mut self) {
         let mut snapshots = self.keyspace.snapshots.lock();
-        match snapshots.get_mut(&self.seqno) {
+        match snapshots.open.get_mut(&self.seqno) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => drop(snapshots.remove(&self.seqno)),
+            _ => drop(snapshots.open.remove(&self.seqno)),
         }
     }
 }

@@ -97,11 +97,11 @@ impl FjallLog {
 
 impl OrderedStore for FjallLog {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.keyspace.get(key)
+        self.keyspace.snapshot().get(key)
     }
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
-        self.keyspace.scan(range, limit, direction)
+        self.keyspace.snapshot().scan(range, limit, direction)
     }
 }
 
@@ -114,8 +114,6 @@ impl LogDb for FjallLog {
     }
 
     fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
-        // A compaction that ends during a commit makes the first rows of that commit visible.
-        let _no_commit = self.journal.lock();
         Some(Box::new(self.keyspace.snapshot()))
     }
 }
@@ -175,7 +173,7 @@ impl Journal {
                 batch.delete(BEHIND_UNSYNCED);
             }
             self.bytes += batch.memory_bytes();
-            self.copy(batch).durability(Some(mode)).commit()
+            self.keyspace.commit(self.copy(batch).durability(Some(mode)))
         };
         self.has_unsynced = durability == Durability::Buffered;
         written.map_err(|source| self.keyspace.write_error(rows, bytes, source))

@@ -114,6 +114,24 @@ fn both_databases_and_their_snapshots_match_a_map() {
     }
 }
 
+/// Each commit writes its number into all rows, while checkpoints and compactions run.
+#[test]
+fn readers_of_an_edge_see_whole_commits() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = FjallLog::open_within(folder.path(), 1 << 20).unwrap();
+    let commit = |number| log.commit(rows(0..1_000, |_| Some(key(number))), Durability::Buffered).unwrap();
+    commit(0);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (1..100).for_each(commit));
+        while !writer.is_finished() {
+            let [first, last] = [0, 999].map(|number| log.get(&key(number)).unwrap().unwrap());
+            let values: Vec<_> = all(&log).into_values().collect();
+            assert!(first <= last && last <= values[0]);
+            assert!(values == vec![values[0].clone(); 1_000]);
+        }
+    });
+}
+
 #[test]
 fn journal_and_memtable_of_an_edge_stay_within_its_memory() {
     let folder = tempfile::tempdir().unwrap();

@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 mod batch;
 pub mod conformance;
+mod deprecated;
 pub mod disk;
 mod error;
 mod failure;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use crate::deprecated::*;
+
 /// Threads that read rows for requests at once.
 pub const READER_THREADS_MAX: usize = 16;
 /// Each time a batch of reads has taken this long, its threads are doubled and its finished reads are answered.
@@ -83,7 +85,7 @@ pub const QUIET_MEMTABLE_BYTES_MAX: usize = 1 << 20;
 pub const MEMTABLE_AGE_MAX: Duration = Duration::from_mins(5);
 
 /// The cache of the state database, unless its user gives another size.
-pub const STATE_CACHE_BYTES: usize = 64 << 20;
+pub const STATE_MEMORY_BYTES: usize = 64 << 20;
 /// The size of one of its tables.
 pub const STATE_TABLE_BYTES: u64 = 16 << 20;
 /// Its files that stay open between reads.

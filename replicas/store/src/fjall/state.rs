@@ -34,12 +34,12 @@ pub struct FjallState {
 }
 
 impl FjallState {
-    /// Like [`Self::open_within`], with [`limits::STATE_CACHE_BYTES`].
+    /// Like [`Self::open_within`], with [`limits::STATE_MEMORY_BYTES`].
     ///
     /// # Errors
     /// As [`Self::open_within`].
     pub fn open(path: &Path) -> Result<Self, Error> {
-        Self::open_within(path, limits::STATE_CACHE_BYTES)
+        Self::open_within(path, limits::STATE_MEMORY_BYTES)
     }
 
     /// Opens the database in `path`, and creates it if it does not exist. Holds the folder's lock until the database

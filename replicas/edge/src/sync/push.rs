@@ -29,7 +29,9 @@ impl Exchange {
         let pace = self.line.up.bytes();
         let first = move |replica: &mut Replica| {
             // The task before this one may have been cancelled.
-            replica.push_lost(shard);
+            if replica.is_pushing(shard) {
+                replica.push_lost(shard);
+            }
             replica.next_push(shard, pace)
         };
         let Some(first) = self.owner.run(first).await? else { return Ok(()) };

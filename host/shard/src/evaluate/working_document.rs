@@ -223,6 +223,13 @@ impl WorkingDocument {
         (self.collection_id, self.key.clone())
     }
 
+    /// The length of the stored view, in bytes.
+    #[deprecated(note = "use `head`")]
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        self.head.map_or(0, |head| head.stored.bytes as usize)
+    }
+
     /// The head as it is stored, without the new versions. `None` if the document never existed.
     #[must_use]
     pub fn head(&self) -> Option<&Head> {

@@ -142,11 +142,16 @@ pub(crate) fn encode_with(head: &Head, inline: Option<&Bytes>) -> Bytes {
     [&*packed, inline.map_or(&[][..], |row| &row[..])].concat().into()
 }
 
-/// Decodes a head. Also returns the row of its version, if the value contains it.
+/// Decodes a head.
 ///
 /// # Errors
 /// [`Unreadable`].
-pub fn decode(value: &Bytes) -> Result<(Head, Option<Bytes>), Unreadable> {
+pub fn decode(value: &[u8]) -> Result<Head, Unreadable> {
+    Ok(decode_with(&Bytes::copy_from_slice(value))?.0)
+}
+
+/// Decodes a head. Also returns the row of its version, if the value contains it.
+pub(crate) fn decode_with(value: &Bytes) -> Result<(Head, Option<Bytes>), Unreadable> {
     let Some(packed) = value.strip_prefix(&[PACKED]) else { return Ok((super::decode("head", value)?, None)) };
     let unreadable = |error: postcard::Error| Unreadable { key: "head".to_owned(), reason: error.to_string() };
     let ((version, epoch, live, conflicts, stored, state, revision), rest) =
@@ -165,10 +170,10 @@ mod tests {
         let head = Head { version, epoch: Epoch::new(4), live: true, conflicts: 5, stored, state, revision: 8 };
         let row = Bytes::from_static(b"\xff");
         assert_eq!(hex::encode(encode_with(&head, Some(&row))), "0501020304010506000007000008ff");
-        assert_eq!(decode(&encode_with(&head, Some(&row))).unwrap(), (head, Some(row)));
-        assert_eq!(decode(&encode_with(&head, None)).unwrap(), (head, None));
-        assert_eq!(decode(&encode(&head)).unwrap(), (head, None));
-        assert!(decode(&encode_with(&head, None).slice(..9)).is_err());
+        assert_eq!(decode_with(&encode_with(&head, Some(&row))).unwrap(), (head, Some(row)));
+        assert_eq!(decode_with(&encode_with(&head, None)).unwrap(), (head, None));
+        assert_eq!(decode_with(&encode(&head)).unwrap(), (head, None));
+        assert!(decode_with(&encode_with(&head, None).slice(..9)).is_err());
     }
 
     #[test]

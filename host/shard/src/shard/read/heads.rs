@@ -35,7 +35,7 @@ pub enum Deleted {
 
 impl StoredHead {
     fn decode((collection, key): (CollectionId, DocumentKey), row: &Bytes) -> Result<Self, Error> {
-        let (head, inline) = head::decode(row)?;
+        let (head, inline) = head::decode_with(row)?;
         Ok(Self { collection, key, head, inline })
     }
 

@@ -14,6 +14,7 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::Semaphore;
 
 use crate::api::Services;
+use crate::archive;
 use crate::consensus::divergence::Histories;
 use crate::consensus::identity::{self, Identities};
 use crate::consensus::network::hello::{
@@ -32,6 +33,7 @@ use crate::node::Node;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::server::limits::TERMS_AHEAD_MAX;
+use crate::shard::format::Format;
 use crate::shard::raft::{Raft, TypeConfig};
 
 pub(super) struct PeerServer {
@@ -286,10 +288,13 @@ impl PeerServer {
             Request::PassScn(scn) => reached(self.node().pass_scn(shard, scn).await),
             Request::Archive(scn) if shard.raft.is_leader() => Response::Archived(archive.hurry(shard, scn)),
             Request::Archive(_) => Response::NotLeader(shard.leader()),
-            Request::StoreSegment(from) => {
-                let stored = archive.store_for_leader(shard, from).await;
-                stored.unwrap_or_else(|error| Response::SegmentStored(Err(error.to_string())))
-            }
+            Request::StoreSegment(from) => match archive.store_for_leader(shard, from).await {
+                // An older leader does not know this response, and asks again after an error.
+                Err(archive::Error::Uploading) if shard.state.catalog().format >= Format::LIGHT => {
+                    Response::SegmentUploading
+                }
+                stored => Response::SegmentStored(stored.map_err(|error| error.to_string())),
+            },
             Request::Write(at, write) => {
                 answer(documents.write_here(shard, at, write).await, |done| Response::Written(Box::new(done)))
             }

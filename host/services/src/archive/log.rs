@@ -20,7 +20,6 @@ use crate::consensus::network::message::{Lane, Request, Response};
 use crate::env::executor::compute;
 use crate::node::Shard;
 use crate::node::propose::Proposed;
-use crate::shard::format::Format;
 use crate::shard::keys::archived::{self, ArchivedLog, EntryChain};
 use crate::shard::read;
 use crate::shard::record::Effect;
@@ -175,7 +174,7 @@ impl ArchiveService {
                 Ok(Response::SegmentStored(Ok(None))) => {}
                 // This node has the entries, so there is no gap, however long it takes.
                 Ok(Response::SegmentUploading) => {
-                    return Err(Error::Cluster(format!("node {peer}: the segment is still being uploaded")));
+                    return Err(Error::Cluster(format!("node {peer}: {}", Error::Uploading)));
                 }
                 Ok(Response::SegmentStored(Err(error))) => failed = Some(format!("node {peer}: {error}")),
                 Ok(_) => failed = Some(format!("node {peer} did not understand the request")),
@@ -235,18 +234,14 @@ impl ArchiveService {
     }
 
     /// Answers [`Request::StoreSegment`].
-    pub async fn store_for_leader(&self, shard: &Shard, from: ArchivedLog) -> Result<Response, Error> {
-        let Some(url) = shard.state.catalog().archive.clone() else { return Ok(Response::SegmentStored(Ok(None))) };
+    pub async fn store_for_leader(&self, shard: &Shard, from: ArchivedLog) -> Result<Option<ArchivedLog>, Error> {
+        let Some(url) = shard.state.catalog().archive.clone() else { return Ok(None) };
         let (service, store, id) = (self.clone(), self.open(&url).await?, shard.id);
         let upload = async move {
             let shard = &service.0.node.shards()[usize::from(id.get())];
             service.store_own(&store, shard, from).await.map_err(|error| error.to_string())
         };
-        match self.of(shard).delegated.join(url, from, Box::pin(upload)).await {
-            Some(stored) => Ok(Response::SegmentStored(stored)),
-            None if shard.state.catalog().format >= Format::LIGHT => Ok(Response::SegmentUploading),
-            // An older leader asks again after any error.
-            None => Err(Error::Cluster("the segment is still being uploaded".to_owned())),
-        }
+        let stored = self.of(shard).delegated.join(url, from, Box::pin(upload)).await;
+        stored.ok_or(Error::Uploading)?.map_err(Error::Cluster)
     }
 }

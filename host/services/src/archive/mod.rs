@@ -92,6 +92,8 @@ pub enum Error {
     Compression(#[from] std::io::Error),
     #[error("a task panicked; see the log")]
     Aborted,
+    #[error("the segment is still being uploaded")]
+    Uploading,
     #[error("{0}")]
     Cluster(String),
 }

@@ -4,6 +4,8 @@
 //! entries into a blob file, and only their keys into the tree (key-value separation, Lu et al. 2016, WiscKey). So
 //! compactions move no entries. A compaction filter drops the discarded keys, and fjall deletes a blob file with its last key.
 //!
+//! There are no snapshots, so a scan may see a part of a running commit. The log reads only entries of finished commits.
+//!
 //! Nothing is compressed: release 0.2.0 must be able to open the folder during a rolling upgrade.
 
 use std::ops::Range;

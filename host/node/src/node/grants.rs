@@ -417,7 +417,8 @@ impl Node {
         }
         let began = shard.grants.now();
         shard.grants.counts.read_index.fetch_add(1, Ordering::Relaxed);
-        self.read_index(shard).await?;
+        // Boxed, so that reads under a grant have a small future.
+        Box::pin(self.read_index(shard)).await?;
         if let Some(at) = at.filter(|_| self.0.reads == Reads::Grants) {
             let now = shard.grants.now();
             self.0.hot.read_waited(at.clone(), now.saturating_sub(began), now);

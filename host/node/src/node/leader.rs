@@ -52,9 +52,11 @@ impl Node {
             let may_ask_again = request.may_be_repeated();
             // Others wait for reads and transactions, so these do not wait for a leader that was replaced.
             let watches_leader = matches!(request, Request::ReadIndex | Request::Transaction(_));
+            // Boxed, because each request copies its future several times, also at the leader.
+            let call = Box::pin(self.0.peers.call(leader, lane, shard.id, request, patience));
             let called = tokio::select! {
                 biased;
-                called = self.0.peers.call(leader, lane, shard.id, request, patience) => called,
+                called = call => called,
                 () = until_replaced(shard, leader), if watches_leader => {
                     Err(peers::Error::NoAnswer { node: leader, reason: "another node leads now".to_owned() })
                 }

@@ -132,12 +132,13 @@ impl DocumentService {
     ) -> Result<Option<VersionId>, Problem> {
         // A transaction may have been answered although this node still has its intents.
         let await_writers = async || shard.await_writers(at).await.map(|()| None);
+        // The rare waits are boxed, because each read copies its future several times.
         match consistency {
             Consistency::Linearizable => self.node.be_current(shard, at).await.map(|()| None),
             Consistency::Local => Ok(None),
             Consistency::AsOf(moment) if moment.0 == NOW => self.node.be_current(shard, at).await.map(|()| None),
             Consistency::AtLeast(moment) => {
-                self.node.await_records(shard, self.node.session_scn(moment, "min_scn")?).await?;
+                Box::pin(self.node.await_records(shard, self.node.session_scn(moment, "min_scn")?)).await?;
                 await_writers().await
             }
             Consistency::MaxStaleness(time) => {
@@ -146,12 +147,12 @@ impl DocumentService {
                     let detail = format!("max_staleness is {time:?}, but must be a duration such as 2s or 500ms");
                     Problem::new(ProblemKind::Malformed, detail)
                 };
-                self.node.be_recent(shard, staleness.ok_or_else(malformed)?).await?;
+                Box::pin(self.node.be_recent(shard, staleness.ok_or_else(malformed)?)).await?;
                 await_writers().await
             }
             Consistency::AsOf(moment) => {
                 let newest = self.node.newest_at(moment)?;
-                self.reach_moment(shard, newest.scn, |horizon| horizon.readable).await?;
+                Box::pin(self.reach_moment(shard, newest.scn, |horizon| horizon.readable)).await?;
                 Ok(Some(newest))
             }
         }
@@ -214,7 +215,7 @@ impl DocumentService {
         if let Some(collection) = shard.state.catalog().collection(name) {
             return Ok(collection.id);
         }
-        self.node.local_read_index(shard).await?;
+        Box::pin(self.node.local_read_index(shard)).await?;
         Ok(known(&shard.state.catalog(), name)?.id)
     }
 }

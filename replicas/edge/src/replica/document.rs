@@ -266,7 +266,7 @@ impl Replica {
                         break;
                     }
                 }
-                PendingMerge::Had => self.mark_covered(place, pending, &entry)?,
+                PendingMerge::Had => self.mark_covered(place, pending)?,
                 // The plugin cannot run. The view lacks this change until it is computed again.
                 PendingMerge::NotNow => adds = true,
                 PendingMerge::Refused => {}
@@ -307,16 +307,11 @@ impl Replica {
 
     /// The published state contains this change. An accepted change is then no longer pending; a waiting one stays in
     /// the outbox until its verdict.
-    pub(super) fn mark_covered(
-        &mut self,
-        place: &DocumentId,
-        pending: PendingChange,
-        entry: &OutboxEntry,
-    ) -> Result<(), Error> {
+    pub(super) fn mark_covered(&mut self, place: &DocumentId, pending: PendingChange) -> Result<(), Error> {
         match pending.phase {
-            PendingPhase::Accepted => self.keep(place, pending.slot, entry)?,
+            PendingPhase::Accepted => self.keep(place, pending.slot)?,
             // While a restored core is copied, the published state may still be the lost core's.
-            PendingPhase::Waiting if !entry.covered && !self.is_returning(pending.slot.shard) => {
+            PendingPhase::Waiting if !self.is_returning(pending.slot.shard) => {
                 self.outbox.set_state(&mut self.table, place, pending, true);
             }
             PendingPhase::Waiting => {}

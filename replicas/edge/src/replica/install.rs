@@ -18,7 +18,6 @@ use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::head::Head;
 use crate::keys::history::History;
 use crate::keys::identity::KnownCluster;
-use crate::keys::outbox::OutboxEntry;
 use crate::keys::provisional::Provisional;
 use crate::keys::{self, DocumentId};
 use crate::limits;
@@ -101,9 +100,9 @@ struct UnmergedDocument {
     /// Whether `history` is the stored one with more deltas.
     only_adds: bool,
     /// Pending changes that the published state now contains.
-    covered: Vec<(PendingChange, OutboxEntry)>,
-    /// The provisional view to keep, if other changes are still pending.
-    stays: Option<Provisional>,
+    covered: Vec<PendingChange>,
+    /// Whether the provisional view stays, because other changes are still pending.
+    stays: bool,
     /// Whether the batch brought only changes of this edge that readers see already.
     shows: bool,
 }
@@ -452,7 +451,7 @@ impl Replica {
     /// Removes the accepted changes of a document from the pending ones, and keeps their operations for a while.
     pub(super) fn keep_accepted(&mut self, place: &DocumentId) -> Result<(), Error> {
         for pending in self.outbox.of(place).into_iter().filter(|pending| pending.phase == PendingPhase::Accepted) {
-            self.keep(place, pending.slot, &self.outbox.entry(&self.table, pending.slot)?)?;
+            self.keep(place, pending.slot)?;
         }
         Ok(())
     }
@@ -623,7 +622,7 @@ impl Replica {
             came += usize::from(state.deltas.contains(&delta));
             // The saved state may contain a covered change already, and then its delta is no longer listed.
             if history.has_unmerged(&delta) || (entry.covered && !copying) {
-                covered.push((pending, entry));
+                covered.push(pending);
                 continue;
             }
             stays = true;
@@ -642,7 +641,6 @@ impl Replica {
         if stays && !shows {
             return Ok(None);
         }
-        let stays = provisional.filter(|_| stays).cloned();
         Ok(Some((UnmergedDocument { history, only_adds: onto.is_some(), covered, stays, shows }, seen)))
     }
 
@@ -699,18 +697,19 @@ impl Replica {
             }
             Content::Apart(apart) => {
                 let UnmergedDocument { history, only_adds, covered, shows, stays } = *apart;
-                for (pending, entry) in covered {
-                    self.mark_covered(&place, pending, &entry)?;
+                for pending in covered {
+                    self.mark_covered(&place, pending)?;
                 }
                 if !shows {
                     self.live.forget(&place);
                 }
-                if stays.is_none() {
+                if !stays {
                     self.stale.remove(&place);
                     self.unsettled.remove(&place);
                 }
                 // A view that stays does not change; only the published version below it is newer.
-                stored.provisional = stays.map(|stays| Provisional { base: Some(head.version), ..stays });
+                let shown = stored.provisional.take().filter(|_| stays);
+                stored.provisional = shown.map(|shown| Provisional { base: Some(head.version), ..shown });
                 self.set_published(&place, &mut stored, head, history, only_adds);
             }
             Content::Strict => {

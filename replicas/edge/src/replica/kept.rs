@@ -49,20 +49,38 @@ impl Replica {
     }
 
     /// Takes an acknowledged change out of the outbox, and keeps its operation so that it can be reapplied.
-    pub(super) fn keep(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) -> Result<(), Error> {
-        let kept = KeptSlot { ran_ms: self.running_ms(), slot };
-        self.oldest_kept_ms.get_or_insert(kept.ran_ms);
-        // The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges
-        // with later changes instead of replacing them.
-        let names_base = self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything());
-        match self.outbox.release(&mut self.table, place, slot) {
-            _ if !names_base => self.put_kept(kept, &OutboxEntry { change: without_delta(entry), ..entry.clone() }),
-            None => self.put_kept(kept, entry),
-            Some(row_bytes) => {
-                self.tally.kept_bytes += row_bytes as u64;
-                mark_kept(&mut self.table, kept, true)
-            }
+    pub(super) fn keep(&mut self, place: &DocumentId, slot: OutboxSlot) -> Result<(), Error> {
+        let Some(row_bytes) = self.outbox.release(&mut self.table, place, slot) else { return Ok(()) };
+        if !self.keeps_delta(place) {
+            return self.keep_entry(place, slot, &self.outbox.entry(&self.table, slot)?);
         }
+        self.tally.kept_bytes += row_bytes as u64;
+        let kept = self.kept_now(slot);
+        mark_kept(&mut self.table, kept, true)
+    }
+
+    /// Keeps an acknowledged change that is not in the outbox.
+    pub(super) fn keep_entry(
+        &mut self,
+        place: &DocumentId,
+        slot: OutboxSlot,
+        entry: &OutboxEntry,
+    ) -> Result<(), Error> {
+        let change = if self.keeps_delta(place) { entry.change.clone() } else { without_delta(entry) };
+        let kept = self.kept_now(slot);
+        self.put_kept(kept, &OutboxEntry { change, ..entry.clone() })
+    }
+
+    /// The delta of a JSON document names the version that its writer saw. With it, a change that is sent again merges with
+    /// later changes instead of replacing them.
+    fn keeps_delta(&self, place: &DocumentId) -> bool {
+        self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything())
+    }
+
+    fn kept_now(&mut self, slot: OutboxSlot) -> KeptSlot {
+        let ran_ms = self.running_ms();
+        self.oldest_kept_ms.get_or_insert(ran_ms);
+        KeptSlot { ran_ms, slot }
     }
 
     pub(super) fn put_kept(&mut self, kept: KeptSlot, entry: &OutboxEntry) -> Result<(), Error> {

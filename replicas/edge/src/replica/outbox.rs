@@ -139,9 +139,10 @@ impl Outbox {
 
     /// Changes the state of a pending change, and leaves its row as it is.
     pub(super) fn set_state(&mut self, table: &mut Table, place: &DocumentId, pending: PendingChange, covered: bool) {
-        let document = DocumentDigest::of(place);
-        let row_bytes = self.take(document, pending.slot).expect("the change is pending");
-        self.add(document, pending, covered, row_bytes);
+        let Some(change) = self.index.get(&(DocumentDigest::of(place), pending.slot.position)) else { return };
+        let row_bytes = change.row_bytes as usize;
+        self.clear_state(pending.slot, row_bytes);
+        self.add_state(pending, covered, row_bytes);
         self.stage_page(table, pending.slot.page());
     }
 
@@ -308,11 +309,7 @@ impl Outbox {
 
     fn add(&mut self, document: DocumentDigest, pending: PendingChange, covered: bool, row_bytes: usize) {
         let OutboxSlot { shard, position } = pending.slot;
-        pending.mark(self.pages.entry(pending.slot.page()).or_default(), covered);
-        if pending.phase == PendingPhase::Waiting {
-            *self.waiting_counts.entry(shard).or_default() += 1;
-            self.waiting_bytes += row_bytes;
-        }
+        self.add_state(pending, covered, row_bytes);
         let row_bytes = u32::try_from(row_bytes).expect("a change has a few MiB at most");
         self.index.insert((document, position), IndexedChange { shard, row_bytes });
     }
@@ -320,13 +317,25 @@ impl Outbox {
     /// Undoes [`Self::add`], and returns the size of the row.
     fn take(&mut self, document: DocumentDigest, slot: OutboxSlot) -> Option<usize> {
         let row_bytes = self.index.remove(&(document, slot.position))?.row_bytes as usize;
+        self.clear_state(slot, row_bytes);
+        Some(row_bytes)
+    }
+
+    fn add_state(&mut self, pending: PendingChange, covered: bool, row_bytes: usize) {
+        pending.mark(self.pages.entry(pending.slot.page()).or_default(), covered);
+        if pending.phase == PendingPhase::Waiting {
+            *self.waiting_counts.entry(pending.slot.shard).or_default() += 1;
+            self.waiting_bytes += row_bytes;
+        }
+    }
+
+    fn clear_state(&mut self, slot: OutboxSlot, row_bytes: usize) {
         let PendingBits { waiting, accepted, covered } = self.pages.entry(slot.page()).or_default();
         if *waiting & slot.bit() != 0 {
             *self.waiting_counts.entry(slot.shard).or_default() -= 1;
             self.waiting_bytes -= row_bytes;
         }
         [waiting, accepted, covered].into_iter().for_each(|bits| *bits &= !slot.bit());
-        Some(row_bytes)
     }
 
     fn stage_page(&mut self, table: &mut Table, page: SlotPage) {

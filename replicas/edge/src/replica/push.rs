@@ -154,7 +154,8 @@ impl Replica {
             if self.is_unwanted(&place) {
                 unwanted.insert(place);
             }
-            classified.push((slot, entry, fate));
+            let change = local.change;
+            classified.push((slot, entry, change, fate));
         }
         let outdated = self.settle(classified)?;
         self.confirm(id, confirmed);

@@ -61,11 +61,12 @@ impl Replica {
         for ((slot, mut entry), found) in self.outbox.waiting(&self.table, id, EVERYTHING)?.into_iter().zip(found) {
             let local = self.local(slot, &entry)?;
             let fate = classify(&local, Evidence::Fork(runs, found));
+            let change = local.change;
             // The feed may have brought another copy's change with this number.
             if local.is_by_number && fate != Fate::InCore {
                 entry.covered = false;
             }
-            classified.push((slot, entry, fate));
+            classified.push((slot, entry, change, fate));
         }
         Ok(classified)
     }

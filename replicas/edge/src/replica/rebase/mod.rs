@@ -48,8 +48,8 @@ use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
 use crate::keys::{DocumentId, OutboxSlot};
 
-/// A waiting change with its fate.
-pub(super) type Classified = (OutboxSlot, OutboxEntry, Fate);
+/// A waiting change with its decoded frame and its fate.
+pub(super) type Classified = (OutboxSlot, OutboxEntry, Change, Fate);
 
 impl Replica {
     /// Collects what [`classify()`] needs to know of a change.
@@ -62,8 +62,7 @@ impl Replica {
     /// Stores the fates of waiting changes. Returns the documents whose views must be computed again.
     pub(super) fn settle(&mut self, changes: Vec<Classified>) -> Result<BTreeSet<DocumentId>, Error> {
         let mut outdated = BTreeSet::new();
-        for (slot, mut entry, fate) in changes {
-            let Change { collection, key, epoch, .. } = entry.change()?;
+        for (slot, mut entry, Change { collection, key, epoch, .. }, fate) in changes {
             let place = DocumentId { collection, key };
             if outdated.contains(&place) {
                 // Stranding an earlier change may have marked this one.
@@ -72,11 +71,11 @@ impl Replica {
             match fate {
                 // The document has come in a later epoch, which contains the change.
                 Fate::InCore if self.head(&place)?.is_some_and(|head| head.epoch != epoch) => {
-                    self.keep(&place, slot, &entry)?;
+                    self.keep(&place, slot)?;
                     outdated.insert(place);
                 }
                 Fate::InCore if entry.covered || self.known.by_id(collection).is_none() => {
-                    self.keep(&place, slot, &entry)?;
+                    self.keep(&place, slot)?;
                 }
                 // Readers see the change until the feed brings it.
                 Fate::InCore => {
@@ -210,7 +209,7 @@ impl Replica {
         let local = self.local(slot, entry)?;
         let result = match classify(&local, Evidence::Notes) {
             Fate::InCore | Fate::Renumbered => {
-                self.keep(place, slot, entry)?;
+                self.keep_entry(place, slot, entry)?;
                 return Ok(ReapplyResult::Moot);
             }
             Fate::Unknown => {

@@ -31,7 +31,7 @@ impl Replica {
             (self.local(slot, &stranded.entry)?, self.published(&place, target.engine.as_ref())?);
         let published = (!self.is_returning(slot.shard)).then_some(published.as_ref());
         if classify(&local, Evidence::Stranded(&stranded, published)) == Fate::InCore {
-            self.keep(&place, slot, &stranded.entry)?;
+            self.keep_entry(&place, slot, &stranded.entry)?;
             self.unstrand(id);
             return Ok(Retried::Moot);
         }

@@ -226,6 +226,7 @@ impl Replica {
         for StoredChange { slot, mut entry, row } in changes {
             let local = self.local(slot, &entry)?;
             let (place, fate) = (local.place(), classify(&local, Evidence::Restore(core, row.before_restore())));
+            let change = local.change;
             let fate = match (row, fate) {
                 (StoredAs::Stranded, _) if self.identity.former_cluster(&entry.incarnation).is_some() => continue,
                 (StoredAs::Stranded, fate) => {
@@ -257,7 +258,7 @@ impl Replica {
                     }
                 }
             };
-            waiting.push((slot, entry, fate));
+            waiting.push((slot, entry, change, fate));
             touched.insert(place);
         }
         self.settle(waiting)?;

@@ -63,7 +63,9 @@ impl Scenario {
             Retention { history: KEPT_FOR, read: KEPT_FOR, rejoin_window: KEPT_FOR, ..Retention::default() };
         let setup = |_| {
             let small = Setup::small(random.random(), 1, Flaw::None);
-            Setup { shards: random.random_range(1..=3), edges: 1, retention, ..small }
+            // Several shards would each have too short a backlog.
+            let shards = if matches!(self, Self::Backlog) { 1 } else { random.random_range(1..=3) };
+            Setup { shards, edges: 1, retention, ..small }
         };
         let setups = (0..if matches!(self, Self::Minority) { 3 } else { 2 }).map(setup).collect();
         Cities::new(setups, true, random).run(seed, |cities| {

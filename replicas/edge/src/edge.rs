@@ -169,12 +169,12 @@ impl Edge {
         let opening = tokio::task::spawn_blocking(move || {
             let parts = parts(builder, Arc::clone(&looking))?;
             looking.look();
-            Self::assemble(parts)
+            Self::assemble_within(parts, memory)
         });
         let edge = opening.await.map_err(|_| OpenError::Stopping)??;
         tokio::spawn(watch_disk(disk, edge.owner.clone()));
         tokio::spawn(memory::limit(edge.owner.clone(), memory));
-        Ok(Self { memory, ..edge })
+        Ok(edge)
     }
 
     /// Like [`Edge::open`], with parts that the caller provides. Reads the database, so it may block.
@@ -182,6 +182,10 @@ impl Edge {
     /// # Errors
     /// [`OpenError`].
     pub fn assemble(parts: Parts) -> Result<Self, OpenError> {
+        Self::assemble_within(parts, MemoryBudget::standard(ServerKind::Edge))
+    }
+
+    fn assemble_within(parts: Parts, memory: MemoryBudget) -> Result<Self, OpenError> {
         let Parts { replica: options, cores, wire, runs, disk } = parts;
         let core = CoreClient::new(wire, &cores)?;
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
@@ -190,7 +194,7 @@ impl Edge {
         let replica = Replica::open(replica::Options { resolvers: memoized, ..options })?;
         let reader = replica.reader();
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
-        let (line, activity) = (Arc::new(LineSpeed::new()), Arc::default());
+        let (line, activity) = (Arc::new(LineSpeed::new(memory.bytes())), Arc::default());
         let scheduler = Scheduler::start(owner.clone(), reader.clone());
         let exchange = Exchange { owner: owner.clone(), scheduler, core, line, activity, clock, resolvers };
         let (link, online, retry) =
@@ -204,7 +208,6 @@ impl Edge {
         };
         tokio::spawn(sync_loop.run());
         let (looked, looking) = (watch::Sender::default(), Arc::new(Semaphore::new(1)));
-        let memory = MemoryBudget::standard(ServerKind::Edge);
         Ok(Self { owner, reader, exchange, link, online, retry, looked, looking, disk, memory })
     }
 

@@ -50,8 +50,9 @@ pub const RESUMES_MAX: usize = 6;
 pub const PUSH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Several batches are in flight only while the core answers a full one within this time.
 pub const PUSH_QUICK: Duration = Duration::from_secs(1);
-/// The content that a pull asks for, in bytes. The edge stores one answer while it receives the next.
-pub const PULL_BYTES_MAX: usize = 1 << 20;
+/// A pull asks for at most the memory budget divided by this. The edge stores one answer while it receives the next, and
+/// each takes several times its size.
+pub(crate) const PULLS_IN_MEMORY_BUDGET: u64 = 128;
 /// The pause before a pull while pushes succeed and the outbox has more changes than one push takes.
 pub const PULL_PAUSE_DURING_PUSHES: Duration = Duration::from_secs(1);
 /// An answer of the core up to this size is decoded by the task that receives it, and a longer one on another thread. In

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use skerry_channel::limits::{PACE_QUICK, PUSH_BYTES_TARGET, PUSH_CHANGES_MAX, PUSH_WINDOW};
+use skerry_channel::limits::{PACE_QUICK, PULL_BYTES_TARGET, PUSH_BYTES_TARGET, PUSH_CHANGES_MAX, PUSH_WINDOW};
 use skerry_channel::message::{Batch, Push, content_bytes};
 use skerry_channel::pace::Pace;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{PULL_BYTES_MAX, PUSH_QUICK};
+use crate::limits::{PULLS_IN_MEMORY_BUDGET, PUSH_QUICK};
 
 /// The speed of the connection to the core.
 #[derive(Debug)]
@@ -47,9 +47,11 @@ impl PushSize {
 }
 
 impl LineSpeed {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(memory_bytes: u64) -> Self {
+        let pull_bytes =
+            usize::try_from(memory_bytes / PULLS_IN_MEMORY_BUDGET).unwrap_or(usize::MAX).min(PULL_BYTES_TARGET);
         let (turns, is_fast) = (Arc::new(Semaphore::new(PUSH_WINDOW * TURNS)), AtomicBool::new(false));
-        Self { up: Pace::new(PUSH_BYTES_TARGET), down: Pace::new(PULL_BYTES_MAX), turns, is_fast }
+        Self { up: Pace::new(PUSH_BYTES_TARGET), down: Pace::new(pull_bytes), turns, is_fast }
     }
 
     /// Waits until a batch may be sent.
@@ -91,7 +93,7 @@ mod tests {
 
     #[test]
     fn only_a_quick_full_batch_opens_the_window() {
-        let (line, full) = (LineSpeed::new(), PushSize { pace: 8_000, bytes: 8_000, is_full: true });
+        let (line, full) = (LineSpeed::new(64 << 20), PushSize { pace: 8_000, bytes: 8_000, is_full: true });
         let short = PushSize { bytes: 100, is_full: false, ..full };
         let (quick, slow) = (PUSH_QUICK / 2, PUSH_QUICK * 2);
         for (size, took, is_open) in

@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn batches_and_bytes_in_flight_are_limited() {
-        for (bytes, expected) in [(0, &[16, 16, 16][..]), (100 << 10, &[2, 2, 2]), (1 << 20, &[1, 1])] {
+        for (bytes, expected) in [(0, &[16, 16, 16][..]), (50 << 10, &[2, 2, 2]), (1 << 20, &[1, 1])] {
             let mut batcher = batcher((0..70).map(|id| document(id, if id < 8 { bytes } else { 0 })));
             assert_eq!(sizes(&mut batcher), expected);
             assert!(!batcher.wants_lines());

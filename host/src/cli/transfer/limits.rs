@@ -10,8 +10,8 @@ pub(super) const CHUNKS_AHEAD: usize = 8;
 pub(super) const BATCH_LINES_MIN: usize = 16;
 /// Keeps batches far below the timeout of a request, also with a slow plugin or on a slow line.
 pub(super) const BATCH_TIME_TARGET: Duration = Duration::from_millis(500);
-/// Bytes of the lines in a batch. A longer line is a batch by itself.
-pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
+/// Bytes of the lines in a batch. An edge needs over ten times as much memory for it. A longer line is a batch by itself.
+pub(super) const BATCH_BYTES_MAX: usize = 128 << 10;
 /// The server writes one batch while it parses the next one, and a third one is on its way.
 pub(super) const BATCHES_IN_FLIGHT_MAX: usize = 3;
 /// No further batch is sent while the lines in flight total this many bytes. A parsed line can take a hundred times as

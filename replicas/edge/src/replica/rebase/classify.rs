@@ -41,7 +41,7 @@ pub(crate) struct LocalChange<'a> {
     pub(super) identity: &'a Identity,
     pub(super) slot: OutboxSlot,
     pub(super) entry: &'a OutboxEntry,
-    pub(super) change: Change,
+    pub(crate) change: Change,
     /// Whether its document knows changes by their numbers alone. Another copy of the folder may use the same numbers.
     pub(super) is_by_number: bool,
 }

@@ -81,7 +81,8 @@ impl Compaction {
         let (is_quiet, bytes) = (keyspace.is_quiet(now), tree.disk_space());
         let mut is_due = (is_quiet || bytes <= self.small_bytes_max()) && self.slows_scans(keyspace, &tables)?;
         if is_quiet && !is_due {
-            let Some(hidden) = self.garbage.estimate(&tables)? else { return Ok(true) };
+            let block_bytes = tree.tree_config().data_block_size_policy[0].into();
+            let Some(hidden) = self.garbage.estimate(&tables, block_bytes)? else { return Ok(true) };
             self.stale_bytes_kept = self.stale_bytes_kept.min(tree.stale_blob_bytes());
             let stale = tree.stale_blob_bytes() - self.stale_bytes_kept;
             is_due = is_worthwhile(hidden + stale + compressible_bytes(keyspace, &tables), bytes);
@@ -167,7 +168,8 @@ fn compressible_bytes(keyspace: &FjallKeyspace, tables: &[Table]) -> u64 {
     if keyspace.tree().tree_config().data_block_compression_policy.contains(&CompressionType::None) {
         return 0;
     }
-    tables.iter().filter(|table| !garbage::is_compressed(table)).map(|table| table.metadata.file_size / 2).sum()
+    let plain = tables.iter().filter(|table| table.metadata.data_block_compression == CompressionType::None);
+    plain.map(|table| table.metadata.file_size / 2).sum()
 }
 
 /// A full compaction writes all tables again before it deletes the old ones, and so the blob files of which at least a

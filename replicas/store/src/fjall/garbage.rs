@@ -14,7 +14,7 @@ pub(super) struct Garbage(BTreeMap<TableId, u64>);
 
 impl Garbage {
     /// `tables` are newest first. A call reads at most one of them, and then returns `None`.
-    pub(super) fn estimate(&mut self, tables: &[Table]) -> lsm_tree::Result<Option<u64>> {
+    pub(super) fn estimate(&mut self, tables: &[Table], block_bytes: u64) -> lsm_tree::Result<Option<u64>> {
         self.0 = tables.iter().filter_map(|table| Some((table.id(), *self.0.get(&table.id())?))).collect();
         for (index, table) in tables.iter().enumerate() {
             if self.0.contains_key(&table.id()) {
@@ -23,7 +23,7 @@ impl Garbage {
             let overlaps = |older: &&Table| older.metadata.key_range.overlaps_with_key_range(&table.metadata.key_range);
             let older: Vec<_> = tables[index + 1..].iter().filter(overlaps).collect();
             if !older.is_empty() || table.tombstone_count() > 0 {
-                self.0.insert(table.id(), hidden_by(table, &older)?);
+                self.0.insert(table.id(), hidden_by(table, &older, block_bytes)?);
                 return Ok(None);
             }
             self.0.insert(table.id(), 0);
@@ -46,7 +46,7 @@ pub(super) fn tombstones_in(tables: &[Table], range: &KeyRange) -> lsm_tree::Res
 }
 
 /// Tombstones have a sample of their own, because a few of them can hide most bytes.
-fn hidden_by(table: &Table, older: &[&Table]) -> lsm_tree::Result<u64> {
+fn hidden_by(table: &Table, older: &[&Table], block_bytes: u64) -> lsm_tree::Result<u64> {
     let mut bytes = 0;
     for row in table.scan()? {
         let row = row?;
@@ -57,11 +57,11 @@ fn hidden_by(table: &Table, older: &[&Table]) -> lsm_tree::Result<u64> {
             continue;
         }
         if row.is_tombstone() {
-            bytes += weight * stored_bytes(table, &row);
+            bytes += weight * stored_bytes(table, &row, block_bytes);
         }
         for older in older.iter().filter(|older| older.metadata.key_range.contains_key(key)) {
             if let Some(hidden) = older.get(key, SeqNo::MAX, hash)? {
-                bytes += weight * stored_bytes(older, &hidden);
+                bytes += weight * stored_bytes(older, &hidden, block_bytes);
                 break;
             }
         }
@@ -69,15 +69,12 @@ fn hidden_by(table: &Table, older: &[&Table]) -> lsm_tree::Result<u64> {
     Ok(bytes)
 }
 
-/// Assumes that compression halves a row.
-fn stored_bytes(table: &Table, row: &InternalValue) -> u64 {
+/// Assumes that a row is compressed as much as the blocks of its table.
+fn stored_bytes(table: &Table, row: &InternalValue, block_bytes: u64) -> u64 {
     let bytes = (row.key.user_key.len() + row.value.len()) as u64;
     let blob = if row.key.value_type == ValueType::Indirection { blob_bytes(&row.value) } else { 0 };
-    blob + if is_compressed(table) { bytes / 2 } else { bytes }
-}
-
-pub(super) fn is_compressed(table: &Table) -> bool {
-    table.metadata.data_block_compression != lsm_tree::CompressionType::None
+    let stored_block_bytes = table.metadata.file_size / table.metadata.data_block_count.max(1);
+    blob + bytes * stored_block_bytes.min(block_bytes) / block_bytes
 }
 
 /// fjall's pointer to a blob has four numbers in LEB128. The third is the size on the disk.

@@ -72,7 +72,7 @@ pub const DISK_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The memory of an edge's database, unless its user gives another size.
 pub const EDGE_MEMORY_BYTES: usize = 12 << 20;
 /// The size of one of its tables.
-pub const EDGE_TABLE_BYTES: u64 = 4 << 20;
+pub const EDGE_TABLE_BYTES: u64 = 2 << 20;
 /// Bytes of its rows that are compressed and read together.
 pub const EDGE_BLOCK_BYTES: u32 = 8 << 10;
 /// Its files that stay open between reads.

@@ -2,7 +2,7 @@
 //!
 //! A commit goes to fjall's journal and memtable. A checkpoint writes the memtable to a table, and then empties the
 //! journal. So the journal is no larger than one memtable, while fjall itself would keep 64 MB of it. The commit that
-//! fills the memtable makes the checkpoint, so there is never a second memtable.
+//! fills the memtable makes the checkpoint, so full memtables never queue up.
 //!
 //! After a crash during a checkpoint, the journal is either whole or empty. Replaying it over its own table changes nothing.
 
@@ -62,8 +62,9 @@ impl FjallLog {
 
     fn open_with(path: &Path, memory_bytes: usize, compression: Compression) -> Result<Self, Error> {
         repair::repair(path, OnDamage::Refuse)?;
-        let memtable_bytes_max = (memory_bytes / 4 * 3).min(limits::MEMTABLE_BYTES_MAX);
-        let (cache_bytes, stop) = (memory_bytes - memtable_bytes_max, Stop::default());
+        // A compaction keeps the memtable of its start in memory, so there can be two.
+        let memtable_bytes_max = (memory_bytes / 5 * 2).min(limits::MEMTABLE_BYTES_MAX);
+        let (cache_bytes, stop) = (memory_bytes - 2 * memtable_bytes_max, Stop::default());
         let open = || open_without_workers(path, compression, cache_bytes, limits::EDGE_FILES_CACHED, &stop);
         if !path.join("version").exists() {
             // fjall appends only to a journal that it finds. In a new one, it would keep its position after a checkpoint.

@@ -83,7 +83,7 @@ impl TransactionService {
         let node = &self.0.node;
         let in_shard = |shard| async move {
             node.read_index(shard).await?;
-            stored(shard, key)
+            stored(shard, key).await
         };
         let found = futures::future::try_join_all(node.shards().iter().map(|shard| in_shard(shard))).await?;
         Ok(found.into_iter().flatten().collect())
@@ -106,7 +106,7 @@ impl TransactionService {
             return Ok(stored);
         }
         // Claims are not counted, so none is made if its answer would exceed the limit.
-        self.stored_or_room(coordinator, key)?;
+        self.stored_or_room(coordinator, key).await?;
         let claim = RequestKey { name: hash(&("claim", key.name)), request: key.request, is_counted: false };
         let home = &shards[usize::from(claim.name.as_bytes()[0]) % shards.len()];
         match self.store_refusal(home, claim, reused()).await {
@@ -168,17 +168,21 @@ impl TransactionService {
         key: RequestKey,
         problem: Problem,
     ) -> Result<StoredAnswer, Refused> {
-        if let Some(stored) = self.stored_or_room(shard, &key)? {
+        if let Some(stored) = self.stored_or_room(shard, &key).await? {
             return Ok(stored);
         }
         self.0.node.check_disk(shard)?;
         self.0.node.propose_change(shard, ShardChange::Refuse(key, problem)).await?;
-        Ok(stored(shard, &key)?.ok_or_else(unexpected_reply)?)
+        Ok(stored(shard, &key).await?.ok_or_else(unexpected_reply)?)
     }
 
     /// The answer under a key. If there is none, checks that the shard can store one more.
-    pub(super) fn stored_or_room(&self, shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
-        let stored = stored(shard, key)?;
+    pub(super) async fn stored_or_room(
+        &self,
+        shard: &Shard,
+        key: &RequestKey,
+    ) -> Result<Option<StoredAnswer>, Problem> {
+        let stored = stored(shard, key).await?;
         if stored.is_none() && key.is_counted && stored_keys(shard)? >= KEYS_MAX {
             let detail = format!(
                 "shard {} keeps {KEYS_MAX} idempotency keys of the last 24 hours, the limit: try again later, or \
@@ -208,8 +212,9 @@ impl TransactionService {
     }
 }
 
-fn stored(shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
-    answer::read::<read::Error>(&shard.state.store(), key.name).map_err(|error| storage_problem(&error))
+async fn stored(shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
+    let (rows, name) = (shard.state.store(), key.name);
+    rows.read(move |rows| answer::read::<read::Error>(rows, name)).await.map_err(|error| storage_problem(&error))
 }
 
 /// The stored keys of a shard, as they count towards [`KEYS_MAX`].

@@ -33,7 +33,7 @@ impl TransactionService {
         for evaluations in 0.. {
             node.ensure_leads(shard).await?;
             if let Role::Coordinator { key: Some(key), .. } = &visit.role
-                && let Some(stored) = self.stored_or_room(shard, key)?
+                && let Some(stored) = self.stored_or_room(shard, key).await?
             {
                 return Ok(Visited::Answered(stored));
             }

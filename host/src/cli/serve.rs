@@ -300,10 +300,12 @@ pub(super) enum Error {
 
 impl Serve {
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
+        let budget = self.budget()?;
+        memory::restart_if_small(budget, self.config.as_deref());
         let options =
             if self.cache { Options::Cache(self.cache_options()?) } else { Options::Core(Box::new(self.options()?)) };
         logs::begin("info,openraft=error,fjall=warn,lsm_tree=warn", self.log_json);
-        memory::adopt(self.budget()?);
+        memory::adopt(budget);
         let stop = stop_at_signal().map_err(Error::Signals)?;
         skerry_tls::survive_hangup().map_err(Error::Signals)?;
         match options {

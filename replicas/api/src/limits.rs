@@ -65,6 +65,8 @@ pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 pub const PAGE_BYTES_MAX: usize = SCAN_BYTES_TARGET + DOCUMENT_BYTES_MAX;
 /// How long a request waits for memory before it is answered with 429.
 pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Below this memory budget, the allocator returns freed memory at once. That costs up to 15 % of processor time.
+pub const PURGE_AT_ONCE_BELOW_BYTES: u64 = 512 << 20;
 /// How often the allocator gets a chance to return unused memory to the system.
 pub const PURGE_EVERY: Duration = Duration::from_secs(2);
 /// The size of a block that the allocator does not put on a page with others, in bytes.

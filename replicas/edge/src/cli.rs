@@ -291,7 +291,14 @@ pub fn main() -> ExitCode {
     complete::answer_shell(command_line, URL_VARIABLE, &DEFAULT_URLS);
     let settings = config::parse(command_line(), "SKERRY_EDGE_");
     match Arguments::from_arg_matches(&settings.matches) {
-        Ok(cli) => execute(&cli, Some(&settings)),
+        Ok(cli) => {
+            if let Command::Serve(serve) = &cli.command
+                && let Ok(budget) = serve.memory.budget(ServerKind::Edge)
+            {
+                memory::restart_if_small(budget, serve.config.as_deref());
+            }
+            execute(&cli, Some(&settings))
+        }
         Err(error) => error.exit(),
     }
 }

@@ -1,5 +1,6 @@
-//! The option `--memory` of both programs, and the allocator's part in keeping to it.
+//! The option `--memory` of both programs.
 
+mod allocator;
 mod machine;
 
 use std::path::Path;
@@ -8,7 +9,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 
-use crate::limits::{PURGE_BLOCK_BYTES, PURGE_EVERY};
+pub use self::allocator::restart_if_small;
 
 /// The memory budget of a server.
 #[derive(Debug, Clone, Args)]
@@ -61,21 +62,7 @@ pub fn adopt(budget: MemoryBudget) {
     if budget.bytes() > limit {
         tracing::warn!(limit = %ByteSize(limit), "--memory is more than this machine or container has");
     }
-    // One used byte keeps a whole huge page resident, which doubles the memory of a small server.
-    #[cfg(target_os = "linux")]
-    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
-        tracing::debug!(%error, "transparent huge pages stay enabled");
-    }
-    tokio::spawn(purge());
-}
-
-/// mimalloc returns unused memory to the system only while it frees a page, so a quiet server would keep its peak. A large
-/// block is a page of its own.
-async fn purge() {
-    loop {
-        tokio::time::sleep(PURGE_EVERY).await;
-        drop(std::hint::black_box(Vec::<u8>::with_capacity(PURGE_BLOCK_BYTES)));
-    }
+    allocator::configure();
 }
 
 fn limit() -> u64 {

@@ -1,0 +1,53 @@
+//! Makes mimalloc return freed memory to the system. With its defaults, a busy edge takes three times what it has allocated.
+
+use std::path::Path;
+
+use skerry_model::memory::MemoryBudget;
+
+use crate::limits::{PURGE_AT_ONCE_BELOW_BYTES, PURGE_BLOCK_BYTES, PURGE_EVERY};
+
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+
+/// On a small budget, executes this program again in the same process, with an allocator that returns freed memory at once.
+/// Safe Rust can set that option only in the environment of a new program. Call this before reading any file but `config`.
+pub fn restart_if_small(budget: MemoryBudget, config: Option<&Path>) {
+    // A pipe cannot be read twice.
+    let may_restart = std::env::var_os(PURGE_DELAY).is_none() && config.is_none_or(Path::is_file);
+    if may_restart && budget.bytes() < PURGE_AT_ONCE_BELOW_BYTES {
+        // After a failure, the server works as it is.
+        #[cfg(target_os = "linux")]
+        let _ = restart();
+    }
+}
+
+/// Does not use `Command::exec`, which passes a program to the shell if it needs an emulator.
+#[cfg(target_os = "linux")]
+fn restart() -> Option<std::convert::Infallible> {
+    use std::ffi::{CString, OsString};
+
+    let text = |text: OsString| CString::new(text.into_encoded_bytes()).ok();
+    let arguments: Vec<CString> = std::env::args_os().filter_map(text).collect();
+    let variables = std::env::vars_os().chain([(OsString::from(PURGE_DELAY), OsString::from("0"))]);
+    let variables: Vec<CString> =
+        variables.filter_map(|(name, value)| text(OsString::from_iter([name, OsString::from("="), value]))).collect();
+    nix::unistd::execve(&text(std::env::current_exe().ok()?.into_os_string())?, &arguments, &variables).ok()
+}
+
+/// Call this within a tokio runtime.
+pub(super) fn configure() {
+    // One used byte keeps a whole huge page resident, which doubles the memory of a small server.
+    #[cfg(target_os = "linux")]
+    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::debug!(%error, "transparent huge pages stay enabled");
+    }
+    tokio::spawn(purge());
+}
+
+/// A delayed purge happens only while a page is freed, so a quiet server would keep its peak. A large block is a page of
+/// its own.
+async fn purge() {
+    loop {
+        tokio::time::sleep(PURGE_EVERY).await;
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(PURGE_BLOCK_BYTES)));
+    }
+}

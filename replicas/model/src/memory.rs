@@ -82,7 +82,7 @@ pub enum Share {
 /// Percent of the memory beyond the program itself: on a core node, on a cache node, at an edge. The remainder is for
 /// evaluations, connections and the allocator.
 const SHARES: [(Share, [u64; 3]); 15] = [
-    (Share::Database, [20, 60, 18]),
+    (Share::Database, [20, 60, 30]),
     (Share::Overlay, [18, 0, 0]),
     (Share::LogDatabase, [4, 0, 0]),
     (Share::LogQueue, [2, 0, 0]),

@@ -1,8 +1,5 @@
 //! Group commit. Changes that are evaluated while a record is being replicated share the next record. So a busy shard
 //! pays for a record, its replication and its installation only once for many writes. An idle shard waits for nothing.
-//!
-//! That alone splits the clients into two halves, which take turns. So a record also waits while the node is busy with
-//! further requests. It waits for turns of the scheduler and never for a timer, so the processor does not become idle.
 
 use std::sync::Arc;
 
@@ -11,8 +8,7 @@ use skerry_model::request::Address;
 use skerry_model::{Ordinal, VersionId};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::Node;
 use super::grants::{Closed, Gate};
@@ -22,7 +18,7 @@ use super::shard::Shard;
 use crate::consensus::network::adapter::Lease as _;
 use crate::evaluate::limits::GROUP_BYTES_MAX;
 use crate::fusion::slots::{Slot, Touched};
-use crate::node::limits::{GROUP_GATHER_MAX, GROUP_IDLE_TURNS, GROUP_MAX, PROPOSAL_TIMEOUT};
+use crate::node::limits::{GROUP_MAX, PROPOSAL_TIMEOUT};
 use crate::shard::record::{Applied, Documents, Effect, Record};
 use crate::shard::transaction::ShardChange;
 
@@ -84,15 +80,10 @@ impl Node {
     /// Puts submitted changes into records and proposes them. Runs until the node stops.
     /// One record is in flight at a time: with two, each carries half as many changes and costs the same.
     pub async fn gather(self, shard: Arc<Shard>, mut submissions: mpsc::Receiver<Submission>) {
-        // The changes of the last record, and those that were waiting at its end.
-        let (mut next, mut writers) = (None, 0);
+        let mut next = None;
         while let Some(first) = first(&mut next, &mut submissions).await {
-            await_writers(&submissions, writers).await;
             let group = gather_behind(first, &mut next, &mut submissions);
-            let proposed = group.len();
             self.propose_group(&shard, group).await;
-            // A full record gains nothing by waiting.
-            writers = if next.is_some() { 0 } else { GROUP_MAX.min(proposed + submissions.len()) };
         }
     }
 
@@ -149,16 +140,6 @@ async fn first(next: &mut Option<Submission>, submissions: &mut mpsc::Receiver<S
     }
 }
 
-/// Lets other tasks run until all `writers` but the first have a change in the queue, or no more changes come.
-async fn await_writers<T>(queue: &mpsc::Receiver<T>, writers: usize) {
-    let (deadline, mut idle_turns) = (Instant::now() + GROUP_GATHER_MAX, 0);
-    while queue.len() + 1 < writers && idle_turns < GROUP_IDLE_TURNS && Instant::now() < deadline {
-        let before = queue.len();
-        yield_now().await;
-        idle_turns = if queue.len() == before { idle_turns + 1 } else { 0 };
-    }
-}
-
 /// Takes waiting changes that fit into one record with `first`. The first one that does not fit begins the next record.
 fn gather_behind(
     first: Submission,
@@ -177,29 +158,4 @@ fn gather_behind(
         group.push(submission);
     }
     group
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The turns that a record waits if one further change comes in each of the first `coming` turns.
-    async fn turns(writers: usize, coming: u32) -> u32 {
-        let (changes, queue) = mpsc::channel(GROUP_MAX);
-        let (mut waiting, mut turns) = (std::pin::pin!(await_writers(&queue, writers)), 0);
-        while futures::poll!(&mut waiting).is_pending() {
-            if turns < coming {
-                changes.try_send(()).unwrap();
-            }
-            turns += 1;
-        }
-        turns
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_record_waits_only_while_expected_changes_come() {
-        assert_eq!(turns(1, 100).await, 0);
-        assert_eq!(turns(64, 100).await, 63);
-        assert_eq!(turns(64, 10).await, 10 + GROUP_IDLE_TURNS);
-    }
 }

@@ -10,11 +10,6 @@ pub const IN_FLIGHT_BYTES_MIN: usize = 256 << 10;
 pub const IN_FLIGHT_PATIENCE: Duration = Duration::from_secs(5);
 /// Changes to documents that share one log record. `GROUP_BYTES_MAX` bounds their bytes.
 pub const GROUP_MAX: usize = 1_024;
-/// How long a record waits for further changes while they keep coming.
-pub const GROUP_GATHER_MAX: Duration = Duration::from_millis(3);
-/// A record is proposed after this many turns of the scheduler without a further change. A request takes several turns
-/// from its socket to its change.
-pub const GROUP_IDLE_TURNS: u32 = 4;
 /// Evaluated changes of one shard that wait for the next log record. Above that, the answer is 429.
 pub const GROUP_QUEUE_MAX: usize = 4_096;
 /// Milliseconds by which the clock of a core node may differ from the median of all core nodes. A node whose clock

@@ -20,7 +20,8 @@ pub const NODE_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an append waits for a peer's disk. After that the leader starts its pipeline to the peer again.
 pub const NODE_APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a busy leader waits for new entries before it sends the commit index alone. The timer may add a millisecond.
-pub const COMMIT_NOTICE_DELAY_MAX: Duration = Duration::from_millis(1);
+/// It must cover the time to apply a record, because only then the leader proposes the next one.
+pub const COMMIT_NOTICE_DELAY_MAX: Duration = Duration::from_millis(5);
 /// A leader is busy once this many commit notices in a row were each followed by entries within
 /// [`COMMIT_NOTICE_DELAY_MAX`].
 pub const COMMIT_NOTICES_BEFORE_DELAY: u32 = 16;

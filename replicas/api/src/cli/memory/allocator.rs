@@ -6,13 +6,16 @@ use skerry_model::memory::MemoryBudget;
 
 use crate::limits::{PURGE_AT_ONCE_BELOW_BYTES, PURGE_BLOCK_BYTES, PURGE_EVERY};
 
-const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+/// Without the last two, each thread keeps some MiB that other threads have freed.
+const OPTIONS: [(&str, &str); 3] =
+    [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_PAGE_FULL_RETAIN", "0"), ("MIMALLOC_GENERIC_COLLECT", "1000")];
 
 /// On a small budget, executes this program again in the same process, with an allocator that returns freed memory at once.
-/// Safe Rust can set that option only in the environment of a new program. Call this before reading any file but `config`.
+/// Safe Rust can set its options only in the environment of a new program. Call this before reading any file but `config`.
 pub fn restart_if_small(budget: MemoryBudget, config: Option<&Path>) {
+    let is_unset = OPTIONS.iter().all(|(name, _)| std::env::var_os(name).is_none());
     // A pipe cannot be read twice.
-    let may_restart = std::env::var_os(PURGE_DELAY).is_none() && config.is_none_or(Path::is_file);
+    let may_restart = is_unset && config.is_none_or(Path::is_file);
     if may_restart && budget.bytes() < PURGE_AT_ONCE_BELOW_BYTES {
         // After a failure, the server works as it is.
         #[cfg(target_os = "linux")]
@@ -27,7 +30,8 @@ fn restart() -> Option<std::convert::Infallible> {
 
     let text = |text: OsString| CString::new(text.into_encoded_bytes()).ok();
     let arguments: Vec<CString> = std::env::args_os().filter_map(text).collect();
-    let variables = std::env::vars_os().chain([(OsString::from(PURGE_DELAY), OsString::from("0"))]);
+    let variables =
+        std::env::vars_os().chain(OPTIONS.map(|(name, value)| (OsString::from(name), OsString::from(value))));
     let variables: Vec<CString> =
         variables.filter_map(|(name, value)| text(OsString::from_iter([name, OsString::from("="), value]))).collect();
     nix::unistd::execve(&text(std::env::current_exe().ok()?.into_os_string())?, &arguments, &variables).ok()

@@ -280,7 +280,7 @@ fn forget_feed(batch: &mut Batch, shard: ShardView<'_>, up_to: Scn) -> Result<Op
 /// - A state shows which operations it contains only by their numbers, so a new document under the same key must go on
 ///   from the old one.
 /// - An Automerge client that created a document may send its whole copy again.
-/// - A document may have too many changes to delete them in one record.
+/// - Nodes before format 13 keep a document with a long history.
 /// - The intent of a transaction continues from the deleted version.
 fn forget_entry(
     batch: &mut Batch,
@@ -302,11 +302,14 @@ fn forget_entry(
     let Some(head) = head else { return Ok(1) };
     let most = Limit { rows: DOCUMENT_ROWS_FORGOTTEN, bytes: DOCUMENT_BYTES_FORGOTTEN };
     let changes = change::of_all_epochs(*id, key);
-    if most.is_reached_by(&rows.scan(&changes, most, Direction::Forward)?) {
+    let is_long = most.is_reached_by(&rows.scan(&changes, most, Direction::Forward)?);
+    if is_long && known.format < Format::LIGHT {
         return Ok(DOCUMENT_ROWS_FORGOTTEN);
     }
     let birthplace = header.cluster.map(|(cluster, _)| (cluster, *id));
-    Ok(1 + forget_document(batch, birthplace, shard, (*id, key, &head), usize::MAX)?)
+    let deleted = 1 + forget_document(batch, birthplace, shard, (*id, key, &head), usize::MAX)?;
+    // A long history is all the work of its record, even if it has few rows.
+    Ok(if is_long { deleted.max(DOCUMENT_ROWS_FORGOTTEN) } else { deleted })
 }
 
 /// Deletes the versions that were replaced between two SCNs. Nobody can see them any more: a reader sees the version

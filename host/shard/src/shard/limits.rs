@@ -34,7 +34,7 @@ pub const LIVE_BYTES_MAX: u64 = 256 << 20;
 pub const INDEXED_HEADS_STEP: usize = 1_024;
 /// The length to which the version of an edge is cut.
 pub const VERSION_CHARS_MAX: usize = 40;
-/// The most changes of a deleted document, in bytes, that are deleted with it when the change feed forgets the delete.
+/// The bytes of changes from which a deleted document is the last one that a record deletes.
 pub const DOCUMENT_BYTES_FORGOTTEN: usize = 1 << 20;
 /// The same in rows. Also the number of rows of deleted documents after which a record deletes no more.
 pub const DOCUMENT_ROWS_FORGOTTEN: usize = 1_024;

@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use skerry_model::policy::Policy;
 use skerry_model::{Epoch, Ordinal};
 use skerry_store::simulated::Disk;
-use skerry_store::{Keyspace, Row, StateDb};
+use skerry_store::{Batch, Keyspace, Row, StateDb};
 
 use super::*;
 use crate::shard::apply::{ShardView, apply};
+use crate::shard::catalog::CatalogStep;
 use crate::shard::format::Format;
-use crate::shard::limits::TOMBSTONES_STEP;
+use crate::shard::keys::horizon::Horizon;
+use crate::shard::limits::{DOCUMENT_ROWS_FORGOTTEN, TOMBSTONES_STEP};
 use crate::shard::record::{DocumentEffect, Documents, Effect, Record, SharedVersion, VersionEffect};
 
 const COLLECTION: CollectionId = CollectionId::new(1);
@@ -164,6 +167,34 @@ fn a_deleted_collection_leaves_only_feed_entries() {
     while shard.log(Effect::ForgetCollection(COLLECTION)) > 0 {}
     let count = |range| shard.scan(&range, Limit::rows(usize::MAX), Direction::Forward).unwrap().len();
     assert_eq!(count(KeyRange::all()), count(feed::all()));
+}
+
+#[test]
+fn a_deleted_document_is_forgotten_however_long_its_history_is() {
+    for (format, is_kept) in [(Format::RESOLVERS, true), (Format::LIGHT, false)] {
+        let (mut shard, key) = (TestShard::new(format), numbered(0));
+        shard.catalog = shard.catalog.after(&CatalogStep::CreateCollection {
+            name: "notes".parse().unwrap(),
+            policy: Policy::Lww,
+            template: None,
+            text: Vec::new(),
+            settle: false,
+            inbox: None,
+            local: false,
+        });
+        shard.write(0, &[200; DOCUMENT_ROWS_FORGOTTEN + 1]);
+        let mut changes = Batch::new();
+        for (id, _) in &shard.ledger[&key] {
+            changes.put(change::key(COLLECTION, &key, Epoch::new(0), *id), "change");
+        }
+        shard.rows.commit(changes).unwrap();
+        shard.write(0, &[0]);
+        let up_to = Scn::at_millis(shard.index);
+        shard.log(Effect::Forget(Horizon { readable: up_to, deleted: up_to }));
+        shard.log(Effect::ForgetFeed { up_to });
+        assert_eq!(head(&shard, COLLECTION, &key).unwrap().is_some(), is_kept);
+        assert_eq!(shard.last(&change::of_all_epochs(COLLECTION, &key)).unwrap().is_some(), is_kept);
+    }
 }
 
 #[test]

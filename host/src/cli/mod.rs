@@ -201,6 +201,9 @@ pub fn main() -> ExitCode {
     let settings = config::parse(command_line(), "SKERRY_");
     let parsed = Cli::from_arg_matches(&settings.matches);
     let Cli { remote, command } = parsed.unwrap_or_else(|error| error.exit());
+    if let Command::Serve(serve) = &command {
+        serve.restart_if_small();
+    }
     let done = match &command {
         Command::Serve(serve) if serve.check => serve.check(&settings, remote.output()).map_err(Error::from),
         _ => run(command, &remote),

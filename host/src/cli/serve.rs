@@ -301,7 +301,6 @@ pub(super) enum Error {
 impl Serve {
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
         let budget = self.budget()?;
-        memory::restart_if_small(budget, self.config.as_deref());
         let options =
             if self.cache { Options::Cache(self.cache_options()?) } else { Options::Core(Box::new(self.options()?)) };
         logs::begin("info,openraft=error,fjall=warn,lsm_tree=warn", self.log_json);
@@ -330,6 +329,13 @@ impl Serve {
             server::check(&self.options()?)?;
         }
         Ok(output.line(&settings.settings()).map_err(cli::Error::from)?)
+    }
+
+    /// Only for options that come from the arguments of this process.
+    pub(super) fn restart_if_small(&self) {
+        if let Ok(budget) = self.budget() {
+            memory::restart_if_small(budget, self.config.as_deref());
+        }
     }
 
     fn budget(&self) -> Result<MemoryBudget, memory::Error> {

@@ -29,7 +29,10 @@ fn restart() -> Option<std::convert::Infallible> {
     use std::ffi::{CString, OsString};
 
     let text = |text: OsString| CString::new(text.into_encoded_bytes()).ok();
-    let arguments: Vec<CString> = std::env::args_os().filter_map(text).collect();
+    // If the program was started through ld.so, that is the executable, and only this file has its arguments.
+    let line = std::fs::read("/proc/self/cmdline").ok()?;
+    let arguments = line.strip_suffix(&[0])?.split(|byte| *byte == 0);
+    let arguments: Vec<CString> = arguments.filter_map(|argument| CString::new(argument).ok()).collect();
     let variables =
         std::env::vars_os().chain(OPTIONS.map(|(name, value)| (OsString::from(name), OsString::from(value))));
     let variables: Vec<CString> =

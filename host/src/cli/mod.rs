@@ -223,6 +223,11 @@ fn run(command: Command, remote: &Remote) -> Result<(), Error> {
         }
         _ => tokio::runtime::Builder::new_current_thread(),
     };
+    if let Command::Serve(serve) = &command
+        && let Ok(budget) = serve.budget()
+    {
+        runtime.max_blocking_threads(skerry_api::cli::memory::blocking_threads(budget));
+    }
     let runtime = runtime.enable_all().build().map_err(Error::Runtime)?;
     let done = runtime.block_on(Box::pin(dispatch(command, remote)));
     // An evaluation that is still running cannot propose anything now, so a longer wait has no use.

@@ -338,7 +338,7 @@ impl Serve {
         }
     }
 
-    fn budget(&self) -> Result<MemoryBudget, memory::Error> {
+    pub(super) fn budget(&self) -> Result<MemoryBudget, memory::Error> {
         self.memory.budget(if self.cache { ServerKind::Cache } else { ServerKind::Core })
     }
 

@@ -67,6 +67,12 @@ pub const PAGE_BYTES_MAX: usize = SCAN_BYTES_TARGET + DOCUMENT_BYTES_MAX;
 pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Below this memory budget, the allocator returns freed memory at once. That costs up to 15 % of processor time.
 pub const PURGE_AT_ONCE_BELOW_BYTES: u64 = 512 << 20;
+/// The memory budget that a server needs for each thread that may block, in bytes.
+pub const BUDGET_BYTES_PER_THREAD: u64 = 8 << 20;
+/// The least limit of these threads. Up to 16 render console pages, and wait for work on the others.
+pub const BLOCKING_THREADS_MIN: usize = 32;
+/// The highest limit of these threads.
+pub const BLOCKING_THREADS_MAX: usize = 512;
 /// How often the allocator gets a chance to return unused memory to the system.
 pub const PURGE_EVERY: Duration = Duration::from_secs(2);
 /// The size of a block that the allocator does not put on a page with others, in bytes.

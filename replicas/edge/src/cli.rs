@@ -305,7 +305,13 @@ pub fn main() -> ExitCode {
 
 fn execute(cli: &Arguments, settings: Option<&Parsed>) -> ExitCode {
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(limits::WORKER_THREADS_MAX);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if let Command::Serve(serve) = &cli.command
+        && let Ok(budget) = serve.memory.budget(ServerKind::Edge)
+    {
+        runtime.max_blocking_threads(memory::blocking_threads(budget));
+    }
+    let runtime = runtime.worker_threads(workers).enable_all().build();
     let outcome = match (&cli.command, settings) {
         (Command::Serve(serve), Some(settings)) if serve.check => serve.check(settings, &cli.remote),
         _ => runtime.map_err(Error::Runtime).and_then(|runtime| runtime.block_on(run_command(cli))),

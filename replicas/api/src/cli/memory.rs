@@ -10,6 +10,7 @@ use clap::Args;
 use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 
 pub use self::allocator::restart_if_small;
+use crate::limits::{BLOCKING_THREADS_MAX, BLOCKING_THREADS_MIN, BUDGET_BYTES_PER_THREAD};
 
 /// The memory budget of a server.
 #[derive(Debug, Clone, Args)]
@@ -63,6 +64,13 @@ pub fn adopt(budget: MemoryBudget) {
         tracing::warn!(limit = %ByteSize(limit), "--memory is more than this machine or container has");
     }
     allocator::configure();
+}
+
+/// How many threads for blocking work a runtime may start. Each has a stack and pages of the allocator.
+#[must_use]
+pub fn blocking_threads(budget: MemoryBudget) -> usize {
+    let threads = usize::try_from(budget.bytes() / BUDGET_BYTES_PER_THREAD).unwrap_or(usize::MAX);
+    threads.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
 }
 
 fn limit() -> u64 {

@@ -41,7 +41,7 @@ pub async fn serve(listener: impl Into<Listener>, routes: impl Into<Dispatcher>,
     let mut stop = pin!(stop);
     loop {
         let accepted = async {
-            server.connections.make_room().await;
+            server.connections.make_room(server.capacity()).await;
             listener.accept().await
         };
         let accepted = tokio::select! {
@@ -69,22 +69,25 @@ pub async fn serve(listener: impl Into<Listener>, routes: impl Into<Dispatcher>,
 pub struct Server {
     dispatcher: Arc<Dispatcher>,
     connections: Connections,
+    share: usize,
 }
 
 impl Server {
     /// Accepts one `share`th of the connections for which the process has open files.
     #[must_use]
     pub fn of_share(routes: impl Into<Dispatcher>, share: usize) -> Self {
-        Self {
-            dispatcher: Arc::new(routes.into()),
-            connections: Connections::new((connections_max(open_files::limit()) / share).max(1)),
-        }
+        Self { dispatcher: Arc::new(routes.into()), connections: Connections::default(), share }
+    }
+
+    /// An operator can lower the limit of a running process, and storage stops the process if it cannot open a file.
+    fn capacity(&self) -> usize {
+        (connections_max(open_files::limit()) / self.share).max(1)
     }
 
     /// Whether there is room for one more connection. If not, closes the oldest idle one, so that there is room soon.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        let has_room = self.connections.open.lock().len() < self.connections.max;
+        let has_room = self.connections.open.lock().len() < self.capacity();
         if !has_room {
             self.connections.close_idle();
         }
@@ -123,9 +126,8 @@ fn connections_max(open_files: u64) -> usize {
 }
 
 /// The open connections of one server, the oldest first.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Connections {
-    max: usize,
     open: Arc<Mutex<BTreeMap<u64, Connection>>>,
     /// The number of connections opened so far. Watchers are also notified when one closes.
     changed: Arc<watch::Sender<u64>>,
@@ -166,10 +168,6 @@ struct Opened {
 }
 
 impl Connections {
-    fn new(max: usize) -> Self {
-        Self { max, open: Arc::default(), changed: Arc::new(watch::Sender::new(0)) }
-    }
-
     fn open(&self) -> Opened {
         let connection = Connection::default();
         let mut id = 0;
@@ -182,9 +180,9 @@ impl Connections {
     }
 
     /// Closes idle connections until there is a free place for a new one.
-    async fn make_room(&self) {
+    async fn make_room(&self, max: usize) {
         let mut changed = self.changed.subscribe();
-        while self.open.lock().len() >= self.max {
+        while self.open.lock().len() >= max {
             self.close_idle();
             // Nothing signals that a busy connection has become idle, so look again after a pause.
             let _ = timeout(ACCEPT_PAUSE, changed.changed()).await;
@@ -370,10 +368,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_oldest_idle_connection_is_closed_for_a_new_one() {
-        let connections = Connections::new(2);
+        let connections = Connections::default();
         let (busy, idle) = (connections.open(), connections.open());
         busy.connection.is_busy.store(true, Ordering::Relaxed);
-        let room = connections.make_room();
+        let room = connections.make_room(2);
         let closed = async {
             idle.connection.close.cancelled().await;
             drop(idle);

@@ -42,7 +42,7 @@ fn clusters_that_are_away_count_in_the_total() {
 
 #[test]
 fn a_backlog_arrives_once_with_several_batches_in_flight() {
-    find_in(Scenario::Backlog, &[]);
+    Scenario::Backlog.run(1).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
 #[test]

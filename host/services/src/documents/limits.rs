@@ -10,8 +10,7 @@ pub const DOCUMENT_QUEUE_BYTES_MAX: usize = 1 << 20;
 pub const BATCHED_WRITES_MAX: usize = 128;
 /// The largest write in such a batch, and the largest document that it may change.
 pub const BATCHED_BYTES_MAX: usize = 4 << 10;
-/// Up to this many bytes, writes to a strict document are evaluated on a tokio worker. Larger evaluations run on other
-/// threads, since the worker also has to answer heartbeats.
+/// Up to this many bytes, writes to a strict document are evaluated on a reader thread. Larger ones need a permit.
 pub const EVALUATED_INLINE_BYTES_MAX: usize = 64 << 10;
 /// The leader sends a copy of at most this size itself. Another replica sends larger ones.
 pub const COPY_BYTES_OF_LEADER_MAX: usize = 64 << 10;

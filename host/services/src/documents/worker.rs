@@ -125,7 +125,9 @@ impl DocumentService {
     ) -> Result<bool, Refused> {
         self.node.local_read_index(shard).await?;
         shard.await_intents([(place, Access::Read)]).await?;
-        let head = read::head(&shard.state.store(), place.0, &place.1).map_err(|error| storage_problem(&error))?;
+        let (rows, (collection, key)) = (shard.state.store(), place.clone());
+        let head =
+            rows.read(move |rows| read::head(rows, collection, &key)).await.map_err(|error| storage_problem(&error))?;
         Ok(head.map(|head| head.version) == version)
     }
 }
@@ -142,9 +144,14 @@ async fn evaluate(
     let stored = head.as_ref().map_or(0, |stored| stored.head.stored.bytes as usize);
     let weight = batch.iter().map(|waiting| waiting.bytes + stored).sum::<usize>();
     if !collection.policy.merges() && weight <= EVALUATED_INLINE_BYTES_MAX {
-        let requests: Vec<_> = batch.iter().map(|waiting| &waiting.request).collect();
-        let working = WorkingDocument::strict_with_head(&rows, collection, &id.1, head, &requests)?;
-        return Ok(evaluate_writes(&rows, &attempt.context, collection, working, &requests));
+        let requests: Vec<_> = batch.iter().map(|waiting| waiting.request.clone()).collect();
+        let (context, collection, key) = (attempt.context.clone(), collection.clone(), id.1.clone());
+        let evaluation = rows.read(move |rows| {
+            let requests: Vec<_> = requests.iter().collect();
+            let working = WorkingDocument::strict_with_head(rows, &collection, &key, head, &requests)?;
+            Ok::<_, Problem>(evaluate_writes(rows, &context, &collection, working, &requests))
+        });
+        return evaluation.await;
     }
     let gone = futures::future::join_all(batch.iter_mut().map(|waiting| waiting.answer.closed()));
     let permit = tokio::select! {

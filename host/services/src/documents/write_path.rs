@@ -6,8 +6,8 @@
 //! 4. [`WriteAttempt::evaluate`] loads the documents and computes a record.
 //! 5. [`WriteAttempt::propose`] logs the record. A transaction logs a Prepare or a Commit instead.
 //!
-//! Each step needs the result of the one before. A light write to strict documents skips step 3, and is evaluated in
-//! place. If a precondition of the record fails in the log, the writer makes another attempt.
+//! Each step needs the result of the one before. A light write to strict documents skips step 3, and is evaluated on
+//! a reader thread. If a precondition of the record fails in the log, the writer makes another attempt.
 //!
 //! Small writes to different strict documents take these steps together (`batches.rs`).
 

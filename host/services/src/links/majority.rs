@@ -115,7 +115,7 @@ impl LinkedClusters for LinkService {
         }
         count(&self.counts.unconfirmed, 1);
         let detail = "the write is committed in this cluster and on its way, but no majority of the linked clusters has confirmed \
-                      it yet: do not repeat it, except over HTTP with the same Idempotency-Key";
+                      it yet: do not repeat it, unless it had an Idempotency-Key and you send the same one";
         Err(Problem::unavailable(Outcome::Here, detail))
     }
 }

@@ -30,7 +30,7 @@ pub(super) enum Error {
     Refused { refused: u64, lines: u64 },
     #[error("stopped at line {line} after {refused} invalid lines; {imported} documents were imported")]
     TooManyRefused { line: u64, refused: u64, imported: u64 },
-    #[error("stopped near line {line}, {imported} documents were imported: {source}")]
+    #[error("stopped near line {line}, {imported} documents were imported, perhaps also from later lines: {source}")]
     Stopped { line: u64, imported: u64, source: client::Error },
     #[error("cannot write the output: {0}")]
     Output(#[source] io::Error),

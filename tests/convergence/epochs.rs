@@ -130,6 +130,25 @@ fn text_that_was_typed_offline_survives_several_epochs() {
     assert_eq!(world.edges[0].stranded(), [] as [&str; 0]);
 }
 
+#[test]
+fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
+    let mut world = World::with_text(&[("boards", "lww")], "/text");
+    world.core.write(&board(), Write::Put(object(json!({"text": "the ligtos"})))).unwrap();
+    world.settle();
+    let insert =
+        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    world.edges[0].write(&board(), insert(10, "e")).unwrap();
+    for (at, letter) in [(9, "u"), (8, "h"), (7, "h")] {
+        churn(&mut world, 40);
+        world.core.write(&board(), insert(at, letter)).unwrap();
+        world.edges[0].push(&mut world.core, false, false);
+        while world.edges[0].pull(&world.core, false, false) {}
+    }
+    world.settle();
+    let (view, conflicts) = world.core.view(&board()).unwrap();
+    assert_eq!((&view.object().unwrap()["text"], conflicts), (&json!("the lighthouse"), 0));
+}
+
 /// An offline edge makes `writes` to a document. Meanwhile the core gets the patch `others` and begins a new epoch. Returns
 /// the document after the sync, and the reasons for stranded changes.
 fn across_an_epoch(policy: &str, first: Value, writes: Vec<Write>, others: Value) -> (Value, Vec<String>) {

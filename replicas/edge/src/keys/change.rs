@@ -33,6 +33,7 @@ struct EntryForm {
     lost_creation: Option<u64>,
     replaced: bool,
     retry_of: Option<Original>,
+    spliced: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,7 +84,7 @@ mod tests {
             ),
             (Operation::Settle { settlement: "{}".into(), candidates: None }, "05027b7d00"),
         ] {
-            check(&OutboxEntry { operation, ..entry() }, &format!("{expected}0000000000000000"));
+            check(&OutboxEntry { operation, ..entry() }, &format!("{expected}000000000000000000"));
         }
         let noted = OutboxEntry {
             seen: Some(view()),
@@ -91,9 +92,10 @@ mod tests {
             withdrawn: Some(Withdrawal::Forgotten),
             lost_creation: Some(5),
             replaced: true,
+            spliced: true,
             retry_of: Some(Original { replica: "a".parse().unwrap(), incarnation: incarnation(), sequence: 6 }),
             ..entry()
         };
-        check(&noted, &format!("0201027b7d00010101000105010101610310{}06", "09".repeat(16)));
+        check(&noted, &format!("0201027b7d00010101000105010101610310{}0601", "09".repeat(16)));
     }
 }

@@ -88,6 +88,9 @@ pub(crate) struct OutboxEntry {
     /// The change that a restore had lost, if this is its retry. Another restore may bring it back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retry_of: Option<Original>,
+    /// Whether the operation is a PUT that stands for splices of texts, whose positions belong to an ended epoch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) spliced: bool,
 }
 
 /// Why a change is not sent again after a fork, although the core does not have it under its number. Later changes to the
@@ -116,6 +119,7 @@ impl OutboxEntry {
             lost_creation: None,
             replaced: false,
             retry_of: None,
+            spliced: false,
         }
     }
 

@@ -212,18 +212,19 @@ impl Replica {
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
         let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
-        let operation = match (operation, &outcome.viewed.view) {
+        let (operation, spliced) = match (operation, &outcome.viewed.view) {
             // The change will be reapplied, and positions in texts may have changed by then.
             (Operation::Operate { .. }, Some(document)) if epoch != present && !target.engine.delta_is_everything() => {
-                Operation::Put { document: document.clone(), seen: shown.and_then(|shown| shown.view.clone()) }
+                (Operation::Put { document: document.clone(), seen: shown.and_then(|shown| shown.view.clone()) }, true)
             }
-            (operation, _) => operation,
+            (operation, _) => (operation, false),
         };
         let recreates = self.recreates(&target.place, stored.head.as_ref(), shown)?;
         let entry = OutboxEntry {
             seen,
             recreates,
             create_only,
+            spliced,
             ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
         self.enqueue(target.shard, &target.place, &entry);

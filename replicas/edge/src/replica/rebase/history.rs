@@ -131,7 +131,8 @@ impl Replica {
                 Operation::Delete if seen.as_ref() != next => Operation::Nothing,
                 Operation::Operate { .. } | Operation::Patch { .. } if is_new && is_restated => {
                     let Some(document) = view(document.as_ref()) else { continue };
-                    if let Operation::Patch { .. } = entry.operation {
+                    entry.spliced = matches!(entry.operation, Operation::Operate { .. });
+                    if !entry.spliced {
                         brought_back = Some(document.clone());
                     }
                     Operation::Put { document, seen }

@@ -1,6 +1,8 @@
 //! Restates an operation whose writer saw other content than the document has now. The new operation keeps what others
 //! have written meanwhile. [`skerry_model::engine::rebase`] merges the two.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
@@ -45,6 +47,8 @@ impl Restated {
 /// The present version of a document.
 pub(super) struct PresentVersion<'a> {
     key: &'a DocumentKey,
+    /// The JSON Pointers of the text fields.
+    text: &'a [String],
     engine: &'a dyn Engine,
     decider: Decider,
     pub(super) view: Option<View>,
@@ -56,7 +60,7 @@ pub(super) struct PresentVersion<'a> {
 impl Replica {
     pub(super) fn present<'a>(
         &self,
-        collection: &Collection,
+        collection: &'a Collection,
         key: &'a DocumentKey,
         engine: &'a dyn Engine,
         document: &dyn MergeDocument,
@@ -66,6 +70,7 @@ impl Replica {
         let view = outcome.and_then(|outcome| outcome.viewed.view);
         PresentVersion {
             key,
+            text: &collection.text,
             engine,
             decider: self.decider(collection),
             view,
@@ -120,7 +125,7 @@ impl PresentVersion<'_> {
                 let delta = json.apply_late(&write, &WriteContext { seen: Some(&seen.object()?), ..*context })?;
                 return Ok(Restated::unchanged(entry, delta));
             }
-            _ => self.restated(&entry.operation, overlap, context, &mut losers)?,
+            _ => self.restated(entry, overlap, context, &mut losers)?,
         };
         rebase::add_hidden_candidates(&mut losers, document, self.decider.chooser(self.key))?;
         let delta =
@@ -136,7 +141,7 @@ impl PresentVersion<'_> {
     /// The operation as if its writer had seen this version. `losers` gets the values of others that it replaces.
     fn restated(
         &self,
-        operation: &Operation,
+        OutboxEntry { operation, spliced, .. }: &OutboxEntry,
         overlap: Overlap,
         context: &WriteContext<'_>,
         losers: &mut Vec<Conflict>,
@@ -152,12 +157,18 @@ impl PresentVersion<'_> {
                 Overlap::Decided => late.merged_with_losers(present, self.engine, self.decider.chooser(self.key))?,
                 Overlap::Overwritten => (late.forced_on(present, self.engine)?, Vec::new()),
             };
-            Ok(rebase::decided(&merged)?.unwrap_or_default())
+            Ok((rebase::decided(&merged)?.unwrap_or_default(), !losers.is_empty()))
         };
         let fields = shown.object()?;
         Ok(match operation {
             Operation::Put { document, seen: Some(seen) } => {
-                let merged = merge(seen.object()?, Write::Put(document.object()?), &fields)?;
+                let (seen, document) = (seen.object()?, document.object()?);
+                let splices = spliced.then(|| splices_between(&seen, &document, self.text)).flatten();
+                let (mut merged, has_losers) = merge(seen.clone(), Write::Put(document), &fields)?;
+                // A saved text replaces the words in which others have typed too, but a splice must not.
+                if let Some(splices) = splices.filter(|_| has_losers) {
+                    (merged, _) = merge(seen, splices, &fields)?;
+                }
                 Operation::Put { document: View::of(&merged)?, seen: Some(shown.clone()) }
             }
             Operation::Patch { patch, seen: Some(seen) } => {
@@ -170,7 +181,7 @@ impl PresentVersion<'_> {
                     };
                     let (seen, present) = (with_others(seen.object()?), with_others(named_fields(&patch, &fields)));
                     let write = Write::Patch(without_equal_lists(&patch, &seen).into());
-                    let merged = merge(seen, write, &present)?;
+                    let (merged, _) = merge(seen, write, &present)?;
                     let restated = restated_patch(&patch, &present, &merged);
                     let notes =
                         merged.into_iter().filter(|(name, _)| !patch.contains_key(name) && !fields.contains_key(name));
@@ -229,6 +240,22 @@ pub(super) fn apply_operation(
         }
     };
     Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
+}
+
+/// One splice for each text field that differs, from its first to its last difference. `None` if a field is no text in one
+/// of the documents, or if none differs.
+fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, text: &[String]) -> Option<Write> {
+    let [seen, wanted] = [seen, wanted].map(|fields| Value::Object(fields.clone()));
+    let mut splices = Vec::new();
+    for path in BTreeSet::from_iter(text).into_iter().filter(|path| seen.pointer(path) != wanted.pointer(path)) {
+        let characters = |document: &Value| Some(Vec::from_iter(document.pointer(path)?.as_str()?.chars()));
+        let (old, new) = (characters(&seen)?, characters(&wanted)?);
+        let at = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+        let kept = old[at..].iter().rev().zip(new[at..].iter().rev()).take_while(|(old, new)| old == new).count();
+        let (remove, insert) = (old.len() - kept - at, String::from_iter(&new[at..new.len() - kept]));
+        splices.push(serde_json::json!({ "path": path, "at": at, "remove": remove, "insert": insert }));
+    }
+    (!splices.is_empty()).then(|| Write::Operation(serde_json::json!({ "splice": splices })))
 }
 
 fn conflict_changed() -> Problem {

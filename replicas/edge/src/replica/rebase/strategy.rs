@@ -129,7 +129,7 @@ impl Replica {
             let new = OutboxEntry::new(self.identity.incarnation, frame(&change, create_only)?, operation);
             Ok(ReapplyResult::Made(
                 target.document,
-                Box::new(OutboxEntry { seen, recreates, create_only, retry_of, ..new }),
+                Box::new(OutboxEntry { seen, recreates, create_only, retry_of, spliced: entry.spliced, ..new }),
             ))
         });
         Ok(result.unwrap_or_else(|problem| ReapplyResult::Stranded(refusal(problem.kind.name(), &problem.detail))))

@@ -40,6 +40,7 @@ fn pull() -> Request {
         held: BTreeMap::new(),
         catalog: None,
         arriving: BTreeSet::new(),
+        removed: BTreeSet::new(),
         wish: Wish::Batch(Urgency::Patient),
         ahead: None,
     };

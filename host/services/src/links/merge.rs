@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{ShardId, Timeline};
+use skerry_model::{ClusterId, ShardId, Timeline};
 use tokio::time::{Instant, sleep};
 
 use super::feed::StoredDocument;
@@ -42,11 +42,11 @@ struct PartMerge {
 }
 
 impl LinkService {
-    /// Merges documents that came from the cluster with the timeline `from`. If one lacks changes of a third cluster that is in
+    /// Merges documents that came from a cluster on a timeline. If one lacks changes of a third cluster that is in
     /// contact, waits for a while, because these changes are on their way here.
     pub(super) async fn merge_patiently(
         &self,
-        from: Timeline,
+        from: (ClusterId, Timeline),
         documents: &[BornDocument],
     ) -> Result<Vec<MergeOutcome>, Problem> {
         let mut outcomes = self.merge(from, documents.to_vec()).await?;
@@ -67,7 +67,11 @@ impl LinkService {
         }
     }
 
-    async fn merge(&self, from: Timeline, documents: Vec<BornDocument>) -> Result<Vec<MergeOutcome>, Problem> {
+    async fn merge(
+        &self,
+        from: (ClusterId, Timeline),
+        documents: Vec<BornDocument>,
+    ) -> Result<Vec<MergeOutcome>, Problem> {
         let (documents, mut outcomes) = match documents.iter().any(|(_, document)| document.changes.is_none()) {
             true => self.compare_here(documents).await?,
             false => (documents.clone(), vec![None; documents.len()]),
@@ -127,11 +131,18 @@ impl LinkService {
     }
 
     /// Has the leader of their shard merge some documents.
-    async fn merge_part(&self, from: Timeline, part: Vec<BornDocument>) -> Result<Vec<MergeOutcome>, Problem> {
+    async fn merge_part(
+        &self,
+        (cluster, from): (ClusterId, Timeline),
+        part: Vec<BornDocument>,
+    ) -> Result<Vec<MergeOutcome>, Problem> {
         let mut outcomes = Vec::with_capacity(part.len());
         while let rest @ [(_, first), ..] = &part[outcomes.len()..] {
             let shard = self.node.shard_of(&first.collection, &first.key);
-            match self.ask_leader(shard, LinkRequest::Merge { from, documents: rest.to_vec() }).await? {
+            match self
+                .ask_leader(shard, LinkRequest::Merge { from, cluster: Some(cluster), documents: rest.to_vec() })
+                .await?
+            {
                 LinkReply::Merged(merged) if (1..=rest.len()).contains(&merged.len()) => outcomes.extend(merged),
                 _ => return Err(unexpected()),
             }
@@ -157,8 +168,8 @@ impl LinkService {
     /// Answers a request of a node of this cluster.
     pub async fn answer_here(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<LinkReply, Refused> {
         let effect = match request {
-            LinkRequest::Merge { from, documents } => {
-                return self.merge_here(shard, from, documents).await.map(LinkReply::Merged);
+            LinkRequest::Merge { from, cluster, documents } => {
+                return self.merge_here(shard, (cluster, from), documents).await.map(LinkReply::Merged);
             }
             LinkRequest::Reports(node, reports) => {
                 self.reports.replace(node, reports);
@@ -180,13 +191,19 @@ impl LinkService {
     async fn merge_here(
         &self,
         shard: &Arc<Shard>,
-        from: Timeline,
+        (cluster, from): (Option<ClusterId>, Timeline),
         documents: Vec<BornDocument>,
     ) -> Result<Vec<MergeOutcome>, Refused> {
         let documents = Arc::new(documents);
         for _ in 0..EVALUATIONS_MAX {
             self.node.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
+            // The edges of a removed cluster may have brought the same changes to another one.
+            if cluster.is_some_and(|cluster| catalog.links.other(cluster).is_err()) {
+                return Err(
+                    Problem::unavailable(Outcome::NotProposed, "this shard is not linked with that cluster").into()
+                );
+            }
             let id = |(birth, document): &BornDocument| {
                 let known =
                     catalog.collection(&document.collection).filter(|_| catalog.has_birth(&document.collection, birth));

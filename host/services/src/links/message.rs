@@ -17,7 +17,7 @@ use crate::messages::link::{Chunk, HeldPart, LinkedDocument};
 use crate::shard::catalog::links::MovingEdge;
 use crate::shard::catalog::shared::{Birth, Introduction, Members, SharedCatalog};
 use crate::shard::keys::link::{LinkCursor, Round};
-use crate::shard::limits::ARRIVING_EDGES_MAX;
+use crate::shard::limits::{ARRIVING_EDGES_MAX, LISTED_CLUSTERS_MAX};
 
 /// The version of this protocol. Two clusters must speak the same one.
 pub const PROTOCOL: u16 = 1;
@@ -99,6 +99,10 @@ pub struct Question {
     pub catalog: Option<CatalogVersion>,
     /// Edges of the source that move to the reader. The source closes their chains before it answers [`Urgency::CatchUp`].
     pub arriving: BTreeSet<MovingEdge>,
+    /// Removed clusters whose edges may move to the reader. The source ends no [`Urgency::CatchUp`] while it is still linked
+    /// with one of them. An older source ignores them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub removed: BTreeSet<ClusterId>,
     pub wish: Wish,
     /// Asks for the batch after this cursor instead, which the reader has not committed yet. An older source ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -198,6 +202,7 @@ impl Question {
         within("held collections", self.held.len(), 2 * COLLECTIONS_MAX)?;
         within("held documents", self.held.values().map(listed).sum(), HELD_LISTED_MAX)?;
         within("arriving edges", self.arriving.len(), ARRIVING_EDGES_MAX)?;
+        within("removed clusters", self.removed.len(), LISTED_CLUSTERS_MAX)?;
         let wanted = if let Wish::Documents { wanted, .. } = &self.wish { wanted.len() } else { 0 };
         within("wanted documents", wanted, PULL_DOCUMENTS_MAX)
     }

@@ -67,6 +67,7 @@ mod tests {
             held: BTreeMap::new(),
             catalog: Some(CatalogVersion::new(1)),
             arriving: BTreeSet::new(),
+            removed: BTreeSet::new(),
             wish: Wish::Batch(Urgency::Patient),
             ahead: None,
         }

@@ -173,7 +173,7 @@ impl LinkService {
                 (update.before.cursor.as_ref().map_or(self.node.timeline(), |it| it.source.timeline), VersionId::ZERO)
             }
         };
-        let outcomes = self.merge_patiently(from, &merged).await?;
+        let outcomes = self.merge_patiently((update.remote.cluster, from), &merged).await?;
         let rows = self.cursor_shard(update.remote).state.store();
         for ((_, document), outcome) in merged.iter().zip(outcomes) {
             let want = asked.remove(&document.address());
@@ -252,7 +252,21 @@ impl LinkService {
             return self.question(remote, may_retry);
         }
         let arriving = link.catch_up.as_ref().map(|catch_up| catch_up.arriving.clone()).unwrap_or_default();
-        Ok(Question { shard: remote.shard, reader, step, cursor, held, catalog: followed, arriving, wish, ahead: None })
+        let removed = link.catch_up.iter().flat_map(|catch_up| &catch_up.removed).copied();
+        // Some may have been linked again.
+        let removed = removed.filter(|cluster| catalog.links.other(*cluster).is_err()).collect();
+        Ok(Question {
+            shard: remote.shard,
+            reader,
+            step,
+            cursor,
+            held,
+            catalog: followed,
+            arriving,
+            removed,
+            wish,
+            ahead: None,
+        })
     }
 
     /// Whether it is time to try the holds again, or the catalog or one of the first held documents has changed here.

@@ -140,7 +140,10 @@ impl LinkService {
         urgency: Urgency,
         bytes: usize,
     ) -> Result<Answer, Problem> {
-        let lets_edges_go = self.close_chains(&question.arriving).await?;
+        let knows_removals =
+            |catalog: &Catalog| question.removed.iter().all(|cluster| catalog.links.other(*cluster).is_err());
+        let awaits_removals = !knows_removals(&self.catalog());
+        let lets_edges_go = self.close_chains(&question.arriving).await? && !awaits_removals;
         let urgency = if lets_edges_go { urgency } else { Urgency::Patient };
         if cursor.is_none() || matches!(urgency, Urgency::CatchUp(_)) {
             self.be_complete(shard).await?;
@@ -155,7 +158,10 @@ impl LinkService {
             let from = position.clone();
             let (catalog, batch) = self.read(shard, question, bytes, move |feed| feed.batch(&from)).await?;
             let LinkBatch { documents, to, more, is_comparison } = batch;
-            let has_news = is_comparison || !documents.is_empty() || sends_catalog(question, known, &catalog);
+            let has_news = is_comparison
+                || !documents.is_empty()
+                || sends_catalog(question, known, &catalog)
+                || (awaits_removals && knows_removals(&catalog));
             if has_news || urgency != Urgency::Patient || Instant::now() >= deadline {
                 let sent = documents.iter().filter(|document| document.changes.is_some()).count();
                 count(&self.counts.sent, sent);

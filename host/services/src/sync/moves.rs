@@ -7,7 +7,8 @@
 //! 1. the old cluster has closed its chains, so that it takes no push that is still on its way;
 //! 2. the new cluster has got everything that the old one had then.
 //!
-//! If the old cluster was removed, the new one must instead get everything that the other clusters have.
+//! If the old cluster was removed, the new one must instead get everything that the other clusters have once they
+//! know of the removal. From then on they merge nothing of the removed cluster, not even a batch that has already arrived.
 
 use skerry_api::access::Principal;
 use skerry_channel::message::{Hello, Push, owner};

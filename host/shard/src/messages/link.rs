@@ -23,6 +23,9 @@ pub enum LinkRequest {
     Merge {
         /// The timeline of that cluster.
         from: Timeline,
+        /// Its id, which older nodes leave out.
+        #[serde(default)]
+        cluster: Option<ClusterId>,
         documents: Vec<(Birth, LinkedDocument)>,
     },
     /// A cursor and holds, for the leader of the shard that stores them.

@@ -2,7 +2,7 @@
 //! 100 GB for a flashback query in this way.
 //!
 //! Here a node has many versions of one document, and 50 versions of each of many others. A client reads them all: page by
-//! page through the history, and as they were at a moment. The node may use at most 64 MiB more than before. A reader that
+//! page through the history, and as they were at a moment. The node may use at most 48 MiB more than before. A reader that
 //! collects everything before it answers needs more.
 //!
 //! `SKERRY_VERSIONS` sets the number of versions.
@@ -18,7 +18,7 @@ use skerry_tests::processes::{Binaries, Cluster, memory};
 
 pub(super) const BINARIES: Binaries =
     Binaries { skerry: env!("CARGO_BIN_EXE_skerry-under-test"), edge: env!("CARGO_BIN_EXE_skerry-edge-under-test") };
-const EXTRA_BYTES_MAX: u64 = 64 << 20;
+const EXTRA_BYTES_MAX: u64 = 48 << 20;
 const VERSIONS: u64 = 70_000;
 /// Versions of each document except for the first one.
 const VERSIONS_OF_EACH: u64 = 50;
@@ -102,16 +102,14 @@ fn a_node_reads_any_history_with_little_memory() {
     let read = runtime.block_on(read_all(&client, &moment));
     assert_eq!(read as u64, long);
     let extra = memory(node, "VmHWM").saturating_sub(before);
+    println!("the node used {} MiB more", extra >> 20);
     assert!(extra <= EXTRA_BYTES_MAX, "the node used {} MiB more", extra >> 20);
 
-    let own = std::process::id();
-    let before = memory(own, "VmRSS");
-    let mut collected = Vec::new();
-    let mut extra = 0;
+    // Bytes are counted, because this process would reuse memory that other tests have freed.
+    let mut collected = 0;
     runtime.block_on(read_history(&client, "long", |page| {
-        collected.push(page);
-        extra = memory(own, "VmRSS").saturating_sub(before);
-        extra <= EXTRA_BYTES_MAX
+        collected += serde_json::to_vec(&page).unwrap().len() as u64;
+        collected <= EXTRA_BYTES_MAX
     }));
-    assert!(extra > EXTRA_BYTES_MAX, "a reader that collects everything used only {} MiB more", extra >> 20);
+    assert!(collected > EXTRA_BYTES_MAX, "a reader that collects everything holds only {} MiB", collected >> 20);
 }

@@ -1,5 +1,5 @@
 //! An accelerated life, in which memory must level off. A core node and two edges create, change and delete documents under
-//! ever new keys. Old versions and tombstones are collected after seconds, and one edge is offline half of the time.
+//! ever new keys. One edge is offline half of the time.
 
 use std::time::{Duration, Instant};
 

@@ -38,11 +38,13 @@ impl Format {
     pub const RESOLVERS: Self = Self(12);
     /// A write takes fewer rows, and files are compressed.
     pub const LIGHT: Self = Self(13);
+    /// Collections have indexes and schemas, and edges push transactions.
+    pub const QUERIES: Self = Self(14);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        Self(Self::LIGHT.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
+        Self(Self::QUERIES.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
     }
 
     /// Whether this program can read the format.

@@ -1,0 +1,1 @@
+//! Reads and writes files of documents: CSV and JSON.

@@ -1,0 +1,1 @@
+//! Queries and secondary indexes, the same for core and edge.

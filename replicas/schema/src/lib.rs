@@ -1,0 +1,1 @@
+//! Validates documents against the JSON Schema of their collection.

@@ -57,20 +57,23 @@ pub const fn status(kind: ProblemKind) -> u16 {
         ProblemKind::Forbidden | ProblemKind::NotAllowed | ProblemKind::Proxied | ProblemKind::WrongReplica => 403,
         ProblemKind::CollectionNotFound
         | ProblemKind::DocumentNotFound
+        | ProblemKind::IndexNotFound
         | ProblemKind::PluginNotFound
         | ProblemKind::StrandedNotFound
         | ProblemKind::ReplicaNotFound
         | ProblemKind::TransactionNotFound
         | ProblemKind::RouteNotFound => 404,
         ProblemKind::MethodNotAllowed => 405,
-        ProblemKind::CollectionExists | ProblemKind::NotWritableHere | ProblemKind::Changed | ProblemKind::Deadlock => {
-            409
-        }
+        ProblemKind::CollectionExists
+        | ProblemKind::IndexExists
+        | ProblemKind::NotWritableHere
+        | ProblemKind::Changed
+        | ProblemKind::Deadlock => 409,
         ProblemKind::CursorGone | ProblemKind::PastHorizon => 410,
         ProblemKind::PreconditionFailed | ProblemKind::UnknownBase => 412,
         ProblemKind::TooLarge | ProblemKind::HistoryFull => 413,
         ProblemKind::UnsupportedMediaType => 415,
-        ProblemKind::Refused | ProblemKind::KeyReused => 422,
+        ProblemKind::Refused | ProblemKind::KeyReused | ProblemKind::QueryTooCostly => 422,
         ProblemKind::Overloaded | ProblemKind::Locked => 429,
         ProblemKind::Internal => 500,
         ProblemKind::Unavailable | ProblemKind::Paused => 503,
@@ -115,5 +118,8 @@ pub const fn title(kind: ProblemKind) -> &'static str {
         ProblemKind::Unavailable => "Currently not possible",
         ProblemKind::Paused => "The replication is paused",
         ProblemKind::DiskFull => "The disk is full",
+        ProblemKind::IndexNotFound => "No such index",
+        ProblemKind::IndexExists => "The index already exists with other fields",
+        ProblemKind::QueryTooCostly => "The query would examine too much data",
     }
 }

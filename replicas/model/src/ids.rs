@@ -488,6 +488,10 @@ text_id! {
     CollectionName, NAME, |text| check_name("collection", text, limits::NAME_CHARS_MAX)
 }
 text_id! {
+    /// The name of an index within its collection.
+    IndexName, NAME, |text| check_name("index", text, limits::NAME_CHARS_MAX)
+}
+text_id! {
     /// A plugin's name.
     PluginName, NAME, |text| check_name("plugin", text, limits::NAME_CHARS_MAX)
 }

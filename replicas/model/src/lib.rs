@@ -17,6 +17,7 @@ pub mod document;
 pub mod engine;
 pub mod env;
 pub mod ids;
+pub mod index;
 pub mod limits;
 pub mod memory;
 pub mod plugin;
@@ -27,7 +28,7 @@ pub mod testing;
 pub mod transaction;
 
 pub use ids::{
-    CatalogVersion, ClusterId, CollectionId, CollectionName, DocumentKey, Epoch, Incarnation, NodeId, Nonce, Ordinal,
-    Origin, PluginDigest, PluginName, PublicKey, RestorePointName, Scn, Secret, ShardId, Term, Timeline, TokenName,
-    VersionId, Writer,
+    CatalogVersion, ClusterId, CollectionId, CollectionName, DocumentKey, Epoch, Incarnation, IndexName, NodeId, Nonce,
+    Ordinal, Origin, PluginDigest, PluginName, PublicKey, RestorePointName, Scn, Secret, ShardId, Term, Timeline,
+    TokenName, VersionId, Writer,
 };

@@ -75,6 +75,12 @@ pub enum ProblemKind {
     Paused,
     /// The disk is full.
     DiskFull,
+    /// The collection has no index with this name.
+    IndexNotFound,
+    /// An index with this name exists, with other fields.
+    IndexExists,
+    /// The query would examine too much data.
+    QueryTooCostly,
 }
 
 /// The error for a write that names a base version in a collection whose documents cannot merge with past versions.
@@ -119,6 +125,9 @@ impl ProblemKind {
             Self::Unavailable => "unavailable",
             Self::Paused => "paused",
             Self::DiskFull => "disk-full",
+            Self::IndexNotFound => "index-not-found",
+            Self::IndexExists => "index-exists",
+            Self::QueryTooCostly => "query-too-costly",
         }
     }
 }

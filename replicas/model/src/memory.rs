@@ -1,7 +1,8 @@
 //! The memory budget of a node or an edge (`--memory`), and the table that divides it among caches, buffers and queues.
 //!
 //! A full cache evicts entries, and a full queue makes its senders wait or answers 429. An item that is larger than a whole
-//! share takes all of that share, so the budget never decides which requests are legal.
+//! share takes all of that share, so the budget never decides which requests are legal. Only the limit of the machine or
+//! container does: a change that cannot fit into it is refused.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -12,6 +13,12 @@ use crate::limits::{
 };
 
 static OF_PROCESS: OnceLock<MemoryBudget> = OnceLock::new();
+static HEADROOM: OnceLock<usize> = OnceLock::new();
+
+/// The bytes that one change may take before the process is killed.
+pub(crate) fn headroom() -> usize {
+    HEADROOM.get().copied().unwrap_or(usize::MAX)
+}
 
 /// The kind of server that a budget is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,6 +167,12 @@ impl MemoryBudget {
     /// Makes this [`Self::of_process`]. Call it before the first server starts. Only the first call has an effect.
     pub fn set_for_process(self) {
         OF_PROCESS.get_or_init(|| self);
+    }
+
+    /// Says that the process with this budget is killed beyond `limit` bytes. From then on, a change of a merge document is
+    /// refused unless it fits beside half of the budget. Only the first call has an effect.
+    pub fn set_process_limit(self, limit: u64) {
+        HEADROOM.get_or_init(|| usize::try_from(limit - self.bytes.min(limit) / 2).unwrap_or(usize::MAX));
     }
 
     /// The whole budget.

@@ -60,6 +60,7 @@ pub fn adopt(budget: MemoryBudget) {
     budget.set_for_process();
     tracing::info!(%budget, "memory");
     let limit = limit();
+    budget.set_process_limit(limit);
     if budget.bytes() > limit {
         tracing::warn!(limit = %ByteSize(limit), "--memory is more than this machine or container has");
     }

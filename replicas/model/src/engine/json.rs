@@ -67,6 +67,7 @@ mod doubles;
 mod first;
 mod first_write;
 mod graph;
+mod headroom;
 mod items;
 mod limits;
 mod lives;

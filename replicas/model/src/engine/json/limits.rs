@@ -7,6 +7,9 @@ use crate::limits::{DOCUMENT_BYTES_MAX, HISTORY_BYTES_MAX};
 pub(super) const CHANGE_OPERATIONS_MAX: usize = DOCUMENT_BYTES_MAX + DOCUMENT_BYTES_MAX / 2;
 /// Total length of the field names and mark names in one change, in bytes. A name counts once for each use.
 pub(super) const CHANGE_NAME_BYTES_MAX: usize = 16 * DOCUMENT_BYTES_MAX;
+/// The peak memory for each operation of a change, as measured with a list of numbers: while it is written, and merged.
+pub(super) const WRITTEN_OPERATION_BYTES: usize = 850;
+pub(super) const MERGED_OPERATION_BYTES: usize = 550;
 /// Operations in a first change that is read or written directly. Each uses about 500 bytes of memory meanwhile.
 pub(super) const PLAIN_OPERATIONS_MAX: usize = 1 << 14;
 /// Changes that one change directly builds on.

@@ -184,6 +184,7 @@ impl JsonDocument {
         heads: Option<&[ChangeHash]>,
         context: &WriteContext<'_>,
     ) -> Result<Option<Changes>, Error> {
+        super::headroom::check_write(&self.settings, task.seen, task.wanted, length)?;
         let extent = self.extent();
         let actors = self.actors.len();
         let fixed = 2 * length + (actors + self.document.get_heads().len()) * ACTOR_SHARE_BYTES_MAX;

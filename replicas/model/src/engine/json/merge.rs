@@ -126,6 +126,7 @@ impl JsonDocument {
                 continue;
             }
             if let ChangeSource::Untrusted(sender) = source {
+                super::headroom::check_merge(change.len())?;
                 match sender.author {
                     Some(author) => check_sender(&change, author)?,
                     None => check_client(&change)?,

@@ -9,7 +9,7 @@ use skerry_tests::processes::{Binaries, Cluster, Edge, http, http_client, memory
 
 use super::processor::pause;
 
-const PERIODS: usize = 12;
+const PERIODS: usize = 21;
 const PERIOD: Duration = Duration::from_secs(12);
 const QUIET: Duration = Duration::from_secs(30);
 /// At each of the three servers.
@@ -17,7 +17,7 @@ const WRITERS: usize = 16;
 /// Each writer keeps this many documents.
 const KEPT: usize = 100;
 /// Between the middle and the last third of the run, the peak may rise by this much.
-const GROWTH_PERCENT_MAX: u64 = 15;
+const GROWTH_PERCENT_MAX: u64 = 10;
 
 /// Writes for one period. `created` counts the documents of this writer.
 async fn write(client: &Client, place: &str, writer: usize, created: &mut usize) {
@@ -41,9 +41,9 @@ async fn write(client: &Client, place: &str, writer: usize, created: &mut usize)
 }
 
 #[test]
-#[ignore = "takes three minutes: cargo xtask load"]
+#[ignore = "takes five minutes: cargo xtask load"]
 fn measure_life() {
-    let options = ["--memory", "256MiB", "--history", "5", "--rejoin-window", "30"];
+    let options = ["--memory", "256MiB", "--history", "5", "--read-grace", "5", "--rejoin-window", "30"];
     let cluster = Cluster::start_with(Binaries::release(), 1, 2, &options);
     cluster.cli(&["collection", "create", "life", "--policy", "lww"]).unwrap();
     let mut edges = ["steady", "roaming"].map(|name| Edge::start_with(&cluster, name, &["--kept-bytes", "4000000"]));
@@ -55,7 +55,7 @@ fn measure_life() {
     let (mut created, mut peaks) = ([0; 3 * WRITERS], Vec::new());
     println!("life: MiB of the core, the steady edge and the roaming edge");
     for period in 0..PERIODS {
-        let line = ["offline", "online"][period % 2];
+        let line = ["online", "offline"][period % 2];
         assert_eq!(http(&format!("{}/v1/sync/{line}", places[2]), "POST", None).unwrap().0, 200);
         let client = http_client().build().unwrap();
         let writers = created.iter_mut().enumerate().map(|(at, created)| write(&client, &places[at % 3], at, created));
@@ -70,6 +70,7 @@ fn measure_life() {
     }
     pause(QUIET);
     println!("  quiet for {QUIET:?}: {:?}, without the program {:?}", mebibytes("VmRSS"), mebibytes("RssAnon"));
+    assert!(peaks[PERIODS - 1][0] <= 256, "the core has exceeded its budget");
     for (middle, end) in peaks[PERIODS * 2 / 3 - 1].into_iter().zip(peaks[PERIODS - 1]) {
         assert!(end * 100 <= middle * (100 + GROWTH_PERCENT_MAX), "the peak rose from {middle} to {end} MiB");
     }

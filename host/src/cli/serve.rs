@@ -86,6 +86,9 @@ pub(super) struct Serve {
     /// How long old versions of documents can be read. With little free disk space it is at most an hour
     #[arg(long, default_value_t = HISTORY.as_secs(), value_name = "SECONDS")]
     history: u64,
+    /// How long versions stay on the disk after their history has ended, so that running scans and exports can finish
+    #[arg(long, default_value_t = Retention::default().read.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    read_grace: u64,
     /// Web origin whose pages may call this node from a browser, for example `https://notes.example:8443`; repeat the
     /// option for each origin
     #[arg(long = "origin", value_name = "ORIGIN")]
@@ -417,7 +420,7 @@ impl Serve {
                 history: Duration::from_secs(self.history),
                 rejoin_window: Duration::from_secs(self.rejoin_window),
                 renewal: RenewalRule::after(Duration::from_secs(self.rejoin_window)),
-                ..Retention::default()
+                read: Duration::from_secs(self.read_grace),
             },
             origins: self.origins.clone(),
             tls,

@@ -37,7 +37,7 @@
 //! - A delete is not an Automerge change. It names the heads that it saw, and the document is deleted while deletes have
 //!   seen all edits. A concurrent edit therefore brings the document back. Under a resolver, a delete also makes a change
 //!   without content, so that the resolver can decide otherwise.
-//! - Documents with equal versions have equal content.
+//! - Documents with equal versions have equal content, once their overruled deletes are recorded.
 //!
 //! | file | |
 //! |---|---|

@@ -381,7 +381,8 @@ pub trait MergeDocument: Send {
         Ok(None)
     }
 
-    /// Whether a merged delete has left the version as it was, and waits for [`Self::clear_deleted`].
+    /// Whether a merged delete has left the version as it was, and waits for [`Self::clear_deleted`]. Until then the
+    /// version does not identify the view. So the core records the delete at once, and an edge's ETag also covers the view.
     fn has_overruled_delete(&self) -> bool {
         false
     }

@@ -65,3 +65,19 @@ fn an_etag_of_another_replica_is_refused_as_a_base() {
     edge.check("rope", json!({"n": 1}), VersionState::Committed);
     assert_eq!(edge.replica().counts().unsent, 0);
 }
+
+/// The version of such a view does not name the delete, so a later write cannot reconstruct what its writer saw.
+#[test]
+fn a_past_view_with_an_overruled_delete_is_refused_as_a_base() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    edge.put("rope", json!({"n": 1}));
+    core.write("rope", &put(json!({"deleted": true})));
+    core.write("rope", &Write::Delete);
+    edge.pull(&mut core);
+    let base = etag(&mut edge);
+    write_at(&mut edge, &base, put(json!({"n": 2}))).unwrap();
+    assert_eq!(write_at(&mut edge, &base, put(json!({"n": 3}))).unwrap_err().kind, ProblemKind::UnknownBase);
+    edge.sync(&mut core);
+    edge.check("rope", json!({"n": 2}), VersionState::Committed);
+}

@@ -221,8 +221,12 @@ proptest! {
         let mut then = Vec::new();
         for step in &steps {
             world.step(step)?;
-            let document = &world.replicas[0].document;
+            let Replica { document, author, .. } = &mut world.replicas[0];
             let views = [Chooser::Lww, Chooser::Json].map(|chooser| document.view(chooser).unwrap());
+            if document.has_overruled_delete() {
+                // The core publishes a version only after this, which must not change the views.
+                document.clear_deleted(&document.version(), author).unwrap();
+            }
             then.push((document.version(), views));
         }
         for (version, [lww, json]) in then {

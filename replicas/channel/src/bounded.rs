@@ -19,7 +19,7 @@ pub(crate) fn list<'de, const MAX: usize, D: Deserializer<'de>, T: Deserialize<'
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Vec<T>, A::Error> {
-            let mut list = Vec::new();
+            let mut list = Vec::with_capacity(items.size_hint().unwrap_or_default().min(MAX));
             while let Some(item) = items.next_element()? {
                 if list.len() == MAX {
                     return Err(A::Error::custom(format_args!("a list has more than {MAX} items, the limit")));

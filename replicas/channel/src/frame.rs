@@ -74,9 +74,7 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
     if format != FORMAT {
         return Err(Error::Format { found: format });
     }
-    let mut plain = Vec::new();
-    let decoder = zstd::stream::read::Decoder::with_buffer(packed).map_err(Error::Inflate)?;
-    decoder.take(max as u64 + 1).read_to_end(&mut plain).map_err(Error::Inflate)?;
+    let plain = inflate(packed, max + 1).map_err(Error::Inflate)?;
     if plain.len() > max {
         return Err(Error::Bomb { max });
     }
@@ -89,6 +87,20 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
         return Err(Error::Decode(format!("{} bytes follow the message", rest.len())));
     }
     Ok(message)
+}
+
+/// Stops after `most` bytes.
+fn inflate(packed: &[u8], most: usize) -> std::io::Result<Vec<u8>> {
+    // With a known length, zstd needs no window of its own, and no buffer grows.
+    let declared = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten();
+    if let Some(length) = declared.and_then(|length| usize::try_from(length).ok()).filter(|length| *length < most)
+        && zstd::zstd_safe::find_frame_compressed_size(packed) == Ok(packed.len())
+    {
+        return zstd::bulk::decompress(packed, length);
+    }
+    let mut plain = Vec::new();
+    zstd::stream::read::Decoder::with_buffer(packed)?.take(most as u64).read_to_end(&mut plain)?;
+    Ok(plain)
 }
 
 #[cfg(test)]

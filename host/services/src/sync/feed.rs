@@ -179,6 +179,7 @@ impl Feed<'_> {
     ) -> Result<Batch, Error> {
         let mut last = after.cloned();
         let mut batch = BatchBuilder::new(self);
+        batch.documents.reserve(PULL_DOCUMENTS_MAX);
         let mut held = ManifestCursor::of(manifest);
         // The cursor names the last document that was read. So only documents of the subscription are read: the
         // receiver may have no right to know the keys of others.

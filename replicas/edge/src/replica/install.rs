@@ -477,12 +477,13 @@ impl Replica {
     ) -> Result<Vec<EvaluatedDocument>, InstallError> {
         let (is_copy, is_repair) = (source != BatchSource::Feed, source == BatchSource::Repair);
         let replaces_equal = matches!(source, BatchSource::Copy | BatchSource::Repair);
+        let are_new = is_copy && self.has_none_among(documents)?;
         let mut evaluated = Vec::with_capacity(documents.len());
         for document in documents {
             // The catalog is never older than the batch. So if it lacks the collection, that has been deleted.
             let Some(collection) = self.known.by_id(document.collection).cloned() else { continue };
             let place = DocumentId { collection: document.collection, key: document.key.clone() };
-            let stored = self.stored(&place)?;
+            let stored = if are_new { StoredDocument::default() } else { self.stored(&place)? };
             // The feed may repeat documents that the copy has brought in a newer version. A copy of joining documents
             // may repeat some that the main feed has brought.
             let is_fresh = stored.head.as_ref().is_none_or(|before| before.version < document.version);

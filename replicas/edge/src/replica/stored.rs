@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skerry_channel::message::Collection;
+use skerry_channel::message::{Collection, Document};
 use skerry_model::{DocumentKey, VersionId};
-use skerry_store::{Direction, Limit};
+use skerry_store::{Direction, KeyRange, Limit};
 
 use super::shown::Shown;
 use super::{Error, Replica};
@@ -71,6 +71,20 @@ impl Replica {
     /// A document, with the staged changes to it.
     pub(super) fn stored(&self, place: &DocumentId) -> Result<StoredDocument, Error> {
         StoredDocument::read(&self.table, place)
+    }
+
+    /// Whether no row lies between the first and the last of these documents. A first copy then looks up none of them.
+    pub(super) fn has_none_among(&self, documents: &[Document]) -> Result<bool, Error> {
+        let places = documents.iter().map(|document| (document.collection, &document.key));
+        let (Some(first), Some(last)) = (places.clone().min(), places.max()) else { return Ok(true) };
+        let [first, last] = [first, last].map(|(collection, key)| DocumentId { collection, key: key.clone() });
+        for presence in Presence::ALL {
+            let range = KeyRange::new(document::key(&first, presence)..=document::key(&last, presence));
+            if !self.table.scan(&range, Limit::rows(1))?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(super) fn head(&self, place: &DocumentId) -> Result<Option<Head>, Error> {

@@ -144,7 +144,7 @@ impl Change {
     }
 }
 
-fn encode(frame: &impl Serialize) -> Result<Bytes, Error> {
+pub(crate) fn encode(frame: &impl Serialize) -> Result<Bytes, Error> {
     let mut bytes = Vec::new();
     ciborium::into_writer(frame, &mut bytes).expect("encoding to memory cannot fail");
     check_size(bytes.len())?;

@@ -6,6 +6,7 @@
 pub mod automerge;
 mod bounded;
 pub mod change;
+pub mod checked;
 mod compact;
 pub mod echo;
 pub mod edge_key;

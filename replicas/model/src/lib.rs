@@ -26,6 +26,7 @@ pub mod problem;
 pub mod request;
 pub mod testing;
 pub mod transaction;
+pub mod violation;
 
 pub use ids::{
     CatalogVersion, ClusterId, CollectionId, CollectionName, DocumentKey, Epoch, Incarnation, IndexName, NodeId, Nonce,

@@ -54,6 +54,7 @@
 //! | json/repair.rs, original.rs, doubles.rs | writing its result into Automerge |
 //! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
+//! | json/runs.rs | the versions that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/sync.rs | the sync protocol of Automerge clients |
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
@@ -79,6 +80,7 @@ mod provenance;
 mod renew;
 mod repair;
 mod replay;
+mod runs;
 mod settle;
 mod shape;
 mod sites;
@@ -110,6 +112,7 @@ use self::marks::ChangeMark;
 use self::merge::{ChangeSource, UntrustedSender, guarded};
 use self::original::{Original, Parts, Source};
 pub use self::replay::three_way::merged;
+pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
 pub use self::splice::texts;
 use self::walk::Reader;

@@ -399,6 +399,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         world: Some(World::Resolver),
         template: Some(view.clone()),
         text: vec!["/notes".to_owned()],
+        schema: None,
         settle: true,
         inbox: None,
         birth: None,

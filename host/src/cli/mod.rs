@@ -14,6 +14,7 @@ mod plugin;
 mod recover;
 mod replica;
 mod restore;
+mod schema;
 mod serve;
 mod token;
 mod transfer;
@@ -77,6 +78,9 @@ enum Command {
     /// Create, change and list collections
     #[command(subcommand, after_help = "Example:\n  skerry collection list")]
     Collection(collection::Collection),
+    /// Set, show and remove the JSON Schema that checks the writes to a collection
+    #[command(subcommand, after_help = "Example:\n  skerry schema show stock")]
+    Schema(schema::Schema),
     /// Write, test, deploy and list plugins, which resolve conflicts between concurrent writes
     #[command(subcommand, after_help = "Example:\n  skerry plugin list")]
     Plugin(plugin::Plugin),
@@ -137,6 +141,8 @@ enum Error {
     #[error(transparent)]
     Collection(#[from] collection::Error),
     #[error(transparent)]
+    Schema(#[from] schema::Error),
+    #[error(transparent)]
     Plugin(#[from] plugin::Error),
     #[error(transparent)]
     Transfer(#[from] transfer::Error),
@@ -165,6 +171,7 @@ impl Error {
     fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Command(error) => error.problem(),
+            Self::Schema(schema::Error::Client(error)) => error.problem(),
             Self::Plugin(error) => error.problem(),
             Self::Txn(error) => error.problem(),
             Self::Client(error) | Self::Cluster(cluster::Error::Client(error)) => error.problem(),
@@ -258,6 +265,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Import(import) => import.run(&client()?, output).await?,
         Command::Export(export) => export.run(&client()?, output).await?,
         Command::Collection(command) => command.run(&client()?, output).await?,
+        Command::Schema(command) => command.run(&client()?, output).await?,
         Command::Plugin(command) => command.run(remote, output).await?,
         Command::Conflicts(command) => command.run(&client()?, output).await?,
         Command::Cluster(command) => command.run(&client()?, output).await?,

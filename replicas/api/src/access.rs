@@ -438,7 +438,9 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         // The route checks the documents that its body names.
         ["v1", "transactions"] | ["v1", "transactions", _] | ["v1", "transactions", _, "commit"] => Needed::Some(None),
         ["v1", "collections"] if is_read => Needed::Right(Right::Read(None)),
-        ["v1", "collections", collection] if is_read => Needed::Some(Some(collection.parse()?)),
+        ["v1", "collections", collection] | ["v1", "collections", collection, "schema"] if is_read => {
+            Needed::Some(Some(collection.parse()?))
+        }
         ["v1", "collections", collection, "documents"] if is_read => {
             Needed::Right(Right::Read(part_in_query(uri, Some(collection.parse()?))?))
         }

@@ -44,6 +44,7 @@ mod refusals;
 pub mod respond;
 #[cfg(feature = "http")]
 pub mod routes;
+pub mod schemas;
 #[cfg(feature = "http")]
 pub mod serve;
 #[cfg(feature = "http")]

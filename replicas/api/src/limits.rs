@@ -67,6 +67,10 @@ pub const PAGE_BYTES_MAX: usize = SCAN_BYTES_TARGET + DOCUMENT_BYTES_MAX;
 pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Below this memory budget, the allocator returns freed memory at once. That costs up to 15 % of processor time.
 pub const PURGE_AT_ONCE_BELOW_BYTES: u64 = 512 << 20;
+/// The longest JSON Schema in a request, in bytes with its white space.
+pub const SCHEMA_BODY_BYTES_MAX: usize = 256 << 10;
+/// The violations that the dry run of a schema lists for one document.
+pub const TRIAL_VIOLATIONS_MAX: usize = 5;
 /// The memory budget that a server needs for each thread that may block, in bytes.
 pub const BUDGET_BYTES_PER_THREAD: u64 = 8 << 20;
 /// The least limit of these threads. Up to 16 render console pages, and wait for work on the others.

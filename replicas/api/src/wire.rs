@@ -7,6 +7,7 @@ use skerry_model::DocumentKey;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{DocumentChange, ETag, Written};
+use skerry_model::violation::Violation;
 
 use crate::limits::BULK_WRITES_MAX;
 use crate::problem::{status, title};
@@ -63,16 +64,26 @@ pub(crate) struct ProblemBody {
     detail: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outcome: Option<Outcome>,
+    /// If a schema has refused the write: the JSON Pointer of the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    path: Option<String>,
+    /// If a schema has refused the write: the keyword that the value breaks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rule: Option<String>,
 }
 
 impl From<&Problem> for ProblemBody {
     fn from(problem: &Problem) -> Self {
+        let violation = Violation::in_detail(&problem.detail).filter(|_| problem.kind == ProblemKind::Refused);
+        let (path, rule) = violation.map(|violation| (violation.path, violation.rule)).unzip();
         Self {
             r#type: format!("{PROBLEM_TYPE_PREFIX}{}", problem.kind.name()),
             title: title(problem.kind).to_owned(),
             status: status(problem.kind),
             detail: problem.detail.clone(),
             outcome: problem.outcome,
+            path,
+            rule,
         }
     }
 }

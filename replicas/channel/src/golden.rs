@@ -133,6 +133,7 @@ fn the_documented_answers_are_given() {
         world: None,
         template: None,
         text: Vec::new(),
+        schema: None,
         settle: false,
         inbox: None,
         birth: None,

@@ -669,6 +669,9 @@ pub struct Collection {
     /// Whether replicas write under their names alone, without their cluster, as they did in release 0.1.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain_writers: bool,
+    /// The JSON Schema for writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema: Option<View>,
     /// The runtime profile of the plugin. `None` for [`FIRST_PROFILE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,

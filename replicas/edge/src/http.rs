@@ -21,6 +21,7 @@ use skerry_api::payload::{JsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::{Json, OPEN_METRICS};
 use skerry_api::routes::{self, DocumentRoutes};
+use skerry_api::schemas::{CollectionSchema, SCHEMA};
 use skerry_api::serve;
 use skerry_channel::rights::Right;
 use skerry_channel::subscription::{BadEntry, Subscription};
@@ -76,6 +77,7 @@ fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
     let own = Router::new()
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))
+        .route(SCHEMA, get(schema))
         .route("/v1/sync", post(sync_now))
         .route("/v1/sync/status", get(status))
         .route("/v1/sync/offline", post(async |State(edge): State<Edge>| set_online(&edge, false)))
@@ -114,6 +116,8 @@ fn with_description(router: Router, access: &Access) -> Router {
     api.get("/v1/collections", "Lists the collections that this edge knows").answers::<Collections>(200);
     let mut collection = api.get("/v1/collections/{collection}", "Describes a collection");
     collection.answers::<Collection>(200).problems(&[ProblemKind::CollectionNotFound]);
+    let mut schema = api.get(SCHEMA, "Shows the JSON Schema of a collection");
+    schema.answers::<CollectionSchema>(200).problems(&[ProblemKind::CollectionNotFound]);
     api.post("/v1/sync", "Syncs now, and answers when that is done").answers::<SyncStatus>(200);
     api.get("/v1/sync/status", "Tells the state of the sync").answers::<SyncStatus>(200);
     api.post("/v1/sync/offline", "Stops syncing").answers::<SyncStatus>(200);
@@ -138,6 +142,13 @@ async fn collection(
     Named(name): Named<CollectionName>,
 ) -> Result<Json<Collection>, ProblemResponse> {
     Ok(Json(edge.collection(&name)?))
+}
+
+async fn schema(
+    State(edge): State<Edge>,
+    Named(name): Named<CollectionName>,
+) -> Result<Json<CollectionSchema>, ProblemResponse> {
+    Ok(Json(CollectionSchema::of(edge.reader().known().collection(&name)?.schema.as_ref())?))
 }
 
 fn set_online(edge: &Edge, online: bool) -> Json<SyncStatus> {

@@ -114,6 +114,7 @@ mod progress;
 mod push;
 mod read;
 mod rebase;
+mod schema;
 mod shown;
 mod stored;
 mod stranded;

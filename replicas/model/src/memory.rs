@@ -68,6 +68,8 @@ pub enum Share {
     Proposals,
     /// Merge documents between two writes.
     LiveDocuments,
+    /// Compiled JSON Schemas.
+    Schemas,
     /// Responses to recent reads.
     RecentReads,
     /// Large requests and their parsed bodies.
@@ -88,7 +90,7 @@ pub enum Share {
 
 /// Percent of the memory beyond the program itself: on a core node, on a cache node, at an edge. The remainder is for
 /// evaluations, connections and the allocator.
-const SHARES: [(Share, [u64; 3]); 15] = [
+const SHARES: [(Share, [u64; 3]); 16] = [
     (Share::Database, [20, 60, 30]),
     (Share::Overlay, [18, 0, 0]),
     (Share::LogDatabase, [4, 0, 0]),
@@ -96,6 +98,7 @@ const SHARES: [(Share, [u64; 3]); 15] = [
     (Share::RecentEntries, [2, 0, 0]),
     (Share::Proposals, [4, 0, 0]),
     (Share::LiveDocuments, [6, 0, 10]),
+    (Share::Schemas, [1, 0, 3]),
     (Share::RecentReads, [3, 0, 0]),
     (Share::Requests, [8, 10, 20]),
     (Share::Answers, [8, 10, 15]),

@@ -66,7 +66,8 @@ impl<'a> Estimator<'a> {
             });
             let inner = self.visit(part, reached.collect(), deepest, in_branch)?;
             // Each error has a copy of its path.
-            let [all, first] = [inner.all, inner.first].map(|steps| steps.saturating_mul(1 + name.len() as u64 / STEP_NAME_BYTES));
+            let [all, first] =
+                [inner.all, inner.first].map(|steps| steps.saturating_mul(1 + name.len() as u64 / STEP_NAME_BYTES));
             cost = ReportCost { all: cost.all.saturating_add(all), first: cost.first.max(first) };
             Some(())
         };

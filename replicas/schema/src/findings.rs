@@ -84,7 +84,10 @@ fn places(error: &ValidationError<'_>) -> Vec<(String, String)> {
             unexpected.iter().map(|name| field(name, "the field is not allowed")).collect()
         }
         Kind::PropertyNames { error } => {
-            vec![field(error.instance().as_str().unwrap_or_default(), &shortened(&error.masked_with("the name").to_string()))]
+            vec![field(
+                error.instance().as_str().unwrap_or_default(),
+                &shortened(&error.masked_with("the name").to_string()),
+            )]
         }
         _ => vec![(path, shortened(&error.masked_with("the value").to_string()))],
     }
@@ -92,9 +95,16 @@ fn places(error: &ValidationError<'_>) -> Vec<(String, String)> {
 
 fn excess(error: &ValidationError<'_>) -> Option<f64> {
     let bound = match error.kind() {
-        Kind::Minimum { limit } | Kind::Maximum { limit } | Kind::ExclusiveMinimum { limit } | Kind::ExclusiveMaximum { limit } => limit.as_f64()?,
-        Kind::MinItems { limit } | Kind::MaxItems { limit } | Kind::MinLength { limit } | Kind::MaxLength { limit }
-        | Kind::MinProperties { limit } | Kind::MaxProperties { limit } => *limit as f64,
+        Kind::Minimum { limit }
+        | Kind::Maximum { limit }
+        | Kind::ExclusiveMinimum { limit }
+        | Kind::ExclusiveMaximum { limit } => limit.as_f64()?,
+        Kind::MinItems { limit }
+        | Kind::MaxItems { limit }
+        | Kind::MinLength { limit }
+        | Kind::MaxLength { limit }
+        | Kind::MinProperties { limit }
+        | Kind::MaxProperties { limit } => *limit as f64,
         _ => return None,
     };
     let measure = match &**error.instance() {

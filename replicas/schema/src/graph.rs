@@ -94,7 +94,9 @@ impl<'a> GraphBuilder<'a> {
             match keyword {
                 "$ref" => new.same_value.push(self.target(&at, value)?),
                 "$dynamicRef" | "$recursiveRef" => return Err(invalid(&at, "this keyword is not supported: use $ref")),
-                "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" => new.same_value.extend(self.listed(at, value)),
+                "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" => {
+                    new.same_value.extend(self.listed(at, value))
+                }
                 "dependentSchemas" | "dependencies" => new.same_value.extend(self.named(&at, value).into_values()),
                 "properties" => new.fields = self.named(&at, value),
                 "additionalProperties" | "unevaluatedProperties" => new.other_fields.extend(self.listed(at, value)),
@@ -125,7 +127,10 @@ impl<'a> GraphBuilder<'a> {
         let fragment = reference.as_str().and_then(|reference| reference.strip_prefix('#'));
         let target = fragment.map(|fragment| percent_decode_str(fragment).decode_utf8_lossy().into_owned());
         let Some((value, target)) = target.and_then(|target| Some((self.root.pointer(&target)?, target))) else {
-            return Err(invalid(at, "a reference must name a part of this schema, as in #/$defs/price; nothing is fetched"));
+            return Err(invalid(
+                at,
+                "a reference must name a part of this schema, as in #/$defs/price; nothing is fetched",
+            ));
         };
         Ok(self.number(target, value))
     }
@@ -133,7 +138,10 @@ impl<'a> GraphBuilder<'a> {
     /// Counts the subschemas that one applies to its own value. `above` are the subschemas that have led to it.
     fn expansion(&self, subschemas: &[Subschema], number: usize, above: &mut Vec<usize>) -> Result<u64, Error> {
         if above.contains(&number) {
-            return Err(invalid(&self.found[number].0, "its references form a cycle that never reaches a field or an item"));
+            return Err(invalid(
+                &self.found[number].0,
+                "its references form a cycle that never reaches a field or an item",
+            ));
         }
         above.push(number);
         within("levels of subschemas for one value", above.len() as u64, EXPANSION_DEPTH_MAX as u64)?;

@@ -152,9 +152,15 @@ impl Schema {
         Ok(match cost::estimate(&self.graph, &document) {
             None => Findings::whole("limit", "the document is too large or too deep to be checked against this schema"),
             Some(_) if self.validator.is_valid(&document) => Findings::default(),
-            Some(cost) if cost.all <= REPORT_STEPS_MAX => Findings::of(self.validator.iter_errors(&document), &document),
-            Some(cost) if cost.first <= REPORT_STEPS_MAX => Findings::of(self.validator.validate(&document).err(), &document),
-            Some(_) => Findings::whole("schema", "the document is not valid, and has too many alternatives to say where"),
+            Some(cost) if cost.all <= REPORT_STEPS_MAX => {
+                Findings::of(self.validator.iter_errors(&document), &document)
+            }
+            Some(cost) if cost.first <= REPORT_STEPS_MAX => {
+                Findings::of(self.validator.validate(&document).err(), &document)
+            }
+            Some(_) => {
+                Findings::whole("schema", "the document is not valid, and has too many alternatives to say where")
+            }
         })
     }
 }

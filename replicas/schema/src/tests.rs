@@ -49,7 +49,8 @@ fn an_invalid_document_takes_writes_that_make_it_no_worse() {
 
 /// A schema of `length` definitions, each of which `link` makes from a reference to the next one.
 fn chain(length: usize, link: fn(Value) -> Value) -> Value {
-    let mut all: Map<_, _> = (0..length).map(|at| (at.to_string(), link(json!({"$ref": format!("#/$defs/{}", at + 1)})))).collect();
+    let mut all: Map<_, _> =
+        (0..length).map(|at| (at.to_string(), link(json!({"$ref": format!("#/$defs/{}", at + 1)})))).collect();
     all.insert(length.to_string(), json!({}));
     json!({"$ref": "#/$defs/0", "$defs": all})
 }

@@ -19,6 +19,7 @@ mod plugins;
 mod replicas;
 mod restores;
 mod rights;
+mod schemas;
 mod sync;
 mod tickets;
 mod tokens;
@@ -143,6 +144,7 @@ pub(crate) fn dispatcher(
         .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
         .merge(restores::routes(transactions.clone()))
+        .merge(schemas::routes(documents.clone()))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
@@ -154,6 +156,7 @@ pub(crate) fn dispatcher(
         .merge(of_documents.router())
         .merge(links::routes(services.clone()))
         .merge(history::routes(documents.clone()))
+        .merge(schemas::trials(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
         .merge(changes::routes(documents))
         .merge(plugins::trials(plugins))

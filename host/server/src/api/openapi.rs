@@ -8,7 +8,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, links, metrics,
-    plugins, replicas, restores, rights, sync, tickets, tokens,
+    plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -28,6 +28,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     tokens::describe_routes(&mut api);
     replicas::describe_routes(&mut api);
     restores::describe_routes(&mut api);
+    schemas::describe_routes(&mut api);
     audit::describe_routes(&mut api);
     sync::describe_routes(&mut api);
     links::describe_routes(&mut api);

@@ -13,6 +13,7 @@ mod queues;
 mod recent;
 pub mod requests;
 mod roster;
+mod schemas;
 pub mod sweep;
 mod worker;
 pub(crate) mod write_path;

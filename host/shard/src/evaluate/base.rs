@@ -11,7 +11,7 @@ use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_store::OrderedStore;
 
-use super::{Context, WorkingDocument, chooser, storage_problem};
+use super::{Context, WorkingDocument, chooser, schema, storage_problem};
 use crate::shard::catalog::Collection;
 use crate::shard::read::{self, Error};
 
@@ -30,6 +30,8 @@ pub(super) struct Based<'a> {
     pub(super) base: Option<PastVersion>,
     /// The values of others that a translated write replaces.
     pub(super) losers: Vec<Conflict>,
+    /// Whether the write was checked against the schema before it was translated.
+    pub(super) is_checked: bool,
 }
 
 /// Finds the version that an ETag names. If it belongs to an earlier epoch of the document, also translates the write.
@@ -64,7 +66,7 @@ pub(super) fn find<'a>(
         has_fallback: found.version.fallback.is_some(),
     };
     if found.version.epoch == working.epoch() {
-        return Ok(Based { write: Cow::Borrowed(write), base: Some(past), losers: Vec::new() });
+        return Ok(Based { write: Cow::Borrowed(write), base: Some(past), losers: Vec::new(), is_checked: false });
     }
     if let Write::Settle(_) = write {
         return Err(unknown());
@@ -73,6 +75,9 @@ pub(super) fn find<'a>(
     let object = |view: &Option<View>| view.as_ref().map(View::object).transpose().map(Option::unwrap_or_default);
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
+    if let Some(schema) = schema::of(context, collection)? {
+        schema.check_write(past.view.as_ref(), late.forced_on(late.seen, &*engine)?.view.as_ref())?;
+    }
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
     let (merged, losers) = match chooser {
@@ -81,7 +86,12 @@ pub(super) fn find<'a>(
         // A write brings back a document that somebody has deleted meanwhile.
         _ => late.merged_with_losers(late.seen, &*engine, chooser)?,
     };
-    Ok(Based { write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)), base: None, losers })
+    Ok(Based {
+        write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)),
+        base: None,
+        losers,
+        is_checked: true,
+    })
 }
 
 /// An ETag consists of the timeline, the version and the plugin.

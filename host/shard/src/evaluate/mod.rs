@@ -9,6 +9,7 @@ mod link;
 mod push;
 mod renew;
 mod review;
+mod schema;
 pub mod transaction;
 mod working_document;
 mod write;

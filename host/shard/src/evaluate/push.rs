@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use super::authors::PushAuthors;
 use super::renew::renew_if_overgrown;
+use super::schema::{self, NextVersion};
 use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
@@ -257,7 +258,12 @@ impl DocumentPush<'_> {
             return false;
         }
         let now_ms = self.context.time_ms();
-        let Some(first) = self.engine.first_version(&change.delta, self.author, now_ms) else { return false };
+        // After a panic or a refusal, the merge gives the verdict.
+        let first = catch_unwind(AssertUnwindSafe(|| {
+            let first = self.engine.first_version(&change.delta, self.author, now_ms);
+            first.filter(|first| schema::check(self.context, self.collection, None, Some(&first.view)).is_ok())
+        }));
+        let Ok(Some(first)) = first else { return false };
         let plugin = self.context.catalog.digest(&self.collection.policy);
         working.create(self.author, effective_time(change.time_ms, now_ms), plugin, first);
         true
@@ -318,7 +324,10 @@ impl DocumentPush<'_> {
         };
         let viewed = catch_unwind(AssertUnwindSafe(|| {
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
-            settled_view(self.context, self.collection, working, self.resolver, &mut deltas)
+            let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
+            let next = NextVersion { context: self.context, collection: self.collection, working, new: &new };
+            next.check_pushed(self.push, changes)?;
+            Ok::<_, Problem>(new)
         }));
         let new = match viewed {
             Ok(Ok(new)) => new,

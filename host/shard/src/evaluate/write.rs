@@ -9,17 +9,19 @@ use serde_json::{Map, Value};
 use skerry_model::Scn;
 use skerry_model::document::{self, View};
 use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
-use skerry_model::policy::Resolver;
+use skerry_model::policy::{Chooser, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, DocumentChange, WriteRequest};
 use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
+use super::schema::{self, NextVersion};
 use super::working_document::NewView;
-use super::{Context, WorkingDocument, chooser};
+use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
 use crate::shard::catalog::Collection;
+use crate::shard::read;
 use crate::shard::record::DocumentEffect;
 
 /// What a write does once its record is applied.
@@ -52,8 +54,10 @@ pub fn evaluate_writes(
     mut working: WorkingDocument,
     requests: &[&WriteRequest],
 ) -> WriteEvaluation {
+    // After a panic or a refusal on this short way, the full evaluation gives the answer.
     if let [request] = requests
-        && let Some(first) = first_version(context, collection, &working, request)
+        && let Ok(Some(first)) =
+            catch_unwind(AssertUnwindSafe(|| first_version(context, collection, &working, request)))
     {
         working.create(&context.core, context.time_ms(), context.catalog.digest(&collection.policy), first);
         let answers = vec![Ok(EvaluatedWrite { change: DocumentChange::Created, position: Some(0) })];
@@ -71,9 +75,9 @@ pub fn evaluate_writes(
             return WriteEvaluation { working: None, effect, answers };
         };
         answers.push(answer);
-        // If the view of a merged document cannot be computed, the write is refused, but the document in memory
-        // contains its change. So this document is not used again, and later writes are evaluated on the logged
-        // version.
+        // If the view of a merged document cannot be computed or breaks the schema, the write is refused, but the document
+        // in memory contains its change. So this document is not used again, and later writes are evaluated on
+        // the logged version.
         if collection.policy.merges() && working.merge.is_none() {
             let effect = working.effect();
             return WriteEvaluation { working: None, effect, answers };
@@ -100,7 +104,8 @@ fn first_version(
     let engine = context.engine(collection).ok()??;
     let (author, time_ms) = (&context.core_in(collection), context.time_ms());
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
-    engine.first_write(&request.write, &circumstances, Basis::without_resolver(true))
+    let first = engine.first_write(&request.write, &circumstances, Basis::without_resolver(true));
+    first.filter(|first| schema::check(context, collection, None, Some(&first.view)).is_ok())
 }
 
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
@@ -131,12 +136,12 @@ pub(super) fn evaluate(
     }
     let based = match &request.base {
         Some(named) => base::find(rows, context, collection, working, (&request.write, named))?,
-        None => Based { write: Cow::Borrowed(&request.write), base: None, losers: Vec::new() },
+        None => Based { write: Cow::Borrowed(&request.write), base: None, losers: Vec::new(), is_checked: false },
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
         true => merge(context, collection, working, based)?,
-        false => strict(context, collection, working, &request.write)?,
+        false => strict(rows, context, collection, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
         _ if !changed => DocumentChange::Unchanged,
@@ -148,6 +153,7 @@ pub(super) fn evaluate(
 }
 
 fn strict(
+    rows: &dyn OrderedStore,
     context: &Context,
     collection: &Collection,
     working: &mut WorkingDocument,
@@ -168,6 +174,9 @@ fn strict(
             return Err(Problem::new(ProblemKind::Refused, "documents of policy strict are not Automerge documents"));
         }
     };
+    if let Some(schema) = schema::of(context, collection)? {
+        schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
+    }
     if collection.shared().is_some() {
         let last = working.revision.max(working.head().map_or(0, |head| head.linked_revision()));
         // With the time in it, a revision is also higher than those that a lost or restored home has given out.
@@ -176,6 +185,18 @@ fn strict(
     let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
     working.push(&context.core, context.time_ms(), new, None);
     Ok(true)
+}
+
+/// Reads the view if it was not loaded, because the writes replace it.
+fn present_view(
+    rows: &dyn OrderedStore,
+    collection: &Collection,
+    working: &WorkingDocument,
+) -> Result<Option<View>, Problem> {
+    let Some(head) = working.head().filter(|_| working.exists && working.view.is_none()) else {
+        return Ok(working.view.clone());
+    };
+    Ok(read::version(rows, collection.id, working.key(), head.version).map_err(|error| storage_problem(&error))?.view)
 }
 
 /// The document after an RFC 7396 merge patch. If there was no document, the patch creates one.
@@ -189,7 +210,7 @@ fn merge(
     context: &Context,
     collection: &Collection,
     working: &mut WorkingDocument,
-    Based { write, base, mut losers }: Based<'_>,
+    Based { write, base, mut losers, is_checked }: Based<'_>,
 ) -> Result<bool, Problem> {
     let (write, base) = (&*write, base.as_ref());
     let resolver = context.resolver(&collection.policy)?;
@@ -220,13 +241,17 @@ fn merge(
     if let Some(before) = before {
         repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
     }
-    let new = match settled_view(context, collection, working, resolver.as_ref(), &mut deltas) {
-        Ok(new) => new,
-        Err(problem) => {
-            working.merge = None;
-            return Err(problem);
+    let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
+        let next = NextVersion { context, collection, working, new: &new };
+        match write {
+            _ if is_checked => {}
+            Write::Merge { .. } => next.check_merged(&[&deltas[0]], Chooser::Json)?,
+            _ if base.is_some() => next.check_merged(&[&deltas[0]], Chooser::Lww)?,
+            _ => next.check()?,
         }
-    };
+        Ok(new)
+    });
+    let new = new.inspect_err(|_| working.merge = None)?;
     working.push(&context.core, context.time_ms(), new, Some(deltas));
     Ok(true)
 }

@@ -6,6 +6,7 @@ pub mod links;
 mod migrated;
 mod problems;
 pub mod restores;
+pub mod schemas;
 pub mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,8 @@ pub struct Catalog {
     pub restores: Restores,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    schemas: BTreeMap<CollectionId, schemas::SchemaEntry>,
     /// The version that created the last collection of release 0.1.0.
     #[serde(default, skip_serializing_if = "is_default")]
     migrated: CatalogVersion,
@@ -226,6 +229,8 @@ pub enum CatalogStep {
     Migrated(Box<Self>),
     /// Begins or ends the restore of a collection. Needs [`Format::RESOLVERS`].
     Restore { name: CollectionName, step: RestoreStep },
+    /// Sets or removes the JSON Schema of a collection. Needs [`Format::QUERIES`].
+    SetSchema { name: CollectionName, schema: Option<View> },
 }
 
 /// What an operator or a linked cluster can decide about the replication with an edge.
@@ -255,6 +260,7 @@ impl CatalogStep {
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
+            | Self::SetSchema { .. }
             | Self::SetWhenFull(_)
             | Self::RaiseFormat(_) => None,
             Self::Migrated(creation) => Self::collection(creation),
@@ -281,7 +287,7 @@ pub enum Error {
     TooManyCollections,
     #[error(
         "the settings and templates of all collections would be {bytes} bytes, the limit is {CATALOG_BYTES_MAX}, since each \
-         edge stores them all: use a shorter template"
+         edge stores them all: use shorter templates and schemas"
     )]
     CatalogTooLarge { bytes: usize },
     #[error("the cluster has {PLUGINS_MAX} plugins, which is the limit")]
@@ -290,6 +296,8 @@ pub enum Error {
     NoPlugin(Policy),
     #[error("plugin {0} exists already as the other kind of plugin, resolver or merge policy: use another name")]
     OtherWorld(PluginName),
+    #[error("the schema of {0} applies here once all nodes of this cluster run this release")]
+    SchemaNeedsUpgrade(CollectionName),
     #[error("there is no plugin {0}")]
     UnknownPlugin(PluginName),
     #[error("plugin {name} has no version {digest}: skerry plugin show lists the versions that are kept")]
@@ -470,6 +478,7 @@ impl Catalog {
                 Ok(known.active == *from && from != to)
             }
             CatalogStep::Members(step) => self.members.check(step),
+            CatalogStep::SetSchema { name, schema } => self.check_schema(name, schema.as_ref()),
             CatalogStep::SetArchive(url) => Ok(self.archive != *url),
             CatalogStep::SetWhenFull(when_full) => Ok(self.when_full != *when_full),
             CatalogStep::RaiseFormat(format) => Ok(self.format < *format),
@@ -581,6 +590,7 @@ impl Catalog {
             CatalogStep::ActivatePlugin { name, world, version } => next.activate(name, *world, version.clone()),
             CatalogStep::RollBackPlugin { name, from, to, reason } => next.roll_back(name, *from, *to, reason.as_ref()),
             CatalogStep::Members(step) => next.members.take(step),
+            CatalogStep::SetSchema { name, schema } => next.set_schema(name, schema.as_ref()),
             CatalogStep::SetArchive(url) => next.archive.clone_from(url),
             CatalogStep::SetWhenFull(when_full) => next.when_full = *when_full,
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
@@ -600,6 +610,9 @@ impl Catalog {
 
     fn delete_collection(&mut self, name: &CollectionName) {
         self.restores.take(name, RestoreStep::Abandon);
+        if let Some(known) = self.collections.get(name) {
+            self.schemas.remove(&known.id);
+        }
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }
@@ -672,6 +685,7 @@ impl Catalog {
             world: self.world(&collection.policy),
             template: collection.template.clone(),
             text: collection.text.clone(),
+            schema: self.schema(collection.id).cloned(),
             settle: collection.settle,
             inbox: collection.inbox.clone(),
             birth: collection.shared().map(|shared| shared.birth.digest()),

@@ -6,6 +6,7 @@ mod bulk;
 mod error;
 mod exchange;
 mod replicas;
+mod schemas;
 mod transactions;
 
 use std::borrow::Cow;

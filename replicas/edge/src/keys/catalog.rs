@@ -25,6 +25,7 @@ mod tests {
             world: None,
             template: None,
             text: vec!["/body".to_owned()],
+            schema: None,
             settle: false,
             inbox: None,
             birth: None,

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
 use skerry_channel::change::{Change, Original};
+use skerry_channel::checked::{SchemaDigest, with_digest};
 use skerry_channel::push::sender::UnsentChange;
 use skerry_model::Incarnation;
 use skerry_model::document::View;
@@ -128,7 +129,8 @@ impl OutboxEntry {
     }
 
     pub(crate) fn with_change(self, change: &Change) -> Result<Self, Error> {
-        let change = change.encode().map_err(|error| change::ROWS.error(error.to_string()))?;
+        let change = change.encode().and_then(|frame| with_digest(frame, SchemaDigest::in_frame(&self.change)));
+        let change = change.map_err(|error| change::ROWS.error(error.to_string()))?;
         Ok(Self { change, ..self })
     }
 

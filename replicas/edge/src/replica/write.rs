@@ -26,6 +26,7 @@ use super::document::object;
 use super::known::policy_text;
 use super::read::document_not_found;
 use super::rebase::restate::{named_view, whole_seen};
+use super::schema;
 use super::shown::Shown;
 use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
@@ -76,6 +77,8 @@ struct EvaluatedWrite {
     /// See [`OutboxEntry::seen`].
     seen: Option<View>,
     time_ms: i64,
+    /// For a write to a past version: the view that its writer saw, and the version that the write alone has left.
+    branch: Option<(Option<View>, Version)>,
 }
 
 impl Replica {
@@ -186,8 +189,14 @@ impl Replica {
             Some(FirstVersion { view, seen, delta }) => (Some(delta), WrittenDocument::First(view, seen)),
             None => (document.apply_seen(write, &context, basis)?, WrittenDocument::Merged(document)),
         };
+        let branch = match (&document, &delta, base) {
+            (WrittenDocument::Merged(document), Some(delta), Some(_)) => {
+                document.left_by(delta).map(|left| (seen.cloned(), left))
+            }
+            _ => None,
+        };
         let seen = whole_seen(&operation, seen, basis);
-        Ok(EvaluatedWrite { document, delta, operation, seen, time_ms })
+        Ok(EvaluatedWrite { document, delta, operation, seen, time_ms, branch })
     }
 
     /// Stages an evaluated write: the change in the outbox, and the new view.
@@ -200,7 +209,7 @@ impl Replica {
         create_only: bool,
     ) -> Result<Written, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
-        let EvaluatedWrite { document, delta, operation, seen, time_ms } = evaluated;
+        let EvaluatedWrite { document, delta, operation, seen, time_ms, branch } = evaluated;
         let Some(delta) = delta else {
             let stamp = shown.and_then(|shown| shown.stamp(&self.known, &target.collection));
             return Ok(Written::new(DocumentChange::Unchanged, stamp));
@@ -212,6 +221,14 @@ impl Replica {
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
         let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
+        let change = schema::checked(&target.collection, change, &|| match (&document, &branch) {
+            (WrittenDocument::Merged(document), Some((before, left))) => {
+                let alone =
+                    self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view_at(left, chooser))?;
+                Ok((before.clone(), alone.viewed.view))
+            }
+            _ => Ok((shown.and_then(|shown| shown.view.clone()), outcome.viewed.view.clone())),
+        })?;
         let (operation, spliced) = match (operation, &outcome.viewed.view) {
             // The change will be reapplied, and positions in texts may have changed by then.
             (Operation::Operate { .. }, Some(document)) if epoch != present && !target.engine.delta_is_everything() => {

@@ -10,6 +10,7 @@ use skerry_model::{
     CatalogVersion, ClusterId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
 };
 
+use super::schemas::SharedSchema;
 use super::shared::{Birth, Description, End, Member, Members, Shared, SharedCollection, Sharing};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin};
 use crate::shard::limits::{
@@ -155,6 +156,11 @@ pub enum LinkStep {
     Collection {
         name: CollectionName,
         settings: Box<SharedCollection>,
+    },
+    /// Takes the newer schema of another cluster.
+    Schema {
+        name: CollectionName,
+        schema: SharedSchema,
     },
 }
 
@@ -491,6 +497,7 @@ impl Catalog {
                 return Err(Error::NameTaken(name.clone()).into());
             }
             LinkStep::Name(name) => links.name.as_ref() != Some(name),
+            LinkStep::Schema { name, schema } => self.check_shared_schema(name, schema)?,
             LinkStep::Begin(_) => links.own.is_none(),
             LinkStep::Member(cluster, member) => links.check_member(*cluster, member)?,
             LinkStep::Join { members, .. } => links.check_join(members, self.version).map(|()| true)?,
@@ -614,6 +621,7 @@ impl Catalog {
         let (links, version) = (&mut self.links, self.version);
         match step.clone() {
             LinkStep::Name(name) => links.name = Some(name),
+            LinkStep::Schema { name, schema } => self.take_shared_schema(&name, &schema),
             LinkStep::Begin(own) => {
                 links.own.get_or_insert(own);
                 self.collections.values_mut().for_each(|known| known.sharing = links.sharing_of_new(known));

@@ -14,6 +14,7 @@ impl From<Error> for Problem {
             Error::NoPlugin(_)
             | Error::EngineChange { .. }
             | Error::OtherWorld(_)
+            | Error::SchemaNeedsUpgrade(_)
             | Error::NoVersion { .. }
             | Error::OlderStates { .. }
             | Error::NoTemplate { .. }

@@ -15,6 +15,7 @@ use skerry_model::policy::Policy;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginName, PublicKey, Timeline};
 
 use super::links::{Error, LinkStep};
+use super::schemas::SharedSchema;
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin, PluginVersion};
 use crate::shard::limits::LINKED_CLUSTERS_MAX;
 use crate::shard::mistake::Mistake;
@@ -130,6 +131,8 @@ pub struct SharedCatalog {
     pub ended: BTreeMap<Birth, End>,
     pub plugins: BTreeMap<PluginName, Plugin>,
     pub collections: BTreeMap<CollectionName, SharedCollection>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schemas: BTreeMap<CollectionName, SharedSchema>,
 }
 
 /// What a cluster tells another one before they are linked.
@@ -189,6 +192,7 @@ impl Catalog {
         SharedCatalog {
             members: self.links.members.clone(),
             ended: self.links.ended.clone(),
+            schemas: self.shared_schemas(),
             plugins: self.plugins.clone(),
             collections: collections.collect(),
         }
@@ -198,7 +202,7 @@ impl Catalog {
     /// whether it is newer than the entry here, or clashes with it.
     #[must_use]
     pub fn steps_to_follow(&self, theirs: SharedCatalog) -> Vec<LinkStep> {
-        let SharedCatalog { members, mut ended, plugins, collections } = theirs;
+        let SharedCatalog { members, mut ended, plugins, collections, schemas } = theirs;
         ended.retain(|birth, end| self.links.ended.get(birth) < Some(&*end));
         let is_deleted = |birth| ended.get(birth).max(self.links.ended.get(birth)) == Some(&End::Deleted);
         let deleted = self.collections.iter().filter_map(|(name, collection)| {
@@ -215,6 +219,7 @@ impl Catalog {
         steps.extend(plugins.into_iter().map(|(name, plugin)| LinkStep::Plugin { name, plugin }));
         let collection = |(name, settings)| LinkStep::Collection { name, settings: Box::new(settings) };
         steps.extend(collections.into_iter().map(collection));
+        steps.extend(schemas.into_iter().map(|(name, schema)| LinkStep::Schema { name, schema }));
         steps
     }
 
@@ -269,6 +274,9 @@ impl Catalog {
                 continue;
             }
             joined.check_alike(name, known, settings)?;
+            if self.loses_schema(known.id, theirs.catalog.schemas.get(name)) {
+                return Err(Error::OtherCollection { name: name.clone(), differing: "different schemas" });
+            }
             let Some(birth) = births.0 else { continue };
             // A cluster that was restored to a moment before its link has its own collections under another birth.
             let is_own = (birth.cluster, birth.id) == (births.1.cluster, births.1.id);

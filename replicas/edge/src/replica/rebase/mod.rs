@@ -108,7 +108,7 @@ impl Replica {
         let local = self.local(slot, &entry)?;
         let incarnation = Incarnation { nonce: Nonce::from_bytes(self.random.id()), ..entry.incarnation };
         let renamed = Change { original: Some(Original { incarnation, ..local.number() }), ..local.change };
-        Ok(OutboxEntry { change: renamed.encode().unwrap_or(entry.change), ..entry })
+        Ok(entry.clone().with_change(&renamed).unwrap_or(entry))
     }
 
     /// Reapplies the unsent changes of a shard once its feed has reached `published`.

@@ -17,7 +17,7 @@ use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
 use crate::replica::stranded::{COLLECTION_GONE, follows_lost_creation, refusal};
 use crate::replica::write::frame;
-use crate::replica::{Answer, Error, Replica};
+use crate::replica::{Answer, Error, Replica, schema};
 
 /// How a change is written again. If one of the first two turns out to be impossible, the third is used.
 enum Strategy {
@@ -126,7 +126,16 @@ impl Replica {
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
             let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
-            let new = OutboxEntry::new(self.identity.incarnation, frame(&change, create_only)?, operation);
+            let frame = frame(&change, create_only)?;
+            // A retry is a new write. Any other reapplied change is a merge, which the schema does not judge.
+            let frame = match change.original {
+                Some(_) => schema::marked_like(frame, &entry.change)?,
+                None => schema::checked(collection, frame, &|| {
+                    let after = self.outcome(collection, &place.key, target.document.as_ref())?;
+                    Ok((present.view.clone(), after.viewed.view))
+                })?,
+            };
+            let new = OutboxEntry::new(self.identity.incarnation, frame, operation);
             Ok(ReapplyResult::Made(
                 target.document,
                 Box::new(OutboxEntry { seen, recreates, create_only, retry_of, spliced: entry.spliced, ..new }),

@@ -101,6 +101,7 @@ impl Core {
             world: None,
             template: None,
             text: Vec::new(),
+            schema: None,
             settle: false,
             inbox: None,
             birth: None,

@@ -30,5 +30,8 @@ pub fn change_runs(deltas: &[&Delta]) -> Result<Vec<ChangeRun>, Error> {
         heads.sort_unstable();
         SeenHeads { heads, ..SeenHeads::default() }.encode()
     };
-    Ok(base_by_tip.into_iter().map(|(tip, base)| ChangeRun { before: version(base), after: version(vec![tip]) }).collect())
+    Ok(base_by_tip
+        .into_iter()
+        .map(|(tip, base)| ChangeRun { before: version(base), after: version(vec![tip]) })
+        .collect())
 }

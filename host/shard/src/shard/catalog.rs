@@ -492,6 +492,12 @@ impl Catalog {
         }
     }
 
+    /// About how many bytes the catalog takes at an edge.
+    fn bytes(&self) -> usize {
+        let bytes = |known: &Collection| settings_bytes(known.template.as_ref(), &known.text);
+        self.collections.values().map(bytes).sum::<usize>() + self.schema_bytes()
+    }
+
     /// Checks that there is room for one more collection, and that its form fits its policy.
     fn check_new(
         &self,
@@ -503,8 +509,7 @@ impl Catalog {
         if self.collections.len() >= COLLECTIONS_MAX {
             return Err(Error::TooManyCollections);
         }
-        let held = self.collections.values().map(|known| settings_bytes(known.template.as_ref(), &known.text));
-        let bytes = held.sum::<usize>() + settings_bytes(template, text);
+        let bytes = self.bytes() + settings_bytes(template, text);
         if bytes > CATALOG_BYTES_MAX {
             return Err(Error::CatalogTooLarge { bytes });
         }

@@ -41,9 +41,12 @@ pub fn check(data: &[u8]) {
 
 /// Checks a frame whose content has `inflated` bytes.
 fn check_frame(frame: &[u8], inflated: usize) {
-    if let Some(Request::Push(push)) = check_message::<Request>(frame, inflated) {
-        push.changes.iter().for_each(|change| check_change(change));
-    }
+    let pushes = match check_message::<Request>(frame, inflated) {
+        Some(Request::Push(push)) => vec![push],
+        Some(Request::JointPush(joint)) if joint.check().is_ok() => joint.prefix(joint.first_plan().count()),
+        _ => Vec::new(),
+    };
+    pushes.iter().flat_map(|push| &push.changes).for_each(|change| check_change(change));
     check_message::<Answer>(frame, inflated);
 }
 

@@ -76,6 +76,7 @@ impl Wire for InProcess {
             Request::Hello(_) => Answer::Welcome(self.core.lock().welcome()),
             Request::Pull(pull) => Answer::Pulled(self.core.lock().pull(&pull)),
             Request::Lookup(_) => unreachable!("this core is never restored"),
+            Request::JointPush(_) => unreachable!("these edges write no transactions"),
             Request::Push(push) => {
                 self.pushes.lock().push(push.clone());
                 Answer::Pushed(self.core.lock().push(&push))

@@ -23,6 +23,8 @@ pub const PUSH_BYTES_TARGET: usize = 1 << 20;
 /// Batches of one shard in flight: the core commits one and evaluates the next, while the third is on the line.
 pub const PUSH_WINDOW: usize = 3;
 pub const CHANGE_BYTES_MAX: usize = 4 << 20;
+/// The change frames of an edge's transaction, and of a whole joint push.
+pub const TRANSACTION_FRAMES_BYTES_MAX: usize = 2 * CHANGE_BYTES_MAX;
 pub const PULL_DOCUMENTS_MAX: usize = 2_000;
 /// The document content of one pull batch. A single document may be larger.
 pub const PULL_BYTES_TARGET: usize = 4 << 20;

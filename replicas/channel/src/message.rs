@@ -27,6 +27,7 @@ use crate::limits::{
 };
 use crate::patch::Patch;
 use crate::pull::{Cursor, Position};
+use crate::push::joint::JointPush;
 use crate::push::reapplied::Reapplied;
 use crate::push::sender::Confirmed;
 use crate::rights::Rights;
@@ -57,6 +58,8 @@ pub enum Request {
     Push(Push),
     Pull(Pull),
     Lookup(Lookup),
+    /// Since [`TREE_PROTOCOL`].
+    JointPush(JointPush),
 }
 
 /// A message from the core to an edge.
@@ -69,6 +72,8 @@ pub enum Answer {
     Contained(#[serde(deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>")] Vec<bool>),
     /// The core rejects the request and has changed nothing. The text says what to do.
     Refused(Refusal),
+    /// The answer to each part of a [`JointPush`]. `None` if the edge must send the part again.
+    JointPushed(#[serde(deserialize_with = "bounded::list::<SHARDS_MAX, _, _>")] Vec<Option<Pushed>>),
 }
 
 /// The first message of a connection.

@@ -175,7 +175,7 @@ impl Exchange {
                 return Err(Error::NameTaken);
             }
             Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
-            Answer::Pushed(_) | Answer::Pulled(_) | Answer::Contained(_) => {
+            Answer::Pushed(_) | Answer::Pulled(_) | Answer::Contained(_) | Answer::JointPushed(_) => {
                 return Err(Error::OutOfPlace { question: "hello" });
             }
         };
@@ -348,7 +348,7 @@ impl Exchange {
                 Ok(pulled)
             }
             Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(Answer::Welcome(_) | Answer::Pushed(_) | Answer::Contained(_)) => {
+            Ok(Answer::Welcome(_) | Answer::Pushed(_) | Answer::Contained(_) | Answer::JointPushed(_)) => {
                 Err(Error::OutOfPlace { question: "pull" })
             }
             Err(error) => {

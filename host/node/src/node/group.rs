@@ -32,12 +32,8 @@ pub struct Submission {
 }
 
 impl Node {
-    /// Proposes a change to documents of a shard that this node leads, and waits until it is applied here.
-    pub async fn propose_documents(&self, shard: &Shard, documents: Documents) -> Result<Proposed, Refused> {
-        self.propose_change(shard, ShardChange::Documents(documents)).await
-    }
-
-    /// The same for any change. A Settle closes no documents: readers wait for its intents instead.
+    /// Proposes a change to a shard that this node leads, and waits until it is applied here. A Settle closes no documents:
+    /// readers wait for its intents instead.
     pub async fn propose_change(&self, shard: &Shard, change: ShardChange) -> Result<Proposed, Refused> {
         let bytes = change.approximate_bytes();
         let in_flight = shard.reserve_in_flight(bytes).await?;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use skerry_model::Scn;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
+use skerry_model::{Origin, Scn};
 use tokio::time::{Instant, timeout};
 
 use super::shard::Shard;
@@ -65,6 +65,11 @@ impl Shard {
     /// Waits for the intents that write any document.
     pub async fn await_all_writers(&self) -> Result<(), Problem> {
         self.await_end(self.find_intents(Intents::writing)).await
+    }
+
+    /// Waits for the intents that write the watermark of an edge.
+    pub async fn await_chain(&self, replica: &Origin) -> Result<(), Problem> {
+        self.await_end(self.find_intents(|intents| intents.on_chain(replica).collect())).await
     }
 
     /// Waits until this replica has all versions up to an SCN that its log has reached.

@@ -51,7 +51,8 @@ impl Node {
             let request = request();
             let may_ask_again = request.may_be_repeated();
             // Others wait for reads and transactions, so these do not wait for a leader that was replaced.
-            let watches_leader = matches!(request, Request::ReadIndex | Request::Transaction(_));
+            let watches_leader =
+                matches!(request, Request::ReadIndex | Request::Transaction(_) | Request::JointPart(..));
             // Boxed, because each request copies its future several times, also at the leader.
             let call = Box::pin(self.0.peers.call(leader, lane, shard.id, request, patience));
             let called = tokio::select! {

@@ -142,6 +142,7 @@ async fn sync(
     let answered = answer(&node, &service, (&sender, tenure), &headers, body).await;
     match &answered {
         Ok((Answer::Pushed(pushed), _)) => metrics.pushed(pushed),
+        Ok((Answer::JointPushed(parts), _)) => parts.iter().flatten().for_each(|pushed| metrics.pushed(pushed)),
         Ok((Answer::Refused(refusal), _)) => metrics.refused(&refusal.kind),
         Ok((Answer::Welcome(_) | Answer::Pulled(_) | Answer::Contained(_), _)) => {}
         Err(problem) => metrics.refused(problem.kind.name()),

@@ -307,6 +307,9 @@ impl PeerServer {
             Request::Push(push, rights) => {
                 answer(sync.push_here(shard, &push, &rights).await, |done| Response::Pushed(Box::new(done)))
             }
+            Request::JointPart(part, step) => {
+                answer(sync.visit_here(shard, &part, &step).await, |done| Response::JointPart(Box::new(done)))
+            }
             Request::Link(request) => {
                 answer(links.answer_here(shard, request).await, |done| Response::Link(Box::new(done)))
             }

@@ -30,6 +30,7 @@ use crate::shard::intents::Access;
 use crate::shard::keys::fold::Fold;
 use crate::shard::live::{Live, LiveDocuments};
 use crate::shard::record::{DocumentEffect, Documents};
+use crate::shard::transaction::ShardChange;
 use crate::shard::{DocumentId, read};
 
 /// The documents of a write. Only a transaction has documents that it reads and does not write.
@@ -155,6 +156,16 @@ impl WriteAttempt<'_> {
         record: Documents,
         working: impl IntoIterator<Item = WorkingDocument>,
     ) -> Result<Proposed, Refused> {
+        self.propose_as(record, working, ShardChange::Documents).await
+    }
+
+    /// The same for a record that `change` turns into a step of a transaction.
+    pub(crate) async fn propose_as(
+        &self,
+        record: Documents,
+        working: impl IntoIterator<Item = WorkingDocument>,
+        change: impl FnOnce(Documents) -> ShardChange,
+    ) -> Result<Proposed, Refused> {
         if self.is_outdated().await {
             return Ok(Proposed::Stale);
         }
@@ -163,7 +174,7 @@ impl WriteAttempt<'_> {
         let proposed = if record.documents.is_empty() && record.push.is_none() {
             Proposed::Installed(VersionId::ZERO)
         } else {
-            self.service.node.propose_documents(self.shard, record).await?
+            self.service.node.propose_change(self.shard, change(record)).await?
         };
         let Proposed::Installed(first) = proposed else { return Ok(proposed) };
         for working in merged {

@@ -112,6 +112,8 @@ impl LinkService {
         if shard.id != self.node.catalog_shard().id {
             self.node.read_index(shard).await?;
         }
+        shard.await_resolved(shard.state.progress().scn).await?;
+        // Those intents were installed under the SCNs of their commits, which may lie behind later intents.
         shard.await_resolved(shard.state.progress().scn).await
     }
 

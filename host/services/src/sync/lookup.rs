@@ -31,6 +31,7 @@ impl SyncService {
         }
         for shard in self.node.shards() {
             self.node.read_index(shard).await?;
+            shard.await_all_writers().await?;
         }
         let mut contained = vec![false; changes.len()];
         let mut by_document: BTreeMap<Address, (Vec<usize>, Vec<Version>)> = BTreeMap::new();

@@ -5,6 +5,7 @@ mod contacts;
 mod control;
 pub mod feed;
 pub mod frames;
+mod joint;
 pub mod limits;
 mod lookup;
 mod moves;

@@ -8,6 +8,7 @@
 //! for no plugin.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use skerry_channel::change::{ChainMark, Change};
@@ -26,7 +27,7 @@ use super::frames::failed;
 use super::moves::is_closed;
 use super::pipeline::PipelinedBatch;
 use crate::documents::latches::{Latching, plugin_order};
-use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
+use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt};
 use crate::env::executor::compute;
 use crate::evaluate::{
     ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
@@ -78,8 +79,9 @@ impl SyncService {
     }
 
     /// Compares a batch with the watermark. The caller holds the latch of the chain.
-    async fn admit_batch(&self, shard: &Arc<Shard>, push: &Push) -> Result<Admission, Refused> {
+    pub(super) async fn admit_batch(&self, shard: &Arc<Shard>, push: &Push) -> Result<Admission, Refused> {
         self.node.ensure_leads(shard).await?;
+        shard.await_chain(&push.replica).await?;
         if let Some(detail) = self.belongs_to_another(&push.replica, push.secret.as_ref())? {
             return Err(Problem::new(ProblemKind::Refused, detail).into());
         }
@@ -114,19 +116,47 @@ impl SyncService {
             let (service, context, push, rights) = (self.clone(), context.clone(), Arc::clone(push), rights.clone());
             move || service.decode_changes(&context, &push, &rights)
         };
-        let (changes, refused, operations) = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
-        let groups = by_plugin(&context.catalog, changes);
-        let footprints: Vec<_> = groups.iter().map(|group| Footprint::writing(group.keys().cloned())).collect();
+        let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
+        let footprints = decoded.footprints();
+        let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, Latching::Plain));
+        let (writes, judged) = match judging.await.map_err(for_edges)? {
+            Continue(judged) => judged,
+            Break(step) => return Ok(step),
+        };
+        let _latch = self.documents.hold(push_place(push)).await;
+        let evaluation = match self.conclude(shard, &context, push, judged).await? {
+            Continue(evaluation) => evaluation,
+            Break(step) => return Ok(step),
+        };
+        let watermark = &evaluation.effect().watermark;
+        if are_accepted(&watermark.verdicts) {
+            batch.announce(watermark.mark);
+        }
+        let (answer, (_, attempt)) = (watermark.judged(), writes.last().expect("a push has at least one group"));
+        let Proposed::Installed(_) = attempt.propose(evaluation.documents, evaluation.working_documents).await? else {
+            return Ok(PushStep::Stale);
+        };
+        Ok(PushStep::Answered(self.completed(shard, push, answer)?))
+    }
+
+    /// Latches the documents of a batch and judges their changes, group by group.
+    pub(super) async fn judge_groups<'a>(
+        &'a self,
+        (shard, context): (&'a Arc<Shard>, &Context),
+        push: &Arc<Push>,
+        DecodedBatch { groups, refused, operations }: DecodedBatch,
+        (footprints, latching): (&'a [Footprint], Latching),
+    ) -> Result<ControlFlow<PushStep, (LatchedGroups<'a>, Vec<Judged>)>, Refused> {
         let (unmixed, mut writes, mut judged) = (unmixed_changes(&groups), Vec::new(), vec![refused]);
-        for (group, footprint) in groups.into_iter().zip(&footprints) {
-            let latching = self.documents.begin_write(shard, footprint, Latching::Plain);
+        for (group, footprint) in groups.into_iter().zip(footprints) {
+            let latching = self.documents.begin_write(shard, footprint, latching);
             let write =
                 if writes.is_empty() { Ok(latching.await) } else { timeout(PUSH_LATCH_WAIT_MAX, latching).await };
-            let Ok(write) = write else { return Ok(PushStep::OnlyFirst(unmixed)) };
-            let write = write.map_err(for_edges)?;
+            let Ok(write) = write else { return Ok(Break(PushStep::OnlyFirst(unmixed))) };
+            let write = write?;
             let attempt = write.attempt().await?;
             if attempt.context.catalog.version != context.catalog.version || has_judged(shard, push, push.first)? {
-                return Ok(PushStep::Stale);
+                return Ok(Break(PushStep::Stale));
             }
             let parts: Vec<_> =
                 parts(group).into_iter().map(|part| self.judge_part(&attempt, push, &operations, part)).collect();
@@ -134,53 +164,51 @@ impl SyncService {
                 judged.push(part?);
             }
             if attempt.is_outdated().await {
-                return Ok(PushStep::Stale);
+                return Ok(Break(PushStep::Stale));
             }
             writes.push((write, attempt));
         }
-        let (_, attempt) = writes.last().expect("a push has at least one group");
-        let _latch = self.documents.hold(push_place(push)).await;
+        Ok(Continue((writes, judged)))
+    }
+
+    /// Combines the verdicts into a record, if the batch still continues the chain. The caller holds the latch of the chain.
+    pub(super) async fn conclude(
+        &self,
+        shard: &Arc<Shard>,
+        context: &Context,
+        push: &Push,
+        judged: Vec<Judged>,
+    ) -> Result<ControlFlow<PushStep, PushEvaluation>, Refused> {
         // Checked after the context was taken. A later step that closes the chain makes the record stale.
         let (known, end) = match self.admit_batch(shard, push).await? {
             Admission::Take { known, end } => (known, end),
-            Admission::Answer(answer) => return Ok(PushStep::Answered(answer)),
+            Admission::Answer(answer) => return Ok(Break(PushStep::Answered(answer))),
         };
-        let PushEvaluation { documents, working_documents } =
-            match evaluate_push(&context, known.as_ref(), push, end, judged) {
-                Ok(evaluation) => evaluation,
-                Err(0) => {
-                    self.node.local_read_index(shard).await?;
-                    return Ok(PushStep::Answered(self.completed(
-                        shard,
-                        push,
-                        Pushed::EpochEnded { published: None },
-                    )?));
-                }
-                Err(ended) => return Ok(PushStep::OnlyFirst(ended)),
-            };
-        let effect = documents.push.clone().expect("a push moves its watermark");
-        if let Some(runs) =
-            read::taken_before(&shard.state.store(), &effect).map_err(|error| storage_problem(&error))?
-        {
-            self.node.local_read_index(shard).await?;
-            return Ok(PushStep::Answered(effect.fork(runs)));
-        }
-        if are_accepted(&effect.watermark.verdicts) {
-            batch.announce(end);
-        }
-        let Proposed::Installed(_) = attempt.propose(documents, working_documents).await? else {
-            return Ok(PushStep::Stale);
+        let evaluation = match evaluate_push(context, known.as_ref(), push, end, judged) {
+            Ok(evaluation) => evaluation,
+            Err(0) => {
+                self.node.local_read_index(shard).await?;
+                let answer = self.completed(shard, push, Pushed::EpochEnded { published: None })?;
+                return Ok(Break(PushStep::Answered(answer)));
+            }
+            Err(ended) => return Ok(Break(PushStep::OnlyFirst(ended))),
         };
-        Ok(PushStep::Answered(self.completed(shard, push, effect.watermark.judged())?))
+        let effect = evaluation.effect();
+        for span in &effect.reapplied {
+            shard.await_chain(&span.replica).await?;
+        }
+        let taken = read::taken_before(&shard.state.store(), effect).map_err(|error| storage_problem(&error))?;
+        let Some(runs) = taken else { return Ok(Continue(evaluation)) };
+        self.node.local_read_index(shard).await?;
+        Ok(Break(PushStep::Answered(effect.fork(runs))))
     }
 
-    /// Returns the changes to each document, the verdicts that need no document, and the number of operations in each change.
-    fn decode_changes(
+    pub(super) fn decode_changes(
         &self,
         context: &Context,
         push: &Push,
         rights: &Rights,
-    ) -> Result<(ByDocument, Judged, Vec<usize>), Problem> {
+    ) -> Result<DecodedBatch, Problem> {
         let mut checked = check_changes(context, push)?;
         refuse_beyond(&mut checked, &context.catalog, rights);
         self.drop_claims(&mut checked, push.secret.as_ref())?;
@@ -190,7 +218,7 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations"));
         }
         let (changes, refused) = by_document(checked);
-        Ok((changes, refused, operations))
+        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations })
     }
 
     /// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
@@ -220,7 +248,7 @@ impl SyncService {
         attempt.evaluate(permit, job).await?
     }
 
-    fn completed(&self, shard: &Shard, push: &Push, mut answer: Pushed) -> Result<Pushed, Problem> {
+    pub(super) fn completed(&self, shard: &Shard, push: &Push, mut answer: Pushed) -> Result<Pushed, Problem> {
         if let Pushed::Judged { takes_ahead, .. } = &mut answer {
             // An older node would not notice that a batch was sent ahead.
             *takes_ahead = shard.state.catalog().format >= Format::LIGHT && self.pipelines.has_room();
@@ -250,7 +278,11 @@ impl SyncService {
 
     /// Removes the field `original` from changes if it names another edge. With a false name there, the core would
     /// later take that edge's own changes for repeats.
-    fn drop_claims(&self, changes: &mut [Result<Change, Refusal>], secret: Option<&Secret>) -> Result<(), Problem> {
+    pub(super) fn drop_claims(
+        &self,
+        changes: &mut [Result<Change, Refusal>],
+        secret: Option<&Secret>,
+    ) -> Result<(), Problem> {
         let claimed = changes.iter().flatten().filter_map(|change| change.original.as_ref());
         for name in claimed.map(|original| original.replica.clone()).collect::<BTreeSet<_>>() {
             if self.belongs_to_another(&name, secret)?.is_some() {
@@ -279,7 +311,7 @@ fn stored_sizes(rows: &dyn OrderedStore, documents: &ByDocument) -> Result<BTree
 }
 
 /// Older edges do not know the problems of locks.
-fn for_edges(refused: Refused) -> Refused {
+pub(super) fn for_edges(refused: Refused) -> Refused {
     match refused {
         Refused::Problem(problem) if matches!(problem.kind, ProblemKind::Locked | ProblemKind::Deadlock) => {
             Problem { kind: ProblemKind::Overloaded, ..*problem }.into()
@@ -301,8 +333,25 @@ fn refuse_beyond(changes: &mut [Result<Change, Refusal>], catalog: &Catalog, rig
     }
 }
 
+pub(super) struct DecodedBatch {
+    /// The changes to each document. At least one group, in the order in which they are latched.
+    pub(super) groups: Vec<ByDocument>,
+    /// The verdicts that need no document.
+    pub(super) refused: Judged,
+    /// The number of operations in each change.
+    pub(super) operations: Vec<usize>,
+}
+
+impl DecodedBatch {
+    pub(super) fn footprints(&self) -> Vec<Footprint> {
+        self.groups.iter().map(|group| Footprint::writing(group.keys().cloned())).collect()
+    }
+}
+
+type LatchedGroups<'a> = Vec<(LatchedWrite<'a>, WriteAttempt<'a>)>;
+
 /// The result of judging all changes of a push together.
-enum PushStep {
+pub(super) enum PushStep {
     Answered(Pushed),
     /// Nothing was taken, because the epoch of a change has ended or its document is busy. So many changes come before it.
     OnlyFirst(usize),
@@ -311,12 +360,11 @@ enum PushStep {
 }
 
 /// The result of comparing a batch with the watermark.
-enum Admission {
+pub(super) enum Admission {
     Take { known: Option<Watermark>, end: ChainMark },
     Answer(Pushed),
 }
 
-/// At least one group, in the order in which they are latched.
 fn by_plugin(catalog: &Catalog, documents: ByDocument) -> Vec<ByDocument> {
     let mut groups = BTreeMap::<_, ByDocument>::new();
     for (id, changes) in documents {
@@ -346,7 +394,7 @@ fn parts(documents: ByDocument) -> Vec<ByDocument> {
 }
 
 /// The latch for an edge's pushes to one shard. It cannot be the latch of a document, since no collection has the id 0.
-fn push_place(push: &Push) -> DocumentId {
+pub(super) fn push_place(push: &Push) -> DocumentId {
     let key = format!("{}/{}", push.shard, push.replica);
     (skerry_model::CollectionId::new(0), key.parse().expect("a replica id and a number are a valid key"))
 }

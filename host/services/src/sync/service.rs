@@ -59,10 +59,13 @@ impl SyncService {
         request: message::Request,
         sender: &Principal,
     ) -> Result<(Answer, Option<Reserved>), Problem> {
-        let (message::Request::Hello(Hello { replica, .. })
-        | message::Request::Push(Push { replica, .. })
-        | message::Request::Pull(Pull { replica, .. })
-        | message::Request::Lookup(Lookup { replica, .. })) = &request;
+        let replica = match &request {
+            message::Request::Hello(Hello { replica, .. })
+            | message::Request::Push(Push { replica, .. })
+            | message::Request::Pull(Pull { replica, .. })
+            | message::Request::Lookup(Lookup { replica, .. }) => replica,
+            message::Request::JointPush(joint) => joint.check().map(|()| &joint.parts[0].replica)?,
+        };
         self.check_name(replica, sender)?;
         if *replica == Origin::core() {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
@@ -74,6 +77,10 @@ impl SyncService {
             }
             message::Request::Hello(hello) => Ok((self.welcome_edge(&hello, sender).await?, None)),
             message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
+            message::Request::JointPush(joint) => {
+                joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
+                Ok((Answer::JointPushed(self.push_jointly(joint, Rights::clone(&sender.rights)).await?), None))
+            }
             message::Request::Pull(pull) => {
                 self.admit(&pull.replica)?;
                 if let Some(missing) = sender.rights.missing_for(&pull.subscription) {
@@ -153,6 +160,10 @@ impl SyncService {
     /// enough, because the edge has not sent anything on this timeline yet.
     async fn taken(&self, replica: &Origin) -> Result<Vec<Option<ChainProgress>>, Problem> {
         self.node.be_in_touch().await?;
+        for shard in self.node.shards() {
+            // The restore may have cut the logs between the commit of a transaction and its settlement.
+            shard.await_chain(replica).await?;
+        }
         let taken = |known: Watermark| ChainProgress {
             confirmed: Confirmed { incarnation: known.incarnation, mark: known.mark },
             batch_first: known.batch_first,
@@ -166,9 +177,21 @@ impl SyncService {
     }
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
+        let (shard, rights) = (self.check_push(&push, sender)?, &*sender.rights);
+        let here = || self.push_here(shard, &push, rights);
+        let asked = || Request::Push(push.clone(), rights.clone());
+        let answer = |response| match response {
+            Response::Pushed(pushed) => Some(*pushed),
+            _ => None,
+        };
+        self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await.map(Answer::Pushed)
+    }
+
+    /// Checks a batch and its sender. Returns its shard.
+    fn check_push(&self, push: &Push, sender: &Principal) -> Result<&Arc<Shard>, Problem> {
         match self.admit(&push.replica) {
             // A probe changes nothing. It may come from an edge that was enrolled with a copy of the paused one's folder.
-            Err(problem) if problem.kind == ProblemKind::Paused && is_probe(&push) => self.check_restored()?,
+            Err(problem) if problem.kind == ProblemKind::Paused && is_probe(push) => self.check_restored()?,
             admitted => admitted?,
         }
         let count = push.changes.len();
@@ -192,20 +215,13 @@ impl SyncService {
             let detail = format!("no shard {}, the cluster has {} shards", push.shard, self.node.shards().len());
             return Err(Problem::new(ProblemKind::Malformed, detail));
         };
-        let rights = &*sender.rights;
         // Even refused changes leave a watermark.
         if !may_leave_rows(sender) {
             let known =
                 read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
             known.ok_or_else(|| sender.lacks(&"write"))?;
         }
-        let here = || self.push_here(shard, &push, rights);
-        let asked = || Request::Push(push.clone(), rights.clone());
-        let answer = |response| match response {
-            Response::Pushed(pushed) => Some(*pushed),
-            _ => None,
-        };
-        self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await.map(Answer::Pushed)
+        Ok(shard)
     }
 
     async fn pull(&self, mut pull: Pull) -> Result<(Pulled, Option<Reserved>), Problem> {

@@ -40,7 +40,8 @@
 //! # The other files
 //!
 //! `snapshot.rs` answers transactions that only read. `open.rs` keeps transactions of several requests. `locks.rs` takes
-//! locks on their leaders. `keys.rs` makes requests repeatable.
+//! locks on their leaders. `keys.rs` makes requests repeatable. The transactions of edges use the same records
+//! (`sync/joint/mod.rs`).
 
 mod commit;
 pub mod deadlocks;

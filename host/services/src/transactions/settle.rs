@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -65,7 +66,7 @@ impl TransactionService {
             for (id, intents) in watched.iter_mut().filter(|_| leads) {
                 let index = indexes[usize::from(intents.attempt.coordinator.get())];
                 if !busy.contains(id)
-                    && let Some(end) = self.can_end(intents, index)
+                    && let Some(end) = self.can_end(*id, intents, index)
                 {
                     busy.insert(*id);
                     ending.push(self.end(&shard, *id, intents.attempt, end));
@@ -89,7 +90,7 @@ impl TransactionService {
     }
 
     /// `index` is how far this node has applied the coordinator's log.
-    fn can_end(&self, intents: &mut WatchedIntents, index: u64) -> Option<IntentsEnd> {
+    fn can_end(&self, id: IntentId, intents: &mut WatchedIntents, index: u64) -> Option<IntentsEnd> {
         let WatchedIntents { attempt, since, undecided_at } = intents;
         if *undecided_at != Some(index) {
             let rows = self.coordinator(attempt).state.store();
@@ -99,9 +100,10 @@ impl TransactionService {
                 Err(error) => tracing::warn!(%error, "a decision cannot be read"),
             }
         }
+        let time = Duration::from_millis(attempt.deadline.millis().saturating_sub(id.scn.millis()));
         // The wall clock alone is not enough: after a wrong clock, SCNs can be far ahead of it.
         let is_overdue =
-            since.elapsed() >= ATTEMPT_DEADLINE || self.0.node.clock().now_ms() >= attempt.deadline.millis();
+            since.elapsed() >= time.max(ATTEMPT_DEADLINE) || self.0.node.clock().now_ms() >= attempt.deadline.millis();
         is_overdue.then_some(IntentsEnd::Overdue)
     }
 

@@ -33,6 +33,14 @@ pub struct PushEvaluation {
     pub working_documents: Vec<WorkingDocument>,
 }
 
+impl PushEvaluation {
+    /// The new watermark, with its preconditions.
+    #[must_use]
+    pub const fn effect(&self) -> &PushEffect {
+        self.documents.push.as_ref().expect("a push moves its watermark")
+    }
+}
+
 /// Decodes the changes of a push. A change that is invalid whatever its document contains is refused.
 ///
 /// # Errors
@@ -61,6 +69,15 @@ pub struct Judged {
     verdicts: Vec<(usize, Verdict)>,
     working_documents: Vec<WorkingDocument>,
     reapplied: Vec<Span>,
+}
+
+impl Judged {
+    /// Refuses a whole push. The originals of its `changes` count as judged, so no copy of the folder can bring them again.
+    #[must_use]
+    pub fn refusing(changes: Vec<Result<Change, Refusal>>, refusals: &[Refusal]) -> Self {
+        let verdicts = refusals.iter().cloned().map(Verdict::Refused).enumerate().collect();
+        Self { verdicts, ..by_document(changes).1 }
+    }
 }
 
 /// Groups the changes of a push by document. Changes that are refused already get their verdicts.

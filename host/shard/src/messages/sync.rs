@@ -1,8 +1,16 @@
 //! Messages about the edges that sync with a node.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use skerry_channel::message::Report;
-use skerry_model::VersionId;
+use skerry_channel::message::{Push, Pushed, Refusal, Report};
+use skerry_channel::push::joint::Findings;
+use skerry_channel::rights::Rights;
+use skerry_model::{Scn, VersionId};
+
+use super::transaction::Role;
+use crate::shard::transaction::Attempt;
 
 /// What a node last heard of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,4 +21,46 @@ pub struct Contact {
     pub read: Vec<Option<VersionId>>,
     /// What the edge said about itself.
     pub report: Option<Report>,
+}
+
+/// The changes of an edge's transactions in one shard (`host/services/src/sync/joint/mod.rs`).
+#[derive(Debug, Serialize, Deserialize)]
+pub struct JointPart {
+    pub push: Arc<Push>,
+    /// The rights of the edge.
+    pub rights: Rights,
+    /// One for each change. `None` if all changes are to be accepted.
+    pub refusals: Option<Vec<Refusal>>,
+}
+
+/// What the leader does with a part.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum PartStep {
+    /// Evaluate it, and log nothing.
+    Survey,
+    Log {
+        role: Role,
+        /// The record must get a higher SCN than this.
+        after: Scn,
+        /// How far ahead the first participant sets the deadline.
+        time: Duration,
+    },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum PartReply {
+    /// The participant has left intents with this SCN.
+    Prepared(Attempt, Scn),
+    Committed(Pushed),
+    /// The part does not continue the chain. Nothing was changed, as in all the following cases.
+    Answered(Pushed),
+    Found {
+        findings: Findings,
+        /// The last version that the shard has published.
+        published: Option<VersionId>,
+    },
+    /// A document was locked, or a precondition no longer held.
+    Busy,
+    /// The deadline has passed. The shard has reached this SCN.
+    Late(Scn),
 }

@@ -112,7 +112,7 @@ pub struct Visit {
     pub read_bytes_left: usize,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Role {
     /// The first participant, which sets the deadline.
     First {

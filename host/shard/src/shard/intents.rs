@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skerry_model::{CollectionId, DocumentKey, Scn};
+use skerry_model::{CollectionId, DocumentKey, Origin, Scn};
 use skerry_store::{Direction, Limit, OrderedStore};
 
 use super::DocumentId;
 use super::keys::Unreadable;
 use super::keys::intent::{self, StoredIntents};
+use super::record::PushEffect;
 use super::transaction::{Attempt, IntentId};
 
 /// How a transaction or a request uses a document.
@@ -22,6 +23,8 @@ pub enum Access {
 pub struct StandingIntents {
     pub attempt: Attempt,
     pub documents: Vec<(DocumentId, Access)>,
+    /// The edges whose watermarks or reapplied changes the attempt writes.
+    pub replicas: Vec<Origin>,
 }
 
 impl From<&StoredIntents> for StandingIntents {
@@ -29,7 +32,8 @@ impl From<&StoredIntents> for StandingIntents {
         let writes =
             part.writes.documents.iter().map(|effect| ((effect.collection, effect.key.clone()), Access::Write));
         let reads = part.reads.iter().map(|read| (read.document.clone(), Access::Read));
-        Self { attempt: *attempt, documents: writes.chain(reads).collect() }
+        let replicas = part.writes.push.iter().flat_map(PushEffect::replicas).cloned().collect();
+        Self { attempt: *attempt, documents: writes.chain(reads).collect(), replicas }
     }
 }
 
@@ -97,6 +101,11 @@ impl Intents {
             if self.standing.is_empty() { None } else { self.by_document.get(&(collection, key.clone())) };
         let excludes = move |(_, theirs): &(&IntentId, &Access)| access == Access::Write || **theirs == Access::Write;
         on_document.into_iter().flatten().filter(excludes).map(|(id, _)| *id)
+    }
+
+    /// The intents that exclude other pushes with changes of an edge.
+    pub fn on_chain(&self, replica: &Origin) -> impl Iterator<Item = IntentId> {
+        self.standing.iter().filter(move |(_, standing)| standing.replicas.contains(replica)).map(|(id, _)| *id)
     }
 
     /// The intents that write any document.

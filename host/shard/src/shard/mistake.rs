@@ -16,6 +16,8 @@ pub enum Mistake {
     ReadsUnprotected,
     /// Some transactions visit their shards from the highest to the lowest.
     Unordered,
+    /// The first shard of an edge's transactions commits without the others.
+    PartsCommitAlone,
     /// The cores of all linked clusters write under one name.
     OneCoreName,
     /// A restored core keeps the name under which it writes.

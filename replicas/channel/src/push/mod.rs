@@ -5,7 +5,7 @@
 //! backup. In all these cases no change may be lost, and none may be applied twice.
 //!
 //! The protocol runs once for each shard. Its two sides are pure machines: the [`sender`] at the edge, and the
-//! [`receiver`] at the shard's leader.
+//! [`receiver`] at the shard's leader. An edge's transactions join the batches of several shards ([`joint`]).
 //!
 //! # The change chain
 //!
@@ -93,6 +93,7 @@
 //! - The effects of a batch, its verdicts and the new watermark are one record in the shard's Raft log.
 //! - The core takes a change once, no matter how many copies of a folder send it.
 
+pub mod joint;
 pub mod reapplied;
 pub mod receiver;
 pub mod sender;

@@ -94,6 +94,12 @@ pub enum Message<'a> {
         outbox: &'a [UnsentChange],
         timeline: Timeline,
     },
+    /// The connection is free, and exactly these changes are a part of a [joint push](super::joint).
+    ReadyJoint {
+        /// The first changes of the outbox, all of one incarnation.
+        outbox: &'a [UnsentChange],
+        timeline: Timeline,
+    },
     /// The core answered the oldest batch in flight.
     Answered {
         answer: Pushed,
@@ -176,8 +182,9 @@ impl Sender {
     #[must_use]
     pub fn step(self, message: Message<'_>) -> (Self, Option<Effect>) {
         match message {
-            Message::Ready { outbox, timeline } => self.ready(outbox, timeline),
-            Message::ReadyAhead { outbox, timeline } => self.ready_ahead(outbox, timeline),
+            Message::Ready { outbox, timeline } => self.ready(first_batch(outbox), timeline),
+            Message::ReadyJoint { outbox, timeline } => Self { may_send_ahead: false, ..self }.ready(outbox, timeline),
+            Message::ReadyAhead { outbox, timeline } => self.ready_ahead(first_batch(outbox), timeline),
             Message::Answered { answer, outbox } => self.answered(answer, outbox),
             Message::Lost => (Self { in_flight: VecDeque::new(), may_send_ahead: false, ..self }, None),
         }
@@ -200,20 +207,10 @@ impl Sender {
         self.send(before, outbox, timeline)
     }
 
-    /// Sends the first of these changes, of which there is at least one.
+    /// Sends these changes, of which there is at least one.
     fn send(mut self, before: ChainMark, outbox: &[UnsentChange], timeline: Timeline) -> (Self, Option<Effect>) {
-        let (first, is_ahead, mut bytes) = (&outbox[0], self.is_waiting(), 0);
-        let changes = outbox
-            .iter()
-            .take(limits::PUSH_CHANGES_MAX)
-            .take_while(|waiting| waiting.incarnation == first.incarnation)
-            .take_while(|waiting| {
-                let fits = bytes == 0 || bytes + waiting.change.len() <= limits::PUSH_BYTES_TARGET;
-                bytes += waiting.change.len();
-                fits
-            })
-            .map(|waiting| waiting.change.clone())
-            .collect();
+        let (first, is_ahead) = (&outbox[0], self.is_waiting());
+        let changes = outbox.iter().map(|waiting| waiting.change.clone()).collect();
         let push = Push {
             replica: self.replica.clone(),
             incarnation: first.incarnation,
@@ -354,6 +351,17 @@ impl Sender {
             _ => ChainMark::start(&self.replica, incarnation, self.shard),
         }
     }
+}
+
+/// The changes at the beginning of an outbox that fit into one batch.
+fn first_batch(outbox: &[UnsentChange]) -> &[UnsentChange] {
+    let mut bytes = 0;
+    let fitting = outbox.iter().take(limits::PUSH_CHANGES_MAX).take_while(|waiting| {
+        let fits = bytes == 0 || bytes + waiting.change.len() <= limits::PUSH_BYTES_TARGET;
+        bytes += waiting.change.len();
+        fits && waiting.incarnation == outbox[0].incarnation
+    });
+    &outbox[..fitting.count()]
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::fusion::{self, ReaderRequest};
 use crate::messages::access::{EdgeChange, EdgeChanged};
 use crate::messages::link::{LinkReply, LinkRequest};
 use crate::messages::plugin::Deployment;
-use crate::messages::sync::Contact;
+use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
 use crate::messages::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
 use crate::shard::catalog::CatalogStep;
 use crate::shard::keys::archived::ArchivedLog;
@@ -78,6 +78,8 @@ pub enum Request {
     Open(Arc<str>, TransactionId, OpenRequest),
     /// An edge's push, with the rights of its sender, forwarded to the leader.
     Push(Push, Rights),
+    /// A step of an edge's transactions, for the leader. Since format 14.
+    JointPart(Arc<JointPart>, PartStep),
     /// Work for the links with other clusters.
     Link(LinkRequest),
     /// A step of the catalog, for the leader of shard 0.
@@ -127,7 +129,11 @@ impl Request {
     #[must_use]
     pub const fn may_be_repeated(&self) -> bool {
         match self {
-            Self::ReadIndex | Self::PassScn(_) | Self::Archive(_) | Self::Link(_) => true,
+            Self::ReadIndex
+            | Self::PassScn(_)
+            | Self::Archive(_)
+            | Self::Link(_)
+            | Self::JointPart(_, PartStep::Survey) => true,
             Self::Transaction(request) => request.may_be_repeated(),
             _ => false,
         }
@@ -168,6 +174,7 @@ pub enum Response {
     Transaction(Box<Result<TransactionReply, Problem>>),
     Open(Box<Result<OpenReply, Problem>>),
     Pushed(Box<Result<Pushed, Problem>>),
+    JointPart(Box<Result<PartReply, Problem>>),
     Link(Box<Result<LinkReply, Problem>>),
     /// The catalog version that contains the step.
     Catalog(Box<Result<CatalogVersion, Problem>>),

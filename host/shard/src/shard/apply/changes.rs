@@ -89,7 +89,7 @@ impl<'a> ChangeInstaller<'a> {
     fn check(&self, writes: &FinishedChange, reads: &[ReadVersion]) -> Result<Option<Heads>, Error> {
         let is_current = writes.catalog == self.shard.catalog.version
             && writes.documents.iter().all(|effect| self.is_free(effect.collection, &effect.key, Access::Write))
-            && !writes.push.iter().flat_map(|push| push.replicas()).any(|replica| self.pushed.contains(replica));
+            && writes.push.iter().flat_map(|push| push.replicas()).all(|replica| self.is_chain_free(replica));
         if !is_current {
             return Ok(None);
         }
@@ -109,14 +109,18 @@ impl<'a> ChangeInstaller<'a> {
         !self.written.contains(&(collection, key)) && (!has_intent || Mistake::IntentsUnchecked.is_made())
     }
 
+    fn is_chain_free(&self, replica: &Origin) -> bool {
+        !self.pushed.contains(replica) && self.shard.intents.on_chain(replica).next().is_none()
+    }
+
     fn write(&mut self, documents: &'a FinishedChange, heads: &Heads) -> Result<(), Error> {
-        self.pushed.extend(documents.push.iter().flat_map(|push| push.replicas()));
         let first = self.take_places(documents);
         self.install_versions(documents, heads, first)
     }
 
     /// Gives new versions their places in this record. Returns the id of the first one.
     fn take_places(&mut self, documents: &'a FinishedChange) -> VersionId {
+        self.pushed.extend(documents.push.iter().flat_map(|push| push.replicas()));
         let first = self.next;
         for effect in &documents.documents {
             self.written.insert((effect.collection, &effect.key));

@@ -1,0 +1,218 @@
+//! Commits an edge's transactions, on the node that got their joint push (`replicas/channel/src/push/joint.rs`).
+//!
+//! Each round has two steps:
+//!
+//! 1. An **attempt** logs the plan. One shard needs one plain record. Several shards use the two-phase commit of
+//!    `transactions/mod.rs`, whose leaders also end the intents. The new watermark is among the intents of a participant,
+//!    and no other batch of the edge is judged there until they end.
+//! 2. A **survey** shows each leader its part and logs nothing. After a commit the parts are repeats, so the answer to the
+//!    edge always comes from the watermarks. Otherwise the leaders report their findings, which lead to the next plan.
+//!
+//! If the outcome of an attempt is unknown, the edge gets an error and repeats its request.
+
+mod visit;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use skerry_channel::message::{Push, Pushed, Refusal};
+use skerry_channel::push::joint::{Cause, JointPush, NextStep, Plan, decide};
+use skerry_channel::rights::Rights;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{Nonce, Scn, ShardId};
+
+use super::SyncService;
+use super::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
+use crate::consensus::network::message::{Lane, Request, Response};
+use crate::messages::sync::{JointPart, PartReply, PartStep};
+use crate::messages::transaction::{Role, TransactionRequest};
+use crate::node::Shard;
+use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::node::refused::unknown_outcome;
+use crate::shard::format::Format;
+use crate::shard::mistake::Mistake;
+use crate::shard::transaction::{IntentId, Participants, ShardChange};
+use crate::transactions::limits::ATTEMPT_DEADLINE;
+
+/// The result of a round.
+enum Round {
+    /// The answers of some shards, at least one.
+    Answered(Vec<(ShardId, Pushed)>),
+    Next(Plan),
+    /// The attempt has missed its deadline. A shard has reached this SCN.
+    Late(Scn),
+}
+
+/// The SCNs that an attempt may use.
+#[derive(Clone, Copy)]
+struct Window {
+    after: Scn,
+    /// From the first intent to the deadline.
+    time: Duration,
+}
+
+impl SyncService {
+    /// Returns an answer for each part of a checked joint push, or `None` if nothing of the part was judged.
+    pub(super) async fn push_jointly(&self, joint: JointPush, rights: Rights) -> Result<Vec<Option<Pushed>>, Problem> {
+        let timeline = self.node.timeline();
+        if joint.parts[0].timeline != timeline {
+            return Ok(vec![Some(Pushed::OtherTimeline { timeline }); joint.parts.len()]);
+        }
+        self.node.await_format(Format::QUERIES, "transactions of edges").await?;
+        let (service, memory) = (self.clone(), self.answers.reserve(joint.bytes()).await?);
+        // In a task of its own: if the edge goes away, the intents must not stand until their deadline.
+        let judging = tokio::spawn(async move {
+            let _memory = memory;
+            let answers = service.judge_jointly(&joint, &rights).await?;
+            let of = |part: &Push| answers.iter().find(|(shard, _)| *shard == part.shard).map(|(_, it)| it.clone());
+            Ok(joint.parts.iter().map(of).collect())
+        });
+        judging.await.unwrap_or_else(|_stopped| Err(unknown_outcome()))
+    }
+
+    async fn judge_jointly(&self, joint: &JointPush, rights: &Rights) -> Result<Vec<(ShardId, Pushed)>, Problem> {
+        let reached = joint.parts.iter().map(|part| self.checked_shard(part.shard).state.progress().scn);
+        let mut window = Window { after: reached.fold(Scn::ZERO, Scn::max), time: ATTEMPT_DEADLINE };
+        let mut plan = joint.first_plan();
+        for _ in 0..JOINT_ROUNDS_MAX {
+            plan = match self.round(joint, &plan, rights, window).await {
+                Ok(Round::Answered(answers)) => return Ok(answers),
+                Ok(Round::Next(next)) => next,
+                Ok(Round::Late(_)) if window.time >= JOINT_DEADLINE_MAX => break,
+                // A transaction that is always late would block the outbox for ever, so it gets more time.
+                Ok(Round::Late(reached)) => {
+                    window = Window { after: window.after.max(reached), time: window.time * 2 };
+                    halved(plan)
+                }
+                Err(problem) if problem.kind != ProblemKind::TooLarge => return Err(problem),
+                Err(_) if plan.count() > 1 => halved(plan),
+                Err(Problem { kind, detail, .. }) => {
+                    Plan::Refuse(vec![Cause::Whole(Refusal { kind: kind.name().to_owned(), detail })])
+                }
+            };
+        }
+        Err(Problem::unavailable(Outcome::NotProposed, "the documents of the transactions are busy: try again"))
+    }
+
+    async fn round(&self, joint: &JointPush, plan: &Plan, rights: &Rights, window: Window) -> Result<Round, Problem> {
+        let part = |push: Push| {
+            let refusals =
+                if let Plan::Refuse(causes) = plan { Some(joint.refusals(push.shard, causes)) } else { None };
+            Arc::new(JointPart { push: Arc::new(push), rights: rights.clone(), refusals })
+        };
+        let parts: Vec<_> = joint.prefix(plan.count()).into_iter().map(part).collect();
+        let replies = match self.attempt_jointly(&parts, window).await? {
+            PartReply::Late(reached) => return Ok(Round::Late(reached)),
+            reply if parts.len() == 1 => vec![reply],
+            _ => {
+                let surveys: Vec<_> = parts.iter().map(|part| self.visit(part, PartStep::Survey)).collect();
+                try_join_all(surveys).await?
+            }
+        };
+        let (mut answers, mut findings, mut positions) = (Vec::new(), Vec::new(), Vec::new());
+        for (part, reply) in parts.iter().zip(replies) {
+            match reply {
+                PartReply::Committed(answer) | PartReply::Answered(answer) => answers.push((part.push.shard, answer)),
+                PartReply::Found { findings: found, published } => {
+                    findings.push((part.push.shard, found));
+                    positions.push((part.push.shard, Pushed::EpochEnded { published }));
+                }
+                PartReply::Busy | PartReply::Late(_) | PartReply::Prepared(..) => {}
+            }
+        }
+        if !answers.is_empty() {
+            return Ok(Round::Answered(answers));
+        }
+        let Plan::Accept(count) = plan else { return Ok(Round::Next(plan.clone())) };
+        Ok(match decide(joint, *count, &findings) {
+            NextStep::Commit(next) => Round::Next(next),
+            NextStep::Rebase(shards) => {
+                positions.retain(|(shard, _)| shards.contains(shard));
+                Round::Answered(positions)
+            }
+        })
+    }
+
+    /// Visits the leaders in the order of their shards. Returns the reply of the last one that it has visited.
+    async fn attempt_jointly(&self, parts: &[Arc<JointPart>], window: Window) -> Result<PartReply, Problem> {
+        let (coordinator, others) = parts.split_last().expect("a plan has at least one change");
+        let (mut prepared, Window { mut after, time }) = (None::<Participants>, window);
+        for part in others {
+            let role = match &prepared {
+                _ if Mistake::PartsCommitAlone.is_made() => Role::Coordinator { participants: None, key: None },
+                None => Role::First { attempt: self.attempt_id(), coordinator: coordinator.push.shard },
+                Some(participants) => Role::Middle(participants.attempt),
+            };
+            let reply = self.visit(part, PartStep::Log { role, after, time }).await;
+            let Ok(PartReply::Prepared(attempt, scn)) = reply else {
+                self.drop_intents(prepared);
+                return reply;
+            };
+            let first = || Participants { attempt, intents: Vec::new(), outcomes: Vec::new() };
+            prepared.get_or_insert_with(first).intents.push((part.push.shard, scn));
+            after = scn;
+        }
+        let role = Role::Coordinator { participants: prepared.clone(), key: None };
+        let reply = self.visit(coordinator, PartStep::Log { role, after, time }).await;
+        let may_have_committed = match &reply {
+            Ok(reply) => matches!(reply, PartReply::Committed(_)),
+            Err(problem) => problem.outcome == Some(Outcome::Unknown),
+        };
+        if !may_have_committed {
+            self.drop_intents(prepared);
+        }
+        reply
+    }
+
+    async fn visit(&self, part: &Arc<JointPart>, step: PartStep) -> Result<PartReply, Problem> {
+        let shard = self.checked_shard(part.push.shard);
+        let here = || self.visit_here(shard, part, &step);
+        let asked = || Request::JointPart(Arc::clone(part), step.clone());
+        let answer = |response| if let Response::JointPart(reply) = response { Some(*reply) } else { None };
+        self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await
+    }
+
+    /// Has the intents of an aborted attempt deleted. If that fails, their leaders do it at the deadline.
+    fn drop_intents(&self, prepared: Option<Participants>) {
+        let Some(Participants { attempt, intents, .. }) = prepared else { return };
+        for (shard, scn) in intents {
+            let (node, shard) = (self.node.clone(), Arc::clone(self.checked_shard(shard)));
+            let id = IntentId { scn, attempt: attempt.id };
+            tokio::spawn(async move {
+                let here = || async {
+                    node.ensure_leads(&shard).await?;
+                    node.propose_change(&shard, ShardChange::Drop(id)).await.map(drop)
+                };
+                let asked = || Request::Transaction(TransactionRequest::Drop(id));
+                let answer =
+                    |response| if let Response::Transaction(reply) = response { Some(reply.map(drop)) } else { None };
+                if let Err(problem) =
+                    node.at_leader(&shard, (Lane::Control, PROPOSAL_TIMEOUT), here, asked, answer).await
+                {
+                    tracing::debug!(shard = %shard.id, %problem, "intents stay until their deadline");
+                }
+            });
+        }
+    }
+
+    /// Differs from all others in the cluster.
+    fn attempt_id(&self) -> Nonce {
+        let unique = self.documents.lock_owner(false);
+        let hash = blake3::hash(format!("{} {} {}", unique.node, unique.began_ms, unique.number).as_bytes());
+        Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    }
+
+    fn checked_shard(&self, id: ShardId) -> &Arc<Shard> {
+        self.node.shard(id).expect("the shard of each part was checked")
+    }
+}
+
+/// The same plan for half as many transactions, but at least one.
+fn halved(plan: Plan) -> Plan {
+    let count = plan.count().div_ceil(2);
+    match plan {
+        Plan::Accept(_) => Plan::Accept(count),
+        Plan::Refuse(causes) => Plan::Refuse(causes[..count].to_vec()),
+    }
+}

@@ -1,0 +1,199 @@
+//! One part of a joint push, on its shard's leader. It is evaluated like a plain batch (`sync/push.rs`), but logged only
+//! if all its changes get the verdict that the plan wants.
+
+use std::ops::ControlFlow::{Break, Continue};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use skerry_channel::change::Change;
+use skerry_channel::message::{Push, Verdict};
+use skerry_channel::push::joint::{Findings, RefusedChange};
+use skerry_model::Scn;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+
+use crate::documents::latches::Latching;
+use crate::documents::write_path::WriteAttempt;
+use crate::env::executor::compute;
+use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, storage_problem};
+use crate::messages::sync::{JointPart, PartReply, PartStep};
+use crate::messages::transaction::Role;
+use crate::node::Shard;
+use crate::node::propose::Proposed;
+use crate::node::refused::Refused;
+use crate::shard::catalog::Catalog;
+use crate::shard::read;
+use crate::shard::transaction::{Attempt, Commit, Part, ShardChange, later};
+use crate::sync::SyncService;
+use crate::sync::frames::failed;
+use crate::sync::push::{Admission, DecodedBatch, PushStep, for_edges, push_place};
+
+impl SyncService {
+    /// Takes a step for one part of a joint push, as the leader of its shard.
+    pub fn visit_here<'a>(
+        &'a self,
+        shard: &'a Arc<Shard>,
+        part: &'a Arc<JointPart>,
+        step: &'a PartStep,
+    ) -> BoxFuture<'a, Result<PartReply, Refused>> {
+        Box::pin(async move {
+            let latch = self.documents.hold(push_place(&part.push)).await;
+            if let Admission::Answer(answer) = self.admit_batch(shard, &part.push).await? {
+                return Ok(PartReply::Answered(answer));
+            }
+            drop(latch);
+            match self.evaluate_part(shard, part, step).await {
+                // The survey then waits for the lock.
+                Err(Refused::Problem(problem)) if problem.kind == ProblemKind::Locked && deadline(step).is_some() => {
+                    Ok(PartReply::Busy)
+                }
+                Ok(PartReply::Busy) if deadline(step).is_some_and(|deadline| deadline <= self.node.next_scn(shard)) => {
+                    Ok(PartReply::Late(self.node.next_scn(shard)))
+                }
+                reply => reply.map_err(for_edges),
+            }
+        })
+    }
+
+    async fn evaluate_part(
+        &self,
+        shard: &Arc<Shard>,
+        part: &Arc<JointPart>,
+        step: &PartStep,
+    ) -> Result<PartReply, Refused> {
+        let (context, push) = (self.documents.context(shard), &part.push);
+        let decode = {
+            let (service, context, part) = (self.clone(), context.clone(), Arc::clone(part));
+            move || service.decode_part(&context, &part)
+        };
+        let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
+        let (footprints, previous) = (decoded.footprints(), previous_changes(push, &decoded.groups));
+        let latching = match deadline(step) {
+            Some(_) => Latching::Transaction { owner: None, latches_reads: false },
+            None => Latching::Plain,
+        };
+        let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching));
+        let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
+        let _latch = self.documents.hold(push_place(push)).await;
+        let evaluation = match self.conclude(shard, &context, push, judged).await? {
+            Continue(evaluation) => evaluation,
+            Break(PushStep::Answered(answer)) => return Ok(PartReply::Answered(answer)),
+            Break(PushStep::OnlyFirst(ended)) => {
+                return self.report(shard, Findings { ended: Some(ended), refused: Vec::new() }).await;
+            }
+            Break(PushStep::Stale) => return Ok(PartReply::Busy),
+        };
+        let unplanned = if part.refusals.is_some() { &[][..] } else { &evaluation.effect().watermark.verdicts };
+        let refused = refused_changes(&context.catalog, push, unplanned, &previous);
+        match step {
+            PartStep::Log { role, after, time } if refused.is_empty() => {
+                let (_, attempt) = writes.last().expect("a push has at least one group");
+                shard.propose_after(*after);
+                self.log_part(attempt, push, (role, *time), evaluation).await
+            }
+            _ => self.report(shard, Findings { ended: None, refused }).await,
+        }
+    }
+
+    fn decode_part(&self, context: &Context, part: &JointPart) -> Result<DecodedBatch, Problem> {
+        let JointPart { push, rights, refusals } = part;
+        let Some(refusals) = refusals else {
+            let (decoded, catalog) = (self.decode_changes(context, push, rights)?, &context.catalog);
+            let documents = decoded.groups.iter().flat_map(ByDocument::keys);
+            let admitted = catalog.restores.admit(documents.filter_map(|id| Some(catalog.collection_by_id(id.0)?.0)));
+            return admitted
+                .map(|()| decoded)
+                .map_err(|fence| Problem::unavailable(Outcome::NotProposed, fence.detail));
+        };
+        let mut changes: Vec<_> = push.changes.iter().filter_map(|frame| Change::decode(frame).ok().map(Ok)).collect();
+        self.drop_claims(&mut changes, push.secret.as_ref())?;
+        let refused = Judged::refusing(changes, refusals);
+        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new() })
+    }
+
+    /// Findings are a read, so they wait for the read index.
+    async fn report(&self, shard: &Shard, findings: Findings) -> Result<PartReply, Refused> {
+        self.node.local_read_index(shard).await?;
+        let published = read::newest_change(&shard.state.store()).map_err(|error| storage_problem(&error))?;
+        Ok(PartReply::Found { findings, published })
+    }
+
+    async fn log_part(
+        &self,
+        write: &WriteAttempt<'_>,
+        push: &Push,
+        (role, time): (&Role, Duration),
+        evaluation: PushEvaluation,
+    ) -> Result<PartReply, Refused> {
+        let (shard, judged) = (write.shard, evaluation.effect().watermark.judged());
+        let PushEvaluation { documents, working_documents } = evaluation;
+        let part = |writes| Part { writes, reads: Vec::new() };
+        let attempt = match role {
+            Role::First { attempt, coordinator } => {
+                Attempt { id: *attempt, coordinator: *coordinator, deadline: later(self.node.next_scn(shard), time) }
+            }
+            Role::Middle(attempt) => *attempt,
+            Role::Coordinator { participants, .. } => {
+                let change = |writes| match participants.clone() {
+                    None => ShardChange::Documents(writes),
+                    participants => ShardChange::Commit(Box::new(Commit {
+                        part: part(writes),
+                        participants,
+                        key: None,
+                        outcomes: Vec::new(),
+                    })),
+                };
+                let Proposed::Installed(_) = write.propose_as(documents, working_documents, change).await? else {
+                    return Ok(PartReply::Busy);
+                };
+                // After any other error, the intents of the participants would be dropped.
+                let in_doubt = |problem: Problem| Problem::unavailable(Outcome::Unknown, problem.detail);
+                return Ok(PartReply::Committed(self.completed(shard, push, judged).map_err(in_doubt)?));
+            }
+        };
+        // The merge documents are not kept in memory, because the attempt may still be aborted.
+        let prepare = |writes| ShardChange::Prepare(attempt, part(writes));
+        Ok(match write.propose_as(documents, Vec::new(), prepare).await? {
+            Proposed::Installed(first) => PartReply::Prepared(attempt, first.scn),
+            Proposed::Stale => PartReply::Busy,
+        })
+    }
+}
+
+/// `None` unless the attempt has intents in other shards.
+fn deadline(step: &PartStep) -> Option<Scn> {
+    match step {
+        PartStep::Survey | PartStep::Log { role: Role::First { .. }, .. } => None,
+        PartStep::Log { role: Role::Middle(attempt), .. } => Some(attempt.deadline),
+        PartStep::Log { role: Role::Coordinator { participants, .. }, .. } => {
+            participants.as_ref().map(|participants| participants.attempt.deadline)
+        }
+    }
+}
+
+/// For each change, the position of the previous one to its document.
+fn previous_changes(push: &Push, groups: &[ByDocument]) -> Vec<Option<usize>> {
+    let mut previous = vec![None; push.changes.len()];
+    for pair in groups.iter().flat_map(ByDocument::values).flat_map(|changes| changes.windows(2)) {
+        previous[pair[1].0] = Some(pair[0].0);
+    }
+    previous
+}
+
+fn refused_changes(
+    catalog: &Catalog,
+    push: &Push,
+    verdicts: &[Verdict],
+    previous: &[Option<usize>],
+) -> Vec<RefusedChange> {
+    let name = |Change { collection, key, .. }| match catalog.collection_by_id(collection) {
+        Some((collection, _)) => format!("{collection}/{key}"),
+        None => key.to_string(),
+    };
+    let refused = verdicts.iter().enumerate().filter_map(|(position, verdict)| {
+        let Verdict::Refused(refusal) = verdict else { return None };
+        let document = Change::decode(&push.changes[position]).map_or_else(|_| "a damaged change".to_owned(), name);
+        Some(RefusedChange { position, document, builds_on: previous[position], refusal: refusal.clone() })
+    });
+    refused.collect()
+}

@@ -1,1 +1,49 @@
-//! Queries and secondary indexes, the same for core and edge.
+//! Queries and secondary indexes, the same for core and edge. This crate does no I/O and reads no clock.
+//!
+//! A request ([`Find`]) is checked and becomes a [`Query`]. An [`Execution`] plans it and reads a [`Source`] in bounded
+//! steps until it has the [`Answer`]. Writers store the entries that an [`Index`] computes. A [`Registry`] says which live
+//! queries must run again after a change, and a [`LiveResult`] says what their readers have not seen yet.
+//!
+//! Invariant: an index changes the cost of a query, never its answer. Indexes only propose documents. Each document is
+//! matched and ordered by its own view.
+
+mod answer;
+mod constraint;
+mod cursor;
+mod execution;
+mod filter;
+mod find;
+mod index;
+mod json;
+pub mod limits;
+mod live;
+mod order;
+mod page;
+mod path;
+mod plan;
+mod projection;
+mod query;
+mod registry;
+mod source;
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use answer::{Answer, Count, Explanation, Found, FoundPage, IndexList, IndexState, IndexStatus};
+pub use execution::Execution;
+pub use find::Find;
+pub use index::Index;
+pub use live::{LiveResult, LiveUpdate};
+pub use query::Query;
+pub use registry::{LiveId, Registry};
+use skerry_model::problem::{Problem, ProblemKind};
+pub use source::{KeyRange, Scanned, Source};
+
+fn malformed(detail: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::Malformed, detail)
+}
+
+/// The start of a rejected text, in quotes.
+fn quoted(text: &str) -> String {
+    format!("\"{text:.80}\"")
+}

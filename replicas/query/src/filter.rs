@@ -1,0 +1,140 @@
+//! Filters, and the matcher that tests a document against one. The rules are those of MongoDB.
+
+mod parse;
+
+use std::cmp::Ordering;
+
+use regex_lite::Regex;
+use skerry_model::DocumentKey;
+
+use crate::json::{Json, JsonType};
+use crate::order;
+use crate::path::Path;
+
+#[derive(Debug)]
+pub(crate) enum Filter {
+    And(Vec<Filter>),
+    Or(Vec<Filter>),
+    Not(Box<Filter>),
+    /// Holds if a value at the path passes the test. Without a path, it tests the element that `$elemMatch` is at.
+    Test(Option<Path>, Test),
+}
+
+#[derive(Debug)]
+pub(crate) enum Test {
+    /// Values as canonical JSON, sorted and distinct.
+    OneOf(Vec<Vec<u8>>),
+    Compare(Comparison),
+    Exists,
+    Size(u64),
+    Regex(Pattern),
+    /// `$elemMatch` with operators.
+    Element(Box<Filter>),
+    /// `$elemMatch` with fields.
+    ElementFields(Box<Filter>),
+}
+
+/// `$gt`, `$gte`, `$lt` or `$lte`.
+#[derive(Debug, Clone)]
+pub(crate) struct Comparison {
+    /// As canonical JSON.
+    pub(crate) operand: Vec<u8>,
+    encoded: Vec<u8>,
+    pub(crate) greater: bool,
+    pub(crate) inclusive: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Pattern {
+    regex: Regex,
+    work_per_byte: usize,
+    /// Every matching string begins with it.
+    pub(crate) prefix: String,
+}
+
+/// Tests documents within a budget of work. Many conditions or a regular expression can make one document expensive.
+#[derive(Debug)]
+pub(crate) struct Matcher {
+    work: usize,
+    work_max: usize,
+    scratch: Vec<u8>,
+}
+
+impl Filter {
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, Self::And(parts) if parts.is_empty())
+    }
+}
+
+impl Matcher {
+    pub(crate) fn new(work_max: usize) -> Self {
+        Self { work: 0, work_max, scratch: Vec::new() }
+    }
+
+    pub(crate) fn work(&self) -> usize {
+        self.work
+    }
+
+    /// `None` once the budget is spent.
+    pub(crate) fn matches(&mut self, filter: &Filter, key: &DocumentKey, root: Json<'_>) -> Option<bool> {
+        let holds = self.holds(filter, key, root);
+        self.spend(0).then_some(holds)
+    }
+
+    fn spend(&mut self, work: usize) -> bool {
+        self.work = self.work.saturating_add(work);
+        self.work <= self.work_max
+    }
+
+    fn holds(&mut self, filter: &Filter, key: &DocumentKey, root: Json<'_>) -> bool {
+        /// The work for a part of a filter, however small the value is.
+        const PART_WORK: usize = 8;
+        let bytes = if matches!(filter, Filter::Test(..)) { root.0.len() } else { 0 };
+        if !self.spend(PART_WORK + bytes) {
+            return false;
+        }
+        match filter {
+            Filter::And(parts) => parts.iter().all(|part| self.holds(part, key, root)),
+            Filter::Or(parts) => parts.iter().any(|part| self.holds(part, key, root)),
+            Filter::Not(inner) => !self.holds(inner, key, root),
+            Filter::Test(None, test) => self.passes(test, key, root),
+            Filter::Test(Some(path), test) => path.any(key, root, &mut |value| match (value, test) {
+                (None, Test::OneOf(_)) => self.passes(test, key, Json::NULL),
+                (None, _) => false,
+                (Some(value), Test::OneOf(_) | Test::Compare(_) | Test::Regex(_)) => {
+                    self.passes(test, key, value) || value.elements().any(|element| self.passes(test, key, element))
+                }
+                (Some(value), _) => self.passes(test, key, value),
+            }),
+        }
+    }
+
+    fn passes(&mut self, test: &Test, key: &DocumentKey, value: Json<'_>) -> bool {
+        match test {
+            Test::OneOf(values) => values.binary_search_by(|one| one.as_slice().cmp(value.0)).is_ok(),
+            Test::Compare(comparison) if value.kind() != Json(&comparison.operand).kind() => false,
+            Test::Compare(comparison) => {
+                self.scratch.clear();
+                order::push(&mut self.scratch, value, false);
+                match self.scratch.cmp(&comparison.encoded) {
+                    Ordering::Equal => comparison.inclusive,
+                    side => side.is_gt() == comparison.greater,
+                }
+            }
+            Test::Exists => true,
+            Test::Size(size) => value.kind() == JsonType::Array && value.elements().count() as u64 == *size,
+            Test::Regex(pattern) => {
+                value.kind() == JsonType::String
+                    && self.spend(value.0.len().saturating_mul(pattern.work_per_byte))
+                    && pattern.regex.is_match(&value.text())
+            }
+            Test::Element(filter) => value.elements().any(|element| self.holds(filter, key, element)),
+            Test::ElementFields(filter) => value.elements().any(|element| match element.kind() {
+                JsonType::Object => self.holds(filter, key, element),
+                // MongoDB takes an inner array for an object whose only fields are its positions.
+                JsonType::Array => self.holds(filter, key, Json(b"{}")),
+                _ => false,
+            }),
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Paths such as `lines.sku`, and the values that they reach in a document.
+
+use std::borrow::Cow;
+use std::fmt::{self, Write};
+
+use skerry_model::DocumentKey;
+use skerry_model::problem::Problem;
+
+use crate::json::{self, Json, JsonType};
+use crate::{limits, malformed, quoted};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Path {
+    /// `$key`.
+    Key,
+    /// Field names as JSON strings, so that they compare with the bytes of a view.
+    Fields(Vec<Vec<u8>>),
+}
+
+/// Gets each value that a path reaches, or `None` for a missing field. It returns true to stop.
+pub(crate) type Visitor<'v> = dyn FnMut(Option<Json<'_>>) -> bool + 'v;
+
+impl Path {
+    /// Dots separate names. A backslash takes the special meaning from the next character.
+    pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
+        limits::check("a path", text.len(), limits::PATH_BYTES_MAX, "bytes")?;
+        let refuse = |reason: &str| malformed(format!("the path {} {reason}", quoted(text)));
+        if text == "$key" {
+            return Ok(Self::Key);
+        }
+        if text.starts_with('$') {
+            return Err(refuse("is not $key: write \\$ for a field name that begins with $"));
+        }
+        let (mut names, mut name, mut characters) = (Vec::new(), String::new(), text.chars());
+        loop {
+            match characters.next() {
+                Some('\\') => name.push(characters.next().ok_or_else(|| refuse("ends with a backslash"))?),
+                Some('[') if characters.as_str().starts_with(']') => {
+                    return Err(refuse("has [], which belongs only at the end of a field of an index"));
+                }
+                Some('.') | None if name.is_empty() => {
+                    return Err(refuse("has an empty field name: write \\. for a dot within a name"));
+                }
+                Some('.') => names.push(json::string(&std::mem::take(&mut name))),
+                Some(character) => name.push(character),
+                None => break,
+            }
+        }
+        names.push(json::string(&name));
+        Ok(Self::Fields(names))
+    }
+
+    /// Whether `visit` returns true for a value at this path. The path passes through arrays of objects.
+    pub(crate) fn any(&self, key: &DocumentKey, root: Json<'_>, visit: &mut Visitor<'_>) -> bool {
+        match self {
+            Self::Key => visit(Some(Json(&json::string(key.as_str())))),
+            Self::Fields(names) => reach(root, names, visit),
+        }
+    }
+
+    /// Visits all that an equality can match: each value at this path and its elements, and null for a missing field.
+    pub(crate) fn for_each(&self, key: &DocumentKey, root: Json<'_>, visit: &mut dyn FnMut(Json<'_>)) {
+        self.any(key, root, &mut |value| {
+            let value = value.unwrap_or(Json::NULL);
+            visit(value);
+            for element in value.elements() {
+                visit(element);
+            }
+            false
+        });
+    }
+
+    /// The value to sort by. If the path passes through an array, it is the array of all values that the path reaches.
+    pub(crate) fn value<'a>(&self, key: &DocumentKey, root: Json<'a>) -> Cow<'a, [u8]> {
+        let Self::Fields(names) = self else { return json::string(key.as_str()).into() };
+        let mut value = root;
+        for name in names {
+            if value.kind() == JsonType::Array {
+                let mut array = vec![b'['];
+                reach(root, names, &mut |value| {
+                    json::separate(&mut array);
+                    array.extend_from_slice(value.unwrap_or(Json::NULL).0);
+                    false
+                });
+                array.push(b']');
+                return array.into();
+            }
+            value = value.field(name).unwrap_or(Json::NULL);
+        }
+        value.0.into()
+    }
+}
+
+fn reach(value: Json<'_>, names: &[Vec<u8>], visit: &mut Visitor<'_>) -> bool {
+    let Some((name, rest)) = names.split_first() else { return visit(Some(value)) };
+    if value.kind() == JsonType::Array {
+        return value.elements().any(|element| element.kind() == JsonType::Object && reach(element, names, visit));
+    }
+    match value.field(name) {
+        Some(field) => reach(field, rest, visit),
+        None => visit(None),
+    }
+}
+
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Fields(names) = self else { return f.write_str("$key") };
+        for (depth, name) in names.iter().enumerate() {
+            if depth > 0 {
+                f.write_char('.')?;
+            }
+            for (at, character) in Json(name).text().char_indices() {
+                if matches!(character, '.' | '\\' | ']') || (depth + at == 0 && matches!(character, '$' | '-')) {
+                    f.write_char('\\')?;
+                }
+                f.write_char(character)?;
+            }
+        }
+        Ok(())
+    }
+}

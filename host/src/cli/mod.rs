@@ -26,7 +26,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::bodies::Audit;
 use skerry_api::cli::{
-    Conflicts, Delete, Get, Put, Remote, Scan, Table, complete, config, fail, patiently, utc, without_options,
+    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, complete, config, fail, patiently, utc,
+    without_options,
 };
 use skerry_model::problem::Problem;
 
@@ -69,6 +70,8 @@ enum Command {
     Txn(txn::Txn),
     #[command(visible_aliases = ["ls", "list"], after_help = "Example:\n  skerry scan items --prefix lan")]
     Scan(Scan),
+    #[command(after_help = "Example:\n  skerry find orders '{\"shop\": \"north\"}' --sort=-total --limit 10")]
+    Find(Find),
     #[command(after_help = "Example:\n  skerry history items lantern --values")]
     History(history::History),
     #[command(after_help = "Example:\n  skerry import items items.ndjson")]
@@ -81,6 +84,8 @@ enum Command {
     /// Set, show and remove the JSON Schema that checks the writes to a collection
     #[command(subcommand, after_help = "Example:\n  skerry schema show stock")]
     Schema(schema::Schema),
+    #[command(subcommand, after_help = "Example:\n  skerry index list orders")]
+    Index(Index),
     /// Write, test, deploy and list plugins, which resolve conflicts between concurrent writes
     #[command(subcommand, after_help = "Example:\n  skerry plugin list")]
     Plugin(plugin::Plugin),
@@ -261,6 +266,8 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Delete(delete) => delete.run(&client()?, output).await?,
         Command::Txn(txn) => txn.run(&client()?, output).await?,
         Command::Scan(scan) => scan.run(&client()?, output).await?,
+        Command::Find(find) => find.run(&client()?, output).await?,
+        Command::Index(command) => command.run(&client()?, output).await?,
         Command::History(history) => history.run(&client()?, output).await?,
         Command::Import(import) => import.run(&client()?, output).await?,
         Command::Export(export) => export.run(&client()?, output).await?,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use skerry_api::cli::config::Parsed;
 use skerry_api::cli::memory::{self, MemoryArguments};
-use skerry_api::cli::{self, HttpArguments, Output};
+use skerry_api::cli::{self, HttpArguments, OriginArguments, Output};
 use skerry_api::listen::Exposure;
 use skerry_model::NodeId;
 use skerry_model::memory::{MemoryBudget, ServerKind, Share};
@@ -89,10 +89,8 @@ pub(super) struct Serve {
     /// How long versions stay on the disk after their history has ended, so that running scans and exports can finish
     #[arg(long, default_value_t = Retention::default().read.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     read_grace: u64,
-    /// Web origin whose pages may call this node from a browser, for example `https://notes.example:8443`; repeat the
-    /// option for each origin
-    #[arg(long = "origin", value_name = "ORIGIN")]
-    origins: Vec<String>,
+    #[command(flatten)]
+    pages: OriginArguments,
     /// Key file that encrypts the archive: a secret text of at least 32 characters. Every node needs the same one
     #[arg(long, env = "SKERRY_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -356,7 +354,7 @@ impl Serve {
             http: http.address,
             members: self.members.iter().map(|member| address(member, http.scheme())).collect(),
             bytes: self.cache_bytes.unwrap_or(share),
-            origins: self.origins.clone(),
+            origins: self.pages.origins.clone(),
             tls: self.tls.files(),
         })
     }
@@ -422,7 +420,7 @@ impl Serve {
                 renewal: RenewalRule::after(Duration::from_secs(self.rejoin_window)),
                 read: Duration::from_secs(self.read_grace),
             },
-            origins: self.origins.clone(),
+            origins: self.pages.origins.clone(),
             tls,
             drain: Duration::from_secs(self.drain),
             archive_key: self.key_file.as_deref().map(Key::read).transpose()?.map(Arc::new),

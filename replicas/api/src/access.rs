@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::TENURE_CHECKED_EVERY;
+use crate::routes::queried_collection;
 use crate::serve::{Client, set_anonymous};
 
 /// The WebSocket of Automerge clients.
@@ -35,8 +36,17 @@ pub const AUTOMERGE: &str = "/v1/sync/automerge";
 pub const CHANGES: &str = "/v1/changes";
 /// The events that announce changes.
 pub const SYNC_EVENTS: &str = "/v1/sync/events";
-/// The routes on which a ticket takes the place of a token.
-const TICKET_ROUTES: [&str; 3] = [AUTOMERGE, CHANGES, SYNC_EVENTS];
+
+/// Whether `GET` for this path can open an event stream.
+pub(crate) fn has_events(path: &str) -> bool {
+    matches!(path, CHANGES | SYNC_EVENTS) || queried_collection(path).is_some()
+}
+
+/// Whether a request changes nothing. A query does not, although its method is `POST`.
+#[must_use]
+pub fn only_reads(method: &Method, uri: &Uri) -> bool {
+    method.is_safe() || queried_collection(uri.path()).is_some()
+}
 
 /// Headers that a proxy adds.
 static PROXIED: [HeaderName; 6] = [
@@ -132,6 +142,8 @@ pub enum Needed {
     Credentials,
     /// The right to read at least some documents: of this collection, or of any one. The route checks the rest.
     Some(Option<CollectionName>),
+    /// The right to write at least some documents of this collection. The route checks the rest.
+    SomeWrite(CollectionName),
     /// This right.
     Right(Right),
 }
@@ -352,7 +364,12 @@ pub fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Prob
             let part = collection.map(|collection| Entry { collection, prefix: String::new() });
             Err(principal.lacks(&Right::Read(part)))
         }
-        Needed::Nothing | Needed::Credentials | Needed::Right(_) | Needed::Some(_) => Ok(principal),
+        Needed::SomeWrite(collection) if !principal.rights.allow_writes_in(&collection) => {
+            Err(principal.lacks(&Right::Write(Some(Entry { collection, prefix: String::new() }))))
+        }
+        Needed::Nothing | Needed::Credentials | Needed::Right(_) | Needed::Some(_) | Needed::SomeWrite(_) => {
+            Ok(principal)
+        }
     }
 }
 
@@ -368,14 +385,15 @@ async fn identify(
     let mut headers = headers.get_all(AUTHORIZATION).iter();
     let Some(header) = headers.next() else {
         let detail = "this server needs a token: send it as `Authorization: Bearer …`, or set SKERRY_TOKEN";
-        let ticket = ticket_in(uri).filter(|_| TICKET_ROUTES.contains(&uri.path()) && method == Method::GET);
+        let is_stream = method == Method::GET && (uri.path() == AUTOMERGE || has_events(uri.path()));
+        let ticket = ticket_in(uri).filter(|_| is_stream);
         return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(invalid_ticket);
     };
     let (scheme, token) = header.to_str().ok().and_then(|header| header.split_once(' ')).unwrap_or_default();
     if headers.next().is_some() || !scheme.eq_ignore_ascii_case("bearer") {
         return Err(unauthenticated("the Authorization header must appear once and have the form `Bearer TOKEN`"));
     }
-    let freshness = if method.is_safe() { Freshness::Any } else { Freshness::Recent };
+    let freshness = if only_reads(method, uri) { Freshness::Any } else { Freshness::Recent };
     principals.find(token.trim_start(), freshness).await?.ok_or_else(unknown_token)
 }
 
@@ -446,8 +464,16 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         }
         // The route checks each document that its body names.
         ["v1", "collections", collection, "documents"] if method == Method::POST => {
-            Needed::Some(Some(collection.parse()?))
+            Needed::SomeWrite(collection.parse()?)
         }
+        ["v1", "collections", collection, "query"] => {
+            Needed::Right(Right::Read(part_in_query(uri, Some(collection.parse()?))?))
+        }
+        // The list counts documents of the whole collection.
+        ["v1", "collections", collection, "indexes"] if is_read => {
+            Needed::Right(Right::Read(Some(Entry { collection: collection.parse()?, prefix: String::new() })))
+        }
+        ["v1", "sync", "ticket"] if !is_read => Needed::Some(None),
         ["v1", "collections", collection, "documents", key]
         | ["v1", "collections", collection, "documents", key, "conflicts" | "operations" | "history"] => {
             let part = Some(Entry { collection: collection.parse()?, prefix: (*key).to_owned() });

@@ -50,6 +50,14 @@ pub struct CollectionSpec {
     pub local: bool,
 }
 
+/// Body of `PUT /v1/collections/{collection}/indexes/{index}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct IndexSpec {
+    /// Paths of fields. `-total` is in descending order, and `tags[]` means each element of an array.
+    pub fields: Vec<String>,
+}
+
 /// Body of `PUT /v1/collections/{c}/home`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

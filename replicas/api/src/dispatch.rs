@@ -1,7 +1,7 @@
 //! Takes a request from the server through the guard to its handler.
 //!
-//! Most requests read or write one document. For these, axum's router, extractors and layers would cost more than a
-//! read itself. So a valid path of a document leads directly to the functions that the router has for it. The router
+//! Most requests read or write one document, or run a query. For these, axum's router, extractors and layers would cost
+//! more than a read itself. So their valid paths lead directly to the functions that the router has for them. The router
 //! gets all other requests, and explains what is wrong with a path or a method.
 
 use std::convert::Infallible;
@@ -14,18 +14,19 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
+use skerry_model::CollectionName;
 use skerry_model::request::Address;
 use tokio::time::Instant;
 use tower::{Service, service_fn};
 
 use crate::access::{Admission, Principal};
 use crate::guard::Guard;
-use crate::openapi::assert_document_status;
+use crate::openapi::assert_shared_status;
 use crate::problem::ProblemResponse;
-use crate::routes::DocumentRoutes;
+use crate::routes::{DOCUMENT, DocumentRoutes, QUERY, QueryHandler, queried_collection};
 use crate::serve::Client;
 
-/// Responds to `GET`, `PUT`, `PATCH` and `DELETE` for [`DOCUMENT`](crate::routes::DOCUMENT).
+/// Responds to `GET`, `PUT`, `PATCH` and `DELETE` for [`DOCUMENT`].
 pub(crate) trait DocumentHandler: Send + Sync {
     fn respond(
         &self,
@@ -35,7 +36,7 @@ pub(crate) trait DocumentHandler: Send + Sync {
     ) -> BoxFuture<'_, Result<Response, ProblemResponse>>;
 }
 
-type Observer = Arc<dyn Fn(&Method, StatusCode, Duration) + Send + Sync>;
+type Observer = Arc<dyn Fn(&Method, &str, StatusCode, Duration) + Send + Sync>;
 
 /// All routes of a server, with their guard. A [`Router`] converts to a dispatcher without a guard.
 #[derive(Clone)]
@@ -43,13 +44,14 @@ pub struct Dispatcher {
     router: Router,
     guard: Option<Guard>,
     documents: Option<Arc<dyn DocumentHandler>>,
+    queries: Option<QueryHandler>,
     observer: Option<Observer>,
 }
 
 impl From<Router> for Dispatcher {
     fn from(router: Router) -> Self {
         // Without a state, axum builds the service of a handler again for each request.
-        Self { router: router.with_state(()), guard: None, documents: None, observer: None }
+        Self { router: router.with_state(()), guard: None, documents: None, queries: None, observer: None }
     }
 }
 
@@ -60,16 +62,16 @@ impl Dispatcher {
         Self { guard: Some(guard), ..router.into() }
     }
 
-    /// Passes requests for single documents from the guard directly to their handlers. The router must have the same
-    /// routes. Its layers no longer see these requests.
+    /// Passes queries and requests for single documents from the guard directly to their handlers. The router must have
+    /// the same routes. Its layers no longer see these requests.
     #[must_use]
     pub fn with_documents(self, routes: &DocumentRoutes) -> Self {
-        Self { documents: Some(routes.handler()), ..self }
+        Self { documents: Some(routes.handler()), queries: routes.queries.clone(), ..self }
     }
 
-    /// Reports the method, status and duration of each request for a document that bypasses the router.
+    /// Reports the method, route, status and duration of each request that bypasses the router.
     #[must_use]
-    pub fn with_observer(self, observer: impl Fn(&Method, StatusCode, Duration) + Send + Sync + 'static) -> Self {
+    pub fn with_observer(self, observer: impl Fn(&Method, &str, StatusCode, Duration) + Send + Sync + 'static) -> Self {
         Self { observer: Some(Arc::new(observer)), ..self }
     }
 
@@ -93,21 +95,28 @@ impl Dispatcher {
 
     async fn dispatch(&self, mut request: Request, client: Option<&Client>, admission: Admission) -> Response {
         let Admission { principal, tenure } = admission;
-        let Some((documents, at)) = self.documents.as_ref().and_then(|them| Some((them, document_of(&request)?)))
-        else {
+        let (method, began) = (request.method().clone(), Instant::now());
+        let (route, responding): (_, BoxFuture<'_, _>) = if let Some(documents) = &self.documents
+            && let Some(at) = document_of(&request)
+        {
+            (DOCUMENT, documents.respond(at, principal, request))
+        } else if let Some(queries) = &self.queries
+            && let Some(collection) = query_of(&request)
+        {
+            (QUERY, Box::pin(queries.respond(collection, request)))
+        } else {
             request.extensions_mut().insert(principal);
             if let Some(tenure) = tenure {
                 request.extensions_mut().insert(tenure);
             }
             return self.route(request, client).await;
         };
-        let (method, began) = (request.method().clone(), Instant::now());
-        let response = documents.respond(at, principal, request).await.unwrap_or_else(IntoResponse::into_response);
+        let response = responding.await.unwrap_or_else(IntoResponse::into_response);
         if cfg!(debug_assertions) {
-            assert_document_status(&method, response.status());
+            assert_shared_status(&method, route, response.status());
         }
         if let Some(observer) = &self.observer {
-            observer(&method, response.status(), began.elapsed());
+            observer(&method, route, response.status(), began.elapsed());
         }
         response
     }
@@ -120,6 +129,12 @@ impl Dispatcher {
         let Ok(response) = self.router.clone().call(request).await;
         response
     }
+}
+
+/// The collection of a request that a [`QueryHandler`] takes.
+fn query_of(request: &Request) -> Option<CollectionName> {
+    let is_taken = matches!(*request.method(), Method::GET | Method::POST);
+    queried_collection(request.uri().path()).filter(|_| is_taken)?.parse().ok()
 }
 
 /// The document of a request that a [`DocumentHandler`] takes.

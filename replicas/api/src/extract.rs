@@ -179,7 +179,7 @@ pub(crate) struct Parsed<T = Value> {
 }
 
 /// Limits how many large bodies are parsed at the same time.
-static PARSING: Semaphore = Semaphore::const_new(PARSERS);
+pub(crate) static PARSING: Semaphore = Semaphore::const_new(PARSERS);
 
 impl Body {
     pub(crate) fn of_document(
@@ -242,9 +242,23 @@ impl Body {
         Ok(Parsed { value, memory: Some(VALUES.reserve(bytes).await?) })
     }
 
-    fn parse(&self, json_types: &[&str]) -> Result<Value, Problem> {
+    /// The bytes of a body that is empty or sent as JSON.
+    pub(crate) fn json_text(self) -> Result<Bytes, Problem> {
+        let named = self.named_type();
+        if self.bytes.is_empty() || named == media::JSON {
+            return Ok(self.bytes);
+        }
+        let detail = format!("the Content-Type is {named:?}, this route accepts {}", media::JSON);
+        Err(Problem::new(ProblemKind::UnsupportedMediaType, detail))
+    }
+
+    fn named_type(&self) -> String {
         let named = self.media_type.as_ref().map_or(Ok(media::JSON), |value| value.to_str());
-        let named = named.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        named.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    }
+
+    fn parse(&self, json_types: &[&str]) -> Result<Value, Problem> {
+        let named = self.named_type();
         if named == media::CBOR {
             return cbor::decode(&self.bytes).map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()));
         }

@@ -18,13 +18,13 @@ use axum::response::{IntoResponse, Response};
 
 use skerry_model::problem::{Problem, ProblemKind};
 
-use crate::access::{Access, Admission, Rule, admit, until_revoked};
+use crate::access::{Access, Admission, Rule, admit, only_reads, until_revoked};
 use crate::dispatch::Dispatcher;
 use crate::limits::PREFLIGHT_SECONDS;
 use crate::problem::ProblemResponse;
 use crate::reconnect::Reconnecting;
 use crate::serve::{Client, set_anonymous};
-use crate::{conditions, refusals};
+use crate::{conditions, origin, refusals};
 
 /// Tells whether a page of another site caused the request (Fetch Metadata, W3C).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -41,7 +41,8 @@ impl Allowed {
     /// `https://console.example:8443`.
     pub fn new(hosts: impl IntoIterator<Item = String>, origins: impl IntoIterator<Item = String>) -> Self {
         let lower = |text: String| text.to_ascii_lowercase();
-        Self { hosts: hosts.into_iter().map(lower).collect(), origins: origins.into_iter().map(lower).collect() }
+        let as_sent = |text: String| origin::parse(&text).unwrap_or_else(|_| lower(text));
+        Self { hosts: hosts.into_iter().map(lower).collect(), origins: origins.into_iter().map(as_sent).collect() }
     }
 
     /// Whether an authority (`name`, `name:port`, `[v6]:port`) is loopback or configured.
@@ -117,7 +118,8 @@ impl Guard {
                 let admitted = admitted.and_then(|admission| conditions::check_supported(&request).map(|()| admission));
                 let response = match admitted {
                     Ok(admission) => {
-                        let of_reader = admission.tenure.clone().filter(|_| request.method().is_safe());
+                        let of_reader =
+                            admission.tenure.clone().filter(|_| only_reads(request.method(), request.uri()));
                         until_revoked(handle(request, admission).await, of_reader)
                     }
                     Err(problem) => ProblemResponse(problem).into_response(),
@@ -183,7 +185,9 @@ fn judge(allowed: &Allowed, access: &Access, request: &Request) -> Result<Option
         };
     };
     if !allowed.takes_origin(origin, authority) {
-        return forbidden(format!("web pages of the Origin {origin:?} may not use this server"));
+        return forbidden(format!(
+            "web pages of the Origin {origin:?} may not use this server, unless --origin admits them"
+        ));
     }
     Ok(allowed.is_configured(origin).then(|| request.headers()[ORIGIN].clone()))
 }

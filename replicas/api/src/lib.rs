@@ -33,9 +33,12 @@ pub mod open_files;
 #[cfg(feature = "http")]
 pub mod openapi;
 #[cfg(feature = "http")]
+pub mod origin;
+#[cfg(feature = "http")]
 pub mod payload;
 #[cfg(feature = "http")]
 pub mod problem;
+pub mod queries;
 #[cfg(feature = "http")]
 pub mod reconnect;
 #[cfg(feature = "http")]
@@ -49,6 +52,8 @@ pub mod schemas;
 pub mod serve;
 #[cfg(feature = "http")]
 mod tcp;
+#[cfg(feature = "http")]
+pub mod tickets;
 #[cfg(feature = "http")]
 pub mod transactions;
 #[cfg(feature = "http")]

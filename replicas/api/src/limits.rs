@@ -39,6 +39,32 @@ pub const WEBSOCKET_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Refused WebSockets that stay open for their last message. Further ones are closed without it.
 pub const REFUSED_WEBSOCKETS_MAX: usize = 32;
 
+/// How long a ticket for a stream is valid by default.
+pub const TICKET_LIFETIME: Duration = Duration::from_secs(30);
+/// The longest life of a ticket.
+pub const TICKET_SECONDS_MAX: u64 = 365 * 24 * 60 * 60;
+
+/// The length from which a query is compiled outside the threads that serve requests, in bytes.
+pub const LARGE_QUERY_BYTES_MIN: usize = 2 << 10;
+/// The shortest time between two batches of changes that live queries are told of.
+pub const LIVE_CHANGES_PAUSE: Duration = Duration::from_millis(10);
+/// The shortest pause between two reruns of a live query.
+pub const LIVE_PAUSE_MIN: Duration = Duration::from_millis(20);
+/// A live query pauses this many times as long as it ran, so that a costly one leaves time for the others.
+pub const LIVE_PAUSE_FACTOR: u32 = 10;
+/// All reruns of live queries together take one of this many parts of one thread's time.
+pub const LIVE_TIME_ONE_IN: u32 = 4;
+/// After a quiet time, reruns may use their part of this period at once.
+pub const LIVE_BURST: Duration = Duration::from_secs(1);
+/// A longer rerun counts as this long. The process may have been paused.
+pub const LIVE_RUN_COUNTED_MAX: Duration = Duration::from_secs(1);
+/// How often a server with live queries checks that it is not cut off from its cluster.
+pub const LIVE_CONTACT_CHECKED_EVERY: Duration = Duration::from_secs(1);
+/// After this time without an event, a live query sends a comment. Otherwise a proxy could close the connection.
+pub const LIVE_SILENCE_MAX: Duration = Duration::from_secs(15);
+/// About how much memory a document in a live result takes besides its key and view, in bytes.
+pub const LIVE_FOUND_OVERHEAD_BYTES: usize = 400;
+
 /// The most HTTP connections of one server. There are fewer when the process may open fewer files.
 pub const CONNECTIONS_MAX: usize = 4_096;
 /// Open files that are kept free for storage (about 350) and for connections to other nodes (up to 256).
@@ -100,6 +126,8 @@ pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the client waits for an answer.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The silence after which the client takes an event stream for broken.
+pub const EVENTS_TIMEOUT: Duration = LIVE_SILENCE_MAX.saturating_mul(2);
 /// How long a client waits until a restore point is archived.
 pub const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long a client waits until a backup is complete.

@@ -1,4 +1,4 @@
-//! The metrics that core nodes and edges share: their release, memory, refused requests, and the expiry of certificates.
+//! The metrics that core nodes and edges share: release, memory, live queries, refused requests, expiry of certificates.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,6 +12,7 @@ use prometheus_client::metrics::info::Info;
 use skerry_model::memory::MemoryBudget;
 use skerry_tls::Expiries;
 
+use crate::queries::LiveQueries;
 use crate::refusals;
 
 /// Adds the shared metrics to a registry. It reads their values each time the registry is encoded.
@@ -54,6 +55,19 @@ impl Collector for MemoryMetrics {
         };
         gauge("memory_budget_bytes", "The memory budget, from --memory or its default.", self.0.bytes())?;
         resident_bytes().map_or(Ok(()), |bytes| gauge("memory_resident_bytes", "Memory that the process uses.", bytes))
+    }
+}
+
+/// Adds a server's live queries to a registry.
+#[derive(Debug, Clone)]
+pub struct QueryMetrics(pub LiveQueries);
+
+impl Collector for QueryMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let open = encoder.encode_descriptor("live_queries", "Open live queries.", None, MetricType::Gauge)?;
+        ConstGauge::new(self.0.open() as u64).encode(open)?;
+        let runs = encoder.encode_descriptor("live_query_runs", "Runs of live queries.", None, MetricType::Counter)?;
+        ConstCounter::new(self.0.runs()).encode(runs)
     }
 }
 

@@ -115,7 +115,7 @@ impl OpenApi {
             Ok(Needed::Nothing) => return json!([]),
             Ok(Needed::Credentials) => &[],
             Ok(Needed::Some(_) | Needed::Right(Right::Read(_))) => &["read"],
-            Ok(Needed::Right(Right::Write(_))) => &["write"],
+            Ok(Needed::SomeWrite(_) | Needed::Right(Right::Write(_))) => &["write"],
             Ok(Needed::Right(Right::Monitor)) => &["monitor"],
             Ok(Needed::Right(Right::Peer)) => &["peer"],
             Ok(Needed::Right(Right::Admin)) | Err(_) => &["admin"],
@@ -280,13 +280,13 @@ async fn check_status(State(document): State<Arc<Value>>, request: Request, next
 }
 
 /// Like [`check_status`], for a request that bypasses the router.
-pub(crate) fn assert_document_status(method: &Method, status: StatusCode) {
+pub(crate) fn assert_shared_status(method: &Method, path: &str, status: StatusCode) {
     static PATHS: LazyLock<Value> = LazyLock::new(|| {
         let mut api = OpenApi::new(&Access::Open, |_, _| Ok(Needed::Nothing));
         routes::describe_routes(&mut api);
         Value::Object(api.paths)
     });
-    assert_status(&PATHS, method, routes::DOCUMENT, status);
+    assert_status(&PATHS, method, path, status);
 }
 
 fn assert_status(paths: &Value, method: &Method, path: &str, status: StatusCode) {

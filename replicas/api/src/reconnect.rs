@@ -10,7 +10,7 @@ use skerry_channel::automerge::FromCore;
 use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::Semaphore;
 
-use crate::access::{AUTOMERGE, CHANGES, SYNC_EVENTS, ticket_in};
+use crate::access::{AUTOMERGE, has_events, ticket_in};
 use crate::limits::{RECONNECT_PAUSE, REFUSED_WEBSOCKETS_MAX, SILENCE_MAX};
 use crate::problem::status;
 use crate::websocket::{Handshake, SocketLimits};
@@ -48,7 +48,7 @@ impl Reconnecting {
     pub fn of(request: &Request) -> Option<Self> {
         let headers = request.headers();
         Some(Self(match request.uri().path() {
-            CHANGES | SYNC_EVENTS if request.method() == Method::GET && wants_events(headers) => {
+            path if request.method() == Method::GET && has_events(path) && wants_events(headers) => {
                 Transport::Events { last_id: last_event_id(headers).map(str::to_owned) }
             }
             AUTOMERGE => Transport::Automerge {
@@ -65,7 +65,9 @@ impl Reconnecting {
         let Some(problem) = response.extensions().get::<Problem>().cloned() else { return response };
         let is_passing = matches!(status(problem.kind), 429 | 503);
         let mut adapted = match self.0 {
-            Transport::Events { last_id } if is_passing => as_event(&problem, last_id),
+            Transport::Events { last_id } if is_passing => {
+                ([(CONTENT_TYPE, EVENTS)], problem_event(&problem, last_id)).into_response()
+            }
             // The application can give its adapter a new ticket.
             Transport::Automerge { handshake, has_ticket }
                 if is_passing || (has_ticket && problem.kind == ProblemKind::Unauthenticated) =>
@@ -79,12 +81,12 @@ impl Reconnecting {
     }
 }
 
-fn as_event(problem: &Problem, last_id: Option<String>) -> Response {
+/// The last event of a stream that cannot go on.
+pub(crate) fn problem_event(problem: &Problem, last_id: Option<String>) -> String {
     // A client may forget its position at an event in a stream without ids.
     let id = last_id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     let data = serde_json::to_string(&ProblemBody::from(problem)).expect("plain data serializes");
-    let event = format!("retry: {}\n{id}event: problem\ndata: {data}\n\n", RECONNECT_PAUSE.as_millis());
-    ([(CONTENT_TYPE, EVENTS)], event).into_response()
+    format!("retry: {}\n{id}event: problem\ndata: {data}\n\n", RECONNECT_PAUSE.as_millis())
 }
 
 fn as_message(problem: &Problem, handshake: Handshake) -> Response {

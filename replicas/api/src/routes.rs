@@ -35,6 +35,7 @@ use crate::limits::PAGE_BYTES_MAX;
 use crate::memory::{ANSWERS, Reserved};
 use crate::openapi::{OpenApi, Operation};
 use crate::problem::ProblemResponse;
+use crate::queries::Queries;
 use crate::transactions::bodies::base_version;
 use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, REPLAYED, idempotency_key};
 use crate::transactions::{self, Marked, MaybeTransactions, Transactions};
@@ -43,6 +44,10 @@ use crate::wire::{PageBody, WrittenBody, headers, media};
 use crate::{conditions, respond};
 
 mod bulk;
+mod queries;
+
+pub use self::queries::{INDEX, QUERY};
+pub(crate) use self::queries::{QueryHandler, queried_collection};
 
 /// The document routes of a server without transactions. After merging them with other routes, call
 /// [`with_problem_fallbacks`] on the result.
@@ -59,6 +64,8 @@ pub fn of_core<D: Documents>(documents: D, transactions: impl Transactions, clus
 pub struct DocumentRoutes {
     router: Router,
     handler: Arc<dyn DocumentHandler>,
+    transactions: MaybeTransactions,
+    pub(crate) queries: Option<QueryHandler>,
 }
 
 impl DocumentRoutes {
@@ -70,6 +77,13 @@ impl DocumentRoutes {
     /// The routes of a core node.
     pub fn of_core(documents: impl Documents, transactions: impl Transactions, clusters: impl LinkedClusters) -> Self {
         routes(documents, MaybeTransactions(Some(Arc::new(transactions))), MaybeClusters(Some(Arc::new(clusters))))
+    }
+
+    /// Adds the routes that run queries and list indexes.
+    #[must_use]
+    pub fn with_queries(self, queries: Arc<dyn Queries>) -> Self {
+        let handler = QueryHandler { queries, transactions: self.transactions.clone() };
+        Self { router: self.router.merge(queries::routes(handler.clone())), queries: Some(handler), ..self }
     }
 
     /// The routes, to be merged with the other ones of the server.
@@ -99,7 +113,7 @@ fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters:
         .route(OPERATIONS, post(write))
         .with_state(Arc::clone(&served))
         .merge(transactions::routes::routes(transactions, clusters));
-    DocumentRoutes { router, handler: served }
+    DocumentRoutes { router, transactions: served.transactions.clone(), handler: served, queries: None }
 }
 
 impl<D: Documents> DocumentHandler for Served<D> {
@@ -127,7 +141,7 @@ pub const CONFLICTS: &str = "/v1/collections/{collection}/documents/{key}/confli
 /// The path that takes operations on a document.
 pub const OPERATIONS: &str = "/v1/collections/{collection}/documents/{key}/operations";
 
-/// Describes the routes of [`documents`].
+/// Describes the routes of [`DocumentRoutes`].
 pub fn describe_routes(api: &mut OpenApi) {
     const OF_READS: &[ProblemKind] = &[ProblemKind::CollectionNotFound, ProblemKind::PastHorizon];
     let written = |mut operation: Operation<'_>| {
@@ -172,6 +186,7 @@ pub fn describe_routes(api: &mut OpenApi) {
     settle.query::<WaitParameters>().takes::<Settle>().takes_as(media::CBOR);
     written(settle);
     bulk::describe_route(api);
+    queries::describe_routes(api);
     transactions::routes::describe_routes(api);
 }
 

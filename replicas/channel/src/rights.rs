@@ -188,6 +188,16 @@ impl Rights {
         self.0.iter().any(|right| matches!(right, Right::Write(_) | Right::Admin))
     }
 
+    /// Whether at least one document of this collection may be written.
+    #[must_use]
+    pub fn allow_writes_in(&self, collection: &CollectionName) -> bool {
+        self.0.iter().any(|own| match own {
+            Right::Write(part) => part.as_ref().is_none_or(|part| part.collection == *collection),
+            Right::Admin => true,
+            Right::Read(_) | Right::Monitor | Right::Peer => false,
+        })
+    }
+
     /// All documents that can be read.
     #[must_use]
     pub fn readable(&self) -> Subscription {

@@ -18,7 +18,8 @@ use skerry_api::access::Access;
 use skerry_api::bodies::SyncStatus;
 use skerry_api::cli::config::{self, Parsed};
 use skerry_api::cli::memory::{self, MemoryArguments};
-use skerry_api::cli::{self, HttpArguments, Output, Remote, complete, patiently};
+use skerry_api::cli::{self, HttpArguments, OriginArguments, Output, Remote, complete, patiently};
+use skerry_api::guard::Allowed;
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
@@ -134,6 +135,8 @@ struct Serve {
     data: PathBuf,
     #[command(flatten)]
     http: HttpArguments,
+    #[command(flatten)]
+    pages: OriginArguments,
     /// Collection to hold, or the part of it whose keys begin with a prefix. Repeat the option for more. This replaces
     /// what the folder held before [default: no change; a new folder holds everything]
     #[arg(long, value_name = "COLLECTION[/PREFIX]")]
@@ -431,8 +434,8 @@ impl Serve {
             }
             Err(error) => tracing::warn!(%error, "commands cannot use the admin socket"),
         }
-        let serving =
-            tokio::spawn(http::serve(edge.clone(), tokens, (listener, access), end.clone().cancelled_owned()));
+        let (allowed, ended) = (Allowed::new([], self.pages.origins.clone()), end.clone().cancelled_owned());
+        let serving = tokio::spawn(http::serve_allowing(edge.clone(), tokens, (listener, access), allowed, ended));
         let failed = asked.await;
         end.cancel();
         // Requests in progress get a moment to finish, but an answer that nobody reads must not delay the stop.

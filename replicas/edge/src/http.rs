@@ -50,8 +50,19 @@ pub async fn serve(
     (listener, access): (Listener, Access),
     shutdown: impl Future<Output = ()>,
 ) {
+    serve_allowing(edge, tokens, (listener, access), Allowed::default(), shutdown).await;
+}
+
+/// Like [`serve()`], and also admits the web pages of other origins.
+pub async fn serve_allowing(
+    edge: Edge,
+    tokens: TokenStore,
+    (listener, access): (Listener, Access),
+    allowed: Allowed,
+    shutdown: impl Future<Output = ()>,
+) {
     let shared = ServerMetrics { certificates: listener.expiries().into_iter().collect() };
-    serve::serve(listener, dispatcher(edge, tokens, access, shared), shutdown).await;
+    serve::serve(listener, dispatcher(edge, tokens, access, allowed, shared), shutdown).await;
 }
 
 /// What each route needs. A route that is not named here needs the right `admin`.
@@ -69,10 +80,10 @@ fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
 
 /// All routes of an edge, behind the guard. `access` says whom the edge trusts.
 pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetrics) -> Router {
-    dispatcher(edge, tokens, access, shared).into_router()
+    dispatcher(edge, tokens, access, Allowed::default(), shared).into_router()
 }
 
-fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetrics) -> Dispatcher {
+fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, shared: ServerMetrics) -> Dispatcher {
     let of_documents = DocumentRoutes::new(edge.clone());
     let own = Router::new()
         .route("/v1/collections", get(collections))
@@ -93,7 +104,7 @@ fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
         .merge(metrics::routes(edge.clone(), shared))
         .merge(of_documents.router());
     let all = with_console(with_description(all, &access), edge, &access);
-    let guard = Guard { allowed: Allowed::default(), access, rule: needed };
+    let guard = Guard { allowed, access, rule: needed };
     Dispatcher::new(routes::with_problem_fallbacks(all), guard).with_documents(&of_documents)
 }
 

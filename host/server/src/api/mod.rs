@@ -173,5 +173,5 @@ pub(crate) fn dispatcher(
     let metrics = metrics.clone();
     Dispatcher::new(routes::with_problem_fallbacks(router), Guard { allowed, access, rule: rights::needed })
         .with_documents(&of_documents)
-        .with_observer(move |method, status, took| metrics.observe(method, Some(routes::DOCUMENT), status, took))
+        .with_observer(move |method, route, status, took| metrics.observe(method, Some(route), status, took))
 }

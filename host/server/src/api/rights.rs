@@ -26,9 +26,9 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         // Edges run the plugins of their collections.
         (true, ["v1", "plugins", _]) => return Ok(Needed::Some(None)),
         // These routes check themselves which documents a message names.
-        (_, ["v1", "sync"] | ["v1", "sync", "frames", _])
-        | (true, ["v1", "sync", "automerge"])
-        | (false, ["v1", "sync", "ticket"]) => return Ok(Needed::Some(None)),
+        (_, ["v1", "sync"] | ["v1", "sync", "frames", _]) | (true, ["v1", "sync", "automerge"]) => {
+            return Ok(Needed::Some(None));
+        }
         _ => Right::Admin,
     }))
 }

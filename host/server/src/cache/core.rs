@@ -18,6 +18,7 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::client::legacy::{Client, Error};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use skerry_api::access::only_reads;
 use skerry_api::problem::ProblemResponse;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Outcome, Problem};
@@ -238,7 +239,7 @@ impl Core {
         headers.remove(EXPECT);
         FETCH_METADATA.iter().for_each(|name| drop(headers.remove(name)));
         let client = parts.extensions.remove::<OnUpgrade>();
-        let is_read = parts.method.is_safe();
+        let is_read = only_reads(&parts.method, &parts.uri);
         let mut tries = if is_read && body.is_end_stream() { NODES_TRIED } else { 1 };
         let answer = loop {
             tries -= 1;

@@ -111,6 +111,7 @@ fn router(core: &Core, documents: &CachedDocuments) -> Router {
         .route(routes::DOCUMENT, whole().merge(read))
         .route(routes::CONFLICTS, whole())
         .route(routes::OPERATIONS, whole())
+        .route(routes::QUERY, whole())
         .layer(DefaultBodyLimit::max(DOCUMENT_BODY_BYTES_MAX))
         .route("/healthz", get(async || "ok\n"))
         .route("/metrics", get(metrics))

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use skerry_api::limits::{TICKET_LIFETIME, TICKET_SECONDS_MAX};
+
 /// Tokens and JWTs that a node remembers between requests.
 pub const RECENT_TOKENS_MAX: usize = 50_000;
 /// Entries of the audit log. Older ones are deleted.
@@ -10,10 +12,6 @@ pub const AUDIT_ENTRIES_MAX: usize = 10_000;
 pub const AUDIT_FORGET_STEP: usize = 100;
 /// Tokens of a cluster.
 pub const TOKENS_MAX: usize = 10_000;
-/// How long a ticket is valid, unless the client asks for another time.
-pub const TICKET_LIFETIME: Duration = Duration::from_secs(30);
-/// The longest time that a client can ask for.
-pub const TICKET_SECONDS_MAX: u64 = 365 * 24 * 60 * 60;
 /// How long the link that `skerry console` prints can be used.
 pub const SIGN_IN_LIFETIME: Duration = Duration::from_secs(2 * 60);
 /// How long a browser stays signed in to the console.

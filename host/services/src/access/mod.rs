@@ -26,7 +26,7 @@ use skerry_store::{Direction, KeyRange, Limit};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::access::limits::{RECENT_TOKENS_MAX, TICKET_LIFETIME, TICKET_SECONDS_MAX, TOKENS_MAX};
+use crate::access::limits::{RECENT_TOKENS_MAX, TICKET_LIFETIME, TOKENS_MAX};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
@@ -214,10 +214,6 @@ impl AccessService {
 
     /// A ticket for streams, and its lifetime in milliseconds: `seconds`, or less if the sender's token expires earlier.
     pub fn stream_ticket(&self, sender: &Principal, seconds: u64) -> Result<(String, u64), Problem> {
-        if !(1..=TICKET_SECONDS_MAX).contains(&seconds) {
-            let detail = format!("seconds is {seconds}, it must be 1 to {TICKET_SECONDS_MAX}");
-            return Err(Problem::new(ProblemKind::Malformed, detail));
-        }
         let (purpose, token_expires_ms) = match &sender.proof {
             Proof::Token(id) => (Purpose::WebSocket, self.find_here(*id)?.and_then(|stored| stored.expires_ms)),
             _ if seconds <= TICKET_LIFETIME.as_secs() => (Purpose::WebSocket, None),
@@ -232,7 +228,7 @@ impl AccessService {
             }
         };
         let left_ms = token_expires_ms.map_or(u64::MAX, |end| end.saturating_sub(self.0.node.clock().now_ms()));
-        let lifetime_ms = left_ms.min(seconds * 1_000);
+        let lifetime_ms = left_ms.min(seconds.saturating_mul(1_000));
         Ok((self.sign_ticket(purpose, sender, lifetime_ms)?, lifetime_ms))
     }
 

@@ -10,8 +10,9 @@ use backon::{ConstantBuilder, Retryable as _};
 use skerry_api::access::Access;
 use skerry_api::cli::Output;
 use skerry_api::client::{self, Client};
+use skerry_api::guard::Allowed;
 use skerry_api::listen::{HttpOptions, ListenError, Listener};
-use skerry_edge::http::TokenStore;
+use skerry_edge::http::{TokenStore, serve_allowing};
 use skerry_edge::{CoreTrust, Edge, EdgeOptions};
 use skerry_model::NodeId;
 use skerry_model::problem::Problem;
@@ -31,6 +32,8 @@ const POLL: Duration = Duration::from_millis(100);
 pub(super) struct DevOptions {
     /// Data folder of all nodes and edges; the next start continues with its data.
     pub data: PathBuf,
+    /// Web origins whose pages may call all nodes and edges.
+    pub origins: Vec<String>,
     pub output: Output,
 }
 
@@ -108,6 +111,7 @@ impl Machine {
     }
 
     pub(super) fn start_core(&mut self, options: ServeOptions) {
+        let options = ServeOptions { origins: self.options.origins.clone(), ..options };
         let (node, stop) = (options.node, self.stop.clone());
         self.tasks.spawn(async move {
             server::run(options, stop, || {}).await.map_err(|source| Error::Core { node, source })
@@ -138,10 +142,10 @@ impl Machine {
         let edge = Edge::open(opening).await.map_err(failed)?;
         let http = |source| Error::EdgeHttp { edge: name.to_owned(), source };
         let listener = Listener::open(&HttpOptions::local(local(port))).await.map_err(http)?;
+        let allowed = Allowed::new([], self.options.origins.clone());
         let (serving, stopped) = (edge.clone(), self.stop.clone());
         self.tasks.spawn(async move {
-            skerry_edge::http::serve(serving.clone(), tokens, (listener, Access::Open), stopped.cancelled_owned())
-                .await;
+            serve_allowing(serving.clone(), tokens, (listener, Access::Open), allowed, stopped.cancelled_owned()).await;
             // An error changes nothing here, since the edge stops anyway; its folder records whether it was closed in
             // order.
             let _ = serving.close().await;

@@ -7,8 +7,8 @@ mod story;
 use std::path::PathBuf;
 
 use clap::Args;
-use skerry_api::cli::Output;
 use skerry_api::cli::memory::{self, MemoryArguments};
+use skerry_api::cli::{OriginArguments, Output};
 use skerry_model::memory::ServerKind;
 
 use super::serve::stop_at_signal;
@@ -27,6 +27,8 @@ pub(super) struct Dev {
     /// Memory budget of each core node, such as 256MiB [default: as for `serve`, with the machine divided among the nodes]
     #[arg(long, env = "SKERRY_MEMORY", value_name = "SIZE", value_parser = memory::size)]
     memory: Option<u64>,
+    #[command(flatten)]
+    pages: OriginArguments,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +48,7 @@ impl Dev {
         let nodes = self.clusters.map_or(story::CORE_PORTS.len(), usize::from);
         memory::adopt(MemoryArguments { memory: self.memory }.budget_of_each(ServerKind::Core, nodes)?);
         let stop = stop_at_signal().map_err(Error::Signals)?;
-        let options = DevOptions { data: self.data.clone(), output };
+        let options = DevOptions { data: self.data.clone(), origins: self.pages.origins.clone(), output };
         let play = async |machine: &mut Machine| match self.clusters {
             Some(count) => cities::play(machine, count).await,
             None => story::play(machine).await,

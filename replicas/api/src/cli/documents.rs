@@ -41,7 +41,7 @@ impl At {
 
 /// Which state of the documents a command reads.
 #[derive(Debug, Clone, Args)]
-struct State {
+pub(super) struct State {
     /// Read what the node itself has, which may be out of date
     #[arg(long, conflicts_with = "as_of")]
     local: bool,
@@ -66,7 +66,7 @@ impl Past {
 }
 
 impl State {
-    fn consistency(&self) -> Consistency {
+    pub(super) fn consistency(&self) -> Consistency {
         if self.local { Consistency::Local } else { self.past.consistency() }
     }
 }
@@ -324,11 +324,11 @@ fn pretty(document: &Map<String, Value>) -> String {
     serde_json::to_string_pretty(document).expect("JSON that was read can be written")
 }
 
-fn open(conflicts: u32) -> String {
+pub(super) fn open(conflicts: u32) -> String {
     if conflicts == 0 { String::new() } else { conflicts.to_string() }
 }
 
-fn excerpt(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

@@ -33,6 +33,15 @@ pub struct HttpArguments {
     admin_token_file: Option<PathBuf>,
 }
 
+/// The web pages that may call a server.
+#[derive(Debug, Clone, Args)]
+pub struct OriginArguments {
+    /// Web origin whose pages may call the HTTP API from a browser, for example `http://localhost:3000`; repeat the option
+    /// for each origin
+    #[arg(long = "origin", value_name = "ORIGIN", value_parser = crate::origin::parse)]
+    pub origins: Vec<String>,
+}
+
 impl HttpArguments {
     /// The options, if they are complete. `other` is a certificate to use if `--http-cert` names none, and `how` explains
     /// how to get it.

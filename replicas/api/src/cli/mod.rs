@@ -5,7 +5,9 @@ pub mod complete;
 pub mod config;
 mod conflicts;
 mod documents;
+mod find;
 mod http;
+mod index;
 pub mod logs;
 pub mod memory;
 mod output;
@@ -23,7 +25,9 @@ use skerry_model::problem::Problem;
 
 pub use self::conflicts::Conflicts;
 pub use self::documents::{Delete, Get, Past, Put, Scan, Wait, list_collections};
-pub use self::http::HttpArguments;
+pub use self::find::Find;
+pub use self::http::{HttpArguments, OriginArguments};
+pub use self::index::Index;
 pub use self::output::{Output, Table, fail, patiently, plain, remark, short, utc};
 pub use self::tokens::list_tokens;
 use crate::client::{self, Client};
@@ -176,6 +180,18 @@ pub enum Error {
     /// The input is not a document.
     #[error(transparent)]
     Document(#[from] document::Error),
+    /// The filter of a query is not JSON.
+    #[error("the filter is not valid JSON: {reason}; write it like '{{\"shop\": \"north\"}}', in single quotes")]
+    Filter {
+        /// What is wrong, and where.
+        reason: String,
+    },
+    /// An index was dropped while the command waited for it.
+    #[error("somebody dropped the index {name} before it was built")]
+    IndexDropped {
+        /// The name of the index.
+        name: skerry_model::IndexName,
+    },
     /// The document has no URL for Automerge clients.
     #[error(
         "this document has no Automerge URL: only core nodes give one, and only for the policies lww and json and for \

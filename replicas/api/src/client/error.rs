@@ -162,24 +162,31 @@ impl Error {
     /// Whether a write with this error has certainly not happened, and may succeed later.
     #[must_use]
     pub fn allows_retry(&self) -> bool {
-        self.may_be_repeated(&Method::PUT)
+        self.may_be_repeated(false)
+    }
+
+    /// Whether a read with this error may succeed later.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::Interrupted { .. } | Self::TimedOut { .. })
+            || self.may_be_repeated(true)
     }
 
     /// Whether the request may be sent to another node: it cannot happen twice.
-    pub(super) fn is_of_this_node(&self, method: &Method) -> bool {
+    pub(super) fn is_of_this_node(&self, only_reads: bool) -> bool {
         match self {
             Self::Unreachable { .. } => true,
-            Self::Problem { problem } => problem.kind == ProblemKind::Unavailable && self.may_be_repeated(method),
+            Self::Problem { problem } => problem.kind == ProblemKind::Unavailable && self.may_be_repeated(only_reads),
             _ => false,
         }
     }
 
     /// Whether the request may be sent again: it cannot happen twice, and it may succeed later.
-    pub(super) fn may_be_repeated(&self, method: &Method) -> bool {
+    pub(super) fn may_be_repeated(&self, only_reads: bool) -> bool {
         let Self::Problem { problem } = self else { return false };
         match problem.kind {
             ProblemKind::Overloaded | ProblemKind::Locked => true,
-            ProblemKind::Unavailable => method.is_safe() || problem.outcome == Some(Outcome::NotProposed),
+            ProblemKind::Unavailable => only_reads || problem.outcome == Some(Outcome::NotProposed),
             _ => false,
         }
     }

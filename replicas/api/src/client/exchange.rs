@@ -11,12 +11,15 @@ use serde::de::DeserializeOwned;
 use skerry_model::request::{ETag, Stamp, VersionState};
 
 use super::error::{Effect, Error};
+use super::events::Events;
 use crate::limits::{ANSWER_BYTES_MAX, REQUEST_TIMEOUT};
+use crate::reconnect::EVENTS;
 use crate::wire::{headers, media, problem_in};
 
 /// A request that can be sent again, also to other nodes.
 pub(super) struct Request {
-    pub(super) method: Method,
+    method: Method,
+    pub(super) only_reads: bool,
     /// Path and query, percent-encoded.
     path: String,
     headers: HeaderMap,
@@ -24,17 +27,37 @@ pub(super) struct Request {
     timeout: Duration,
     /// What the request may have done if no answer comes.
     effect: Effect,
+    is_endless: bool,
 }
 
 impl Request {
     pub(super) fn new(method: Method, path: String) -> Self {
         let effect = Effect::of(&method);
-        Self { method, path, headers: HeaderMap::new(), body: Bytes::new(), timeout: REQUEST_TIMEOUT, effect }
+        Self {
+            only_reads: method.is_safe(),
+            method,
+            path,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            timeout: REQUEST_TIMEOUT,
+            effect,
+            is_endless: false,
+        }
     }
 
     /// The request changes nothing, whatever its method says.
     pub(super) fn without_effect(self) -> Self {
         Self { effect: Effect::None, ..self }
+    }
+
+    /// The request can be repeated like a `GET`.
+    pub(super) fn only_reading(self) -> Self {
+        Self { only_reads: true, ..self.without_effect() }
+    }
+
+    /// A successful answer is an event stream. The timeout then applies only to its head.
+    pub(super) fn endless(self) -> Self {
+        Self { is_endless: true, ..self }
     }
 
     pub(super) fn get(path: String) -> Self {
@@ -74,11 +97,18 @@ impl Request {
             headers.insert(AUTHORIZATION, token.clone());
         }
         let request = http.request(self.method.clone(), format!("{node}{}", self.path)).headers(headers);
-        let sent = request.timeout(timeout).body(self.body.clone()).send().await;
-        let response = sent.map_err(|error| self.failure(node, timeout, error))?;
-        let (status, headers) = (response.status(), response.headers().clone());
-        let body = self.collect(node, timeout, response).await?;
-        Answer { node: node.to_owned(), headers, body }.success(status)
+        let exchange = async {
+            let sent = request.body(self.body.clone()).send().await;
+            let response = sent.map_err(|error| self.failure(node, timeout, error))?;
+            let (status, headers) = (response.status(), response.headers().clone());
+            let (body, unread) = match self.is_endless && status.is_success() {
+                true => (Bytes::new(), Some(Box::new(response))),
+                false => (self.collect(node, timeout, response).await?, None),
+            };
+            Answer { node: node.to_owned(), headers, body, unread }.success(status)
+        };
+        let answered = tokio::time::timeout(timeout, Box::pin(exchange)).await;
+        answered.map_err(|_elapsed| Error::TimedOut { url: node.to_owned(), after: timeout, effect: self.effect })?
     }
 
     async fn collect(&self, node: &str, timeout: Duration, mut response: reqwest::Response) -> Result<Bytes, Error> {
@@ -108,6 +138,8 @@ pub(super) struct Answer {
     node: String,
     headers: HeaderMap,
     pub(super) body: Bytes,
+    /// The response to an endless request.
+    unread: Option<Box<reqwest::Response>>,
 }
 
 impl Answer {
@@ -119,6 +151,13 @@ impl Answer {
             Some(problem) => Err(Error::Problem { problem }),
             None => Err(self.not_understood(format!("status {status} without a problem document"))),
         }
+    }
+
+    pub(super) fn into_events(mut self) -> Result<Events, Error> {
+        let is_stream = self.text(&CONTENT_TYPE)?.is_some_and(|named| named.starts_with(EVENTS));
+        let response =
+            self.unread.take().filter(|_| is_stream).ok_or_else(|| self.not_understood("no event stream"))?;
+        Ok(Events::new(self.node, *response))
     }
 
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {

@@ -4,7 +4,9 @@
 
 mod bulk;
 mod error;
+mod events;
 mod exchange;
+mod queries;
 mod replicas;
 mod schemas;
 mod transactions;
@@ -36,6 +38,7 @@ use tokio::time::{Instant, timeout};
 pub use self::bulk::BulkWritten;
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
+pub use self::queries::Watch;
 pub use self::replicas::ReplicaCommand;
 pub use self::transactions::OpenTransaction;
 use crate::bodies::{
@@ -657,7 +660,7 @@ impl Client {
             .with_max_times(self.retries);
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let may_repeat = |error: &Error| {
-            error.may_be_repeated(&request.method) && deadline.is_none_or(|deadline| Instant::now() < deadline)
+            error.may_be_repeated(request.only_reads) && deadline.is_none_or(|deadline| Instant::now() < deadline)
         };
         let mut answered = pin!((|| self.send_once(&request, deadline)).retry(pauses).when(may_repeat));
         let Some(notice) = self.notice else { return answered.await };
@@ -701,7 +704,7 @@ impl Client {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
             match request.send(&self.http, &self.nodes[at], self.authorization.as_ref(), left).await {
                 // The answer of a node says more than a failed connection. Otherwise the first error counts.
-                Err(error) if error.is_of_this_node(&request.method) => {
+                Err(error) if error.is_of_this_node(request.only_reads) => {
                     let is_better =
                         error.problem().is_some() && failed.as_ref().is_some_and(|it| it.problem().is_none());
                     if failed.is_none() || is_better {

@@ -37,7 +37,7 @@ async fn bypassing_the_router_changes_no_response() {
     let (routes, has_bypassed) = (DocumentRoutes::new(Memory::default()), Arc::new(AtomicBool::new(false)));
     let noted = Arc::clone(&has_bypassed);
     let direct =
-        open(&routes).with_documents(&routes).with_observer(move |_, _, _| noted.store(true, Ordering::Relaxed));
+        open(&routes).with_documents(&routes).with_observer(move |_, _, _, _| noted.store(true, Ordering::Relaxed));
     let direct = Server::of_share(direct, 1);
     let valid = ["a", "a%2Fb", "a+b", "%C3%A9", "%252F", "%zz", "a?", "a?consistency=local", "a?wrong=1", "a?base="];
     let others = ["", "a/", "/a", "a/b", "a/conflicts", "a/operations", "%FF", "%2E%2E"];

@@ -1,5 +1,8 @@
 //! `/v1/tokens`: the tokens of a guarded edge. They are in a file of their own, so they are valid while the edge cannot
 //! reach the core.
+//!
+//! A ticket is `EXPIRY.TOKEN_ID.SIGNATURE`. The stored hash of its token signs it, so it outlives a restart and ends with
+//! the token.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +22,7 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
+use skerry_api::tickets;
 use skerry_channel::rights::Rights;
 use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::TokenName;
@@ -40,6 +44,12 @@ struct StoredToken {
 }
 
 impl StoredToken {
+    fn ticket(&self, expires_ms: i64) -> String {
+        let key = blake3::derive_key("skerry edge, ticket for a web page", self.hash.as_bytes());
+        let signature = blake3::keyed_hash(&key, &expires_ms.to_be_bytes());
+        format!("{expires_ms}.{}.{signature}", hex::encode(self.id.as_bytes()))
+    }
+
     fn principal(&self) -> Option<Principal> {
         let is_valid = self.description.expires.is_none_or(|expires| now_ms() < expires);
         let rights = Rights::try_from(self.description.may.clone()).ok().filter(|_| is_valid)?;
@@ -92,6 +102,27 @@ impl TokenStore {
         written.await.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
     }
 
+    fn sign_ticket(&self, sender: &Principal, seconds: u64) -> Result<(String, u64), Problem> {
+        // An open edge ignores tickets, so the same page works with both kinds.
+        if *sender == Principal::local_operator() {
+            return Ok(("open".to_owned(), seconds * 1_000));
+        }
+        let stored = self.0.stored.lock().iter().find(|stored| Proof::Token(stored.id) == sender.proof).cloned();
+        let detail = "a ticket needs a token that can be revoked: run `skerry-edge token create`";
+        let stored = stored.ok_or_else(|| Problem::new(ProblemKind::Refused, detail))?;
+        let now = now_ms();
+        let expires = now.saturating_add_unsigned(seconds * 1_000).min(stored.description.expires.unwrap_or(i64::MAX));
+        Ok((stored.ticket(expires), u64::try_from(expires - now).unwrap_or(0)))
+    }
+
+    fn ticket_owner(&self, ticket: &str) -> Option<Principal> {
+        let mut parts = ticket.split('.');
+        let expires = parts.next()?.parse().ok().filter(|expires: &i64| now_ms() < *expires)?;
+        let id = TokenId::from_bytes(hex::decode(parts.next()?).ok()?.try_into().ok()?);
+        // Hashes are compared in constant time.
+        self.find_here(|stored| stored.id == id && TokenHash::of(&stored.ticket(expires)) == TokenHash::of(ticket))
+    }
+
     fn find_here(&self, is_it: impl Fn(&StoredToken) -> bool) -> Option<Principal> {
         self.0.stored.lock().iter().find(|stored| is_it(stored)).and_then(StoredToken::principal)
     }
@@ -103,9 +134,8 @@ impl Principals for TokenStore {
         future::ready(Ok(self.find_here(|stored| stored.hash == hash))).boxed()
     }
 
-    /// An edge makes no tickets, because it serves no WebSockets.
-    fn redeem(&self, _: &str) -> Result<Option<Principal>, Problem> {
-        Ok(None)
+    fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
+        Ok(self.ticket_owner(ticket))
     }
 
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {
@@ -121,13 +151,15 @@ pub(super) fn routes(tokens: TokenStore) -> Router {
     Router::new()
         .route("/v1/tokens", get(list).post(create))
         .route("/v1/tokens/{name}", delete(revoke))
-        .with_state(tokens)
+        .with_state(tokens.clone())
+        .merge(tickets::routes(Arc::new(move |sender, seconds| tokens.sign_ticket(sender, seconds))))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/v1/tokens", "Lists the tokens of this edge").answers::<bodies::Tokens>(200);
     api.post("/v1/tokens", "Creates a token for this edge").takes::<NewToken>().answers::<TokenCreated>(201);
     api.delete("/v1/tokens/{name}", "Revokes a token of this edge").answers_empty(204);
+    tickets::describe_routes(api);
 }
 
 async fn list(State(tokens): State<TokenStore>) -> Json<bodies::Tokens> {

@@ -1,0 +1,123 @@
+//! Queries, live queries and indexes.
+
+use axum::http::Method;
+use axum::http::header::{ACCEPT, HeaderValue};
+use skerry_model::index::IndexDefinition;
+use skerry_model::request::Consistency;
+use skerry_model::{CollectionName, IndexName};
+use skerry_query::{Answer, Find, Found, IndexList, IndexStatus, LiveResult, LiveUpdate};
+
+use super::events::Events;
+use super::exchange::Request;
+use super::{Client, Error, collection_path, consistency_parameter, escaped};
+use crate::bodies::IndexSpec;
+use crate::limits::CATALOG_TIMEOUT;
+use crate::reconnect::EVENTS;
+
+impl Client {
+    /// Runs a query. The answer is one page, unless `find` asks for a count or an explanation.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn find(
+        &self,
+        collection: &CollectionName,
+        find: &Find,
+        consistency: Consistency,
+    ) -> Result<Answer, Error> {
+        self.send(query(collection, find, &consistency)).await?.json()
+    }
+
+    /// A live query, which keeps the first page of a query current. It connects at the first [`Watch::next`].
+    #[must_use]
+    pub fn watch(&self, collection: &CollectionName, find: &Find) -> Watch {
+        let (client, collection, find) = (self.clone(), collection.clone(), find.clone());
+        Watch { client, collection, find, events: None, result: LiveResult::default() }
+    }
+
+    /// Lists the indexes of a collection.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn indexes(&self, collection: &CollectionName) -> Result<IndexList, Error> {
+        self.send(Request::get(format!("{}/indexes", collection_path(collection)))).await?.json()
+    }
+
+    /// Creates an index. The core builds it in the background, and [`Self::indexes`] tells when it is ready.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn create_index(
+        &self,
+        collection: &CollectionName,
+        index: &IndexDefinition,
+    ) -> Result<IndexStatus, Error> {
+        let request = index_request(Method::PUT, collection, &index.name);
+        self.send(request.json(&IndexSpec { fields: index.fields.clone() })).await?.json()
+    }
+
+    /// Deletes an index.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn drop_index(&self, collection: &CollectionName, name: &IndexName) -> Result<(), Error> {
+        self.send(index_request(Method::DELETE, collection, name)).await.map(drop)
+    }
+}
+
+/// A live query at a server, from [`Client::watch`].
+pub struct Watch {
+    client: Client,
+    collection: CollectionName,
+    find: Find,
+    events: Option<Events>,
+    result: LiveResult,
+}
+
+impl Watch {
+    /// Waits until the result changes. The first update of each connection has all documents. Cancelling a call loses
+    /// nothing.
+    ///
+    /// # Errors
+    /// [`Error`]. The next call connects again, to another node if the client has several. That can help if the error
+    /// [is temporary](Error::is_temporary).
+    pub async fn next(&mut self) -> Result<LiveUpdate, Error> {
+        let update = self.receive().await;
+        if update.is_err() {
+            self.events = None;
+            self.client.prefer_next_node();
+        }
+        update
+    }
+
+    /// The whole result after the last update.
+    #[must_use]
+    pub fn documents(&self) -> &[Found] {
+        self.result.documents()
+    }
+
+    async fn receive(&mut self) -> Result<LiveUpdate, Error> {
+        let events = match &mut self.events {
+            Some(events) => events,
+            closed => {
+                // Linearizable, so that another node never shows an older result.
+                let request = query(&self.collection, &self.find, &Consistency::Linearizable);
+                let request = request.header(ACCEPT, HeaderValue::from_static(EVENTS)).endless();
+                closed.insert(self.client.send(request).await?.into_events()?)
+            }
+        };
+        let update: LiveUpdate = events.next("result").await?;
+        self.result.apply(update.clone()).map_err(|problem| events.not_understood(problem))?;
+        Ok(update)
+    }
+}
+
+fn query(collection: &CollectionName, find: &Find, consistency: &Consistency) -> Request {
+    let (prefix, consistency) = (escaped(&find.prefix), consistency_parameter(consistency));
+    let path = format!("{}/query?prefix={prefix}&{consistency}", collection_path(collection));
+    Request::new(Method::POST, path).json(find).only_reading()
+}
+
+fn index_request(method: Method, collection: &CollectionName, name: &IndexName) -> Request {
+    Request::new(method, format!("{}/indexes/{name}", collection_path(collection))).timeout(CATALOG_TIMEOUT)
+}

@@ -1,0 +1,182 @@
+//! A live query: keeps the first page of a query current.
+//!
+//! The query is registered before it runs, so no change falls between the two. A change that concerns it only marks it
+//! as outdated. It runs again when its reader asks for the next update. So a slow reader has no backlog, and every result
+//! is the answer of an ordinary query.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::FutureExt;
+use skerry_model::memory::Share;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Consistency;
+use skerry_query::{Found, FoundPage, LiveId, LiveResult, LiveUpdate, Query};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Queries;
+use super::watchers::{Session, Usage, interrupted};
+use crate::limits::{LIVE_FOUND_OVERHEAD_BYTES, LIVE_PAUSE_FACTOR, LIVE_PAUSE_MIN};
+
+/// The first page of a query, and its later changes. Dropping it ends the live query. It needs a tokio runtime.
+pub struct LiveQuery {
+    registered: Arc<Registered>,
+    newest: Run,
+    seen: LiveResult,
+    phase: Phase,
+}
+
+enum Phase {
+    /// The reader has not been told of the newest run.
+    Unreported,
+    Idle,
+    /// A task, so that a reader who stops polling does not keep the turn from other queries.
+    Rerunning(AbortOnDropHandle<Result<Run, Problem>>),
+    Failed(Problem),
+}
+
+struct Run {
+    page: FoundPage,
+    /// The earliest start of the next run.
+    next: Instant,
+}
+
+impl LiveQuery {
+    /// Runs the query for the first time, with this consistency. Later results are never older.
+    ///
+    /// # Errors
+    /// The problems of the query, and `overloaded` if the server has too many live queries.
+    pub async fn open(queries: Arc<dyn Queries>, query: Query, consistency: Consistency) -> Result<Self, Problem> {
+        if matches!(consistency, Consistency::AsOf(_)) {
+            return Err(Problem::new(ProblemKind::Malformed, "a live query shows the present: leave out as_of"));
+        }
+        queries.be_in_touch().await?;
+        let registered = Arc::new(Registered::new(queries, query).await?);
+        let newest = Run { page: registered.run(consistency).await?, next: Instant::now() };
+        reserve(registered.usage(), 0, bytes_of(&newest.page))?;
+        Ok(Self { registered, newest, seen: LiveResult::default(), phase: Phase::Unreported })
+    }
+
+    /// Waits until the result differs from the last one. The first call returns the whole result at once. Cancelling a
+    /// call loses nothing.
+    ///
+    /// # Errors
+    /// The reason why the result can no longer be kept current. All later calls fail too.
+    pub async fn next(&mut self) -> Result<LiveUpdate, Problem> {
+        loop {
+            match &mut self.phase {
+                Phase::Unreported => {
+                    self.phase = Phase::Idle;
+                    if let Some(update) = self.seen.update(&self.newest.page) {
+                        return Ok(update);
+                    }
+                }
+                Phase::Idle => {
+                    let rerun = Arc::clone(&self.registered).rerun(self.newest.next);
+                    self.phase = Phase::Rerunning(AbortOnDropHandle::new(tokio::spawn(rerun)));
+                }
+                Phase::Rerunning(task) => {
+                    let run = task.await.map_err(interrupted).flatten();
+                    self.phase = run.and_then(|run| self.keep(run)).map_or_else(Phase::Failed, |()| Phase::Unreported);
+                }
+                Phase::Failed(problem) => return Err(problem.clone()),
+            }
+        }
+    }
+
+    /// The whole result after the last update.
+    #[must_use]
+    pub fn page(&self) -> &FoundPage {
+        &self.newest.page
+    }
+
+    fn keep(&mut self, run: Run) -> Result<(), Problem> {
+        reserve(self.registered.usage(), bytes_of(&self.newest.page), bytes_of(&run.page))?;
+        self.newest = run;
+        Ok(())
+    }
+}
+
+impl Drop for LiveQuery {
+    fn drop(&mut self) {
+        self.registered.usage().result_bytes.fetch_sub(bytes_of(&self.newest.page), Ordering::Relaxed);
+    }
+}
+
+/// Replaces the memory of one result by that of the next one.
+fn reserve(usage: &Usage, old_bytes: usize, new_bytes: usize) -> Result<(), Problem> {
+    let max = Share::Answers.bytes();
+    let replace = |used: usize| Some(used - old_bytes + new_bytes).filter(|used| *used <= max);
+    usage.result_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, replace).map(drop).map_err(|_| {
+        let detail = format!(
+            "the results of live queries fill the {max} bytes that this server has for them: ask for fewer documents or \
+             fields, or raise --memory"
+        );
+        Problem::new(ProblemKind::Overloaded, detail)
+    })
+}
+
+fn bytes_of(page: &FoundPage) -> usize {
+    let bytes = |found: &Found| LIVE_FOUND_OVERHEAD_BYTES + found.key.as_str().len() + found.view.bytes().len();
+    page.documents.iter().map(bytes).sum()
+}
+
+/// A query in the registry of its server.
+struct Registered {
+    queries: Arc<dyn Queries>,
+    query: Query,
+    session: Arc<Session>,
+    id: LiveId,
+    outdated: Arc<Notify>,
+}
+
+impl Registered {
+    async fn new(queries: Arc<dyn Queries>, query: Query) -> Result<Self, Problem> {
+        let (session, outdated) = (queries.live_queries().session(&queries), Arc::new(Notify::new()));
+        let id = session.registry.lock().await.add(&query, Arc::clone(&outdated))?;
+        queries.live_queries().usage.open.fetch_add(1, Ordering::Relaxed);
+        Ok(Self { queries, query, session, id, outdated })
+    }
+
+    fn usage(&self) -> &Usage {
+        &self.queries.live_queries().usage
+    }
+
+    async fn run(&self, consistency: Consistency) -> Result<FoundPage, Problem> {
+        self.session.registry.lock().await.begin(self.id);
+        // This run sees all changes that were reported so far.
+        self.outdated.notified().now_or_never();
+        self.usage().runs.fetch_add(1, Ordering::Relaxed);
+        let page = self.queries.query(self.query.clone(), consistency).await?.into_page()?;
+        if self.session.registry.lock().await.end(self.id, &page) {
+            self.outdated.notify_one();
+        }
+        Ok(page)
+    }
+
+    /// Runs the query once it is outdated.
+    async fn rerun(self: Arc<Self>, earliest: Instant) -> Result<Run, Problem> {
+        let rerun = async {
+            self.outdated.notified().await;
+            if earliest > Instant::now() {
+                sleep_until(earliest).await;
+            }
+            self.session.pace.run(self.run(Consistency::Local)).await
+        };
+        let (page, took) = tokio::select! {
+            biased;
+            problem = self.session.ended.clone() => return Err(problem),
+            done = rerun => done,
+        };
+        Ok(Run { page: page?, next: Instant::now() + LIVE_PAUSE_MIN.max(took * LIVE_PAUSE_FACTOR) })
+    }
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        self.session.registry.close(self.id);
+        self.usage().open.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,36 @@
+//! The trait behind the query routes, and live queries on top of it. Core nodes and edges implement [`Queries`].
+
+mod live;
+mod pace;
+mod watchers;
+
+use futures::future::{self, BoxFuture};
+use skerry_model::CollectionName;
+use skerry_model::problem::Problem;
+use skerry_model::request::Consistency;
+use skerry_query::{Answer, IndexList, Query};
+
+pub use self::live::LiveQuery;
+pub use self::watchers::{ChangeListener, LiveQueries, Watchers};
+
+/// Runs queries, and reports the changes that live queries wait for.
+pub trait Queries: Send + Sync + 'static {
+    /// Runs a query. With [`Consistency::Local`] it must see every change that was reported to a listener, and every
+    /// change that an earlier query has seen.
+    fn query(&self, query: Query, consistency: Consistency) -> BoxFuture<'_, Result<Answer, Problem>>;
+
+    /// Lists the indexes of a collection, with their state at this server.
+    fn indexes(&self, collection: CollectionName) -> BoxFuture<'_, Result<IndexList, Problem>>;
+
+    /// The open live queries of this server.
+    fn live_queries(&self) -> &LiveQueries;
+
+    /// The future reports every change after this call, also those before its first poll. It runs as a task while there
+    /// are live queries. If it ends, they all end with its problem.
+    fn listen(&self, listener: ChangeListener) -> BoxFuture<'static, Problem>;
+
+    /// Fails if this server is cut off from its cluster, so that it may not hear of changes. An edge never fails.
+    fn be_in_touch(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(future::ready(Ok(())))
+    }
+}

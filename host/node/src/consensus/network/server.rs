@@ -13,6 +13,7 @@ use skerry_model::memory::Share;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
 use super::message::{Call, Lane, Reply, Request, Response};
@@ -61,16 +62,19 @@ pub trait Handler: Send + Sync + 'static {
     fn serve_http(&self, routes: HttpRoutes, connection: Box<dyn Stream>) -> BoxFuture<'_, ()>;
 }
 
-/// Serves connections until the future is dropped.
+/// Accepts connections until the future is dropped. Open connections then refuse Raft messages, because the groups stop
+/// next. They still answer other requests, so a peer learns that its forwarded write was not proposed.
 pub async fn serve(mut listener: Box<dyn Listener>, handler: Arc<dyn Handler>) {
     let room = Arc::new(Semaphore::new(NODE_CONNECTIONS_MAX));
+    let stopped = CancellationToken::new();
+    let _stop_when_dropped = stopped.clone().drop_guard();
     loop {
         let permit = Arc::clone(&room).acquire_owned().await;
         match listener.accept().await {
             Ok(incoming) => {
-                let handler = Arc::clone(&handler);
+                let (handler, stopped) = (Arc::clone(&handler), stopped.clone());
                 tokio::spawn(async move {
-                    let ended = converse(incoming, Arc::clone(&handler)).await;
+                    let ended = converse(incoming, Arc::clone(&handler), stopped).await;
                     // Connections for HTTP have a limit of their own.
                     drop(permit);
                     match ended {
@@ -96,7 +100,7 @@ enum Ended {
     Http(HttpRoutes, Box<dyn Stream>),
 }
 
-async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<Ended> {
+async fn converse(incoming: Opening, handler: Arc<dyn Handler>, stopped: CancellationToken) -> io::Result<Ended> {
     let refused = |reason, error: &io::Error, caller| {
         handler.refusals().note(&Refusal::new(reason, error.to_string()), caller);
     };
@@ -156,7 +160,7 @@ async fn converse(incoming: Opening, handler: Arc<dyn Handler>) -> io::Result<En
     let silence = introduced.map(|_| NODE_CONTROL_SILENCE_MAX);
     let admit =
         |shard, request: &Request| histories.is_none_or(|histories| histories.admit(hello.node, shard, request));
-    let requests = take_requests(reader, Arc::clone(&handler), replies, silence, admit);
+    let requests = take_requests(reader, Arc::clone(&handler), replies, silence, admit, stopped);
     let ended = tokio::select! {
         biased;
         ended = requests => ended,
@@ -212,6 +216,7 @@ async fn take_requests(
     replies: Outbox,
     silence: Option<Duration>,
     admit: impl Fn(ShardId, &Request) -> bool,
+    stopped: CancellationToken,
 ) -> io::Result<()> {
     let room_bytes = Share::Peers.bytes().min(NODE_WORK_BYTES_MAX);
     // A request may wait for a later one, which releases a lock. So every budget admits the same number of small
@@ -238,6 +243,9 @@ async fn take_requests(
             return Err(io::Error::other("the peer has committed other entries than this node"));
         }
         match request {
+            _ if request.term().is_some() && stopped.is_cancelled() => {
+                reply(&replies, id, Response::Failed("this node is stopping".to_owned())).await;
+            }
             Request::Append(entries) => {
                 let Some(raft) = handler.raft(shard) else {
                     reply(&replies, id, Response::Failed(format!("this node takes no entries of shard {shard}"))).await;
@@ -245,7 +253,8 @@ async fn take_requests(
                 };
                 let lane = appends.entry(shard).or_insert_with(|| {
                     let (sender, receiver) = mpsc::channel(NODE_APPENDS_MAX);
-                    tokio::spawn(append_in_order(raft, receiver, replies.clone()));
+                    let appending = append_in_order(raft, receiver, replies.clone());
+                    tokio::spawn(stopped.clone().run_until_cancelled_owned(appending));
                     sender
                 });
                 if lane.send((id, entries.into())).await.is_err() {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skerry_tests::processes::{Cluster, Edge, PATIENCE, Process, free_port, http, metric, run, until};
+use skerry_tests::watching::Watcher;
 
 use super::requests::{BINARIES, create, read, sync_status, write};
 
@@ -193,4 +194,18 @@ fn a_cache_node_shows_each_answered_transaction() {
             assert_eq!(read(&cache.url, "items", key), Some(json!({ "number": number })));
         }
     }
+}
+
+#[test]
+fn a_cache_node_forwards_queries_and_live_queries() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "orders", "--policy", "lww"]).unwrap();
+    let cache = CacheNode::start(&cluster, 0);
+    let watcher = Watcher::start(BINARIES.skerry, &cache.url, &["orders", r#"{"n": 1}"#]);
+    watcher.shows(&[]);
+    cluster.cli(&["put", "orders", "a", r#"{"n": 1}"#]).unwrap();
+    watcher.shows(&["a"]);
+    assert_eq!(run(BINARIES.skerry, &cache.url, &["find", "orders", "--count"]).unwrap().trim_end(), "1");
+    drop(watcher);
+    until("the end of the live query", || (metric(&cluster.url(0), "skerry_live_queries") == 0.0).then_some(()));
 }

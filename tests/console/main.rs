@@ -54,6 +54,7 @@ fn main() -> ExitCode {
         live::the_page_outlives_its_node,
         live::a_failed_undo_can_be_repeated,
         event_source::a_page_follows_the_feed_across_a_lost_quorum,
+        event_source::a_page_writes_and_watches_at_an_edge,
         access::a_reader_sees_only_its_range_and_no_buttons,
         access::an_edge_that_only_reads_shows_no_buttons,
         access::an_edge_is_enrolled_and_blocked,

@@ -35,6 +35,8 @@ mod openapi;
 #[cfg(test)]
 mod profiles;
 #[cfg(test)]
+mod queries;
+#[cfg(test)]
 mod released;
 #[cfg(test)]
 mod revocation;

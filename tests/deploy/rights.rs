@@ -34,7 +34,15 @@ POST   /v1/collections/items/documents/ab/operations    write:items/ab
 GET    /v1/collections/items/documents/ab/conflicts     read:items/ab
 POST   /v1/collections/items/documents/ab/conflicts     write:items/ab
 GET    /v1/collections/items/documents/a%62             read:items/ab
-POST   /v1/collections/items/documents                  read:items
+POST   /v1/collections/items/documents                  write:items
+GET    /v1/collections/items/query                      read:items
+GET    /v1/collections/items/query?prefix=a             read:items/a
+POST   /v1/collections/items/query                      read:items
+POST   /v1/collections/items/query?prefix=a             read:items/a
+GET    /v1/collections/items/indexes                    read:items
+PUT    /v1/collections/items/indexes/none               admin
+DELETE /v1/collections/items/indexes/none               admin
+POST   /v1/sync/ticket                                  some
 POST   /v1/transactions                                 some
 POST   /v1/transactions/begin                           some
 POST   /v1/transactions/none/commit                     some
@@ -95,7 +103,6 @@ GET    /v1/sync/frames/none                             some
 PUT    /v1/sync/frames/none                             some
 GET    /v1/sync/events                                  read
 GET    /v1/sync/automerge                               some
-POST   /v1/sync/ticket                                  some
 ";
 const EDGE_ROUTES: &str = "
 POST   /v1/sync                                         admin
@@ -146,7 +153,7 @@ fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &st
         let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
         let takes_parts =
             matches!((method, path), ("GET", "/v1/collections/items") | ("POST", "/v1/collections/items/documents"));
-        let is_part = takes_parts && rights.contains("items");
+        let is_part = takes_parts && (rights.contains(needed) || rights.contains("write:items"));
         let expected = may(rights, needed) || is_part;
         assert_ne!(status, 401, "{method} {path} with {rights}");
         assert_eq!(kind != "not-allowed", expected, "{method} {path} with {rights}: {status} {kind}");
@@ -328,4 +335,12 @@ fn an_edge_has_tokens_of_its_own() {
     assert_eq!(until("the edge again", || ask(status, &token).ok()), 200);
     operator(&["token", "revoke", "screen"]).unwrap();
     assert_eq!(ask(status, &token).unwrap(), 401);
+}
+
+#[test]
+fn a_refused_bulk_request_names_the_right_to_write() {
+    let core = Guarded::start();
+    let token = core.token("importer", "write:orders");
+    let problem = core.send(core.request("POST", "/v1/collections/items/documents", Some(&token)));
+    assert!(problem["detail"].as_str().unwrap().starts_with("this needs the right write:items,"), "{problem}");
 }

@@ -16,3 +16,4 @@ pub mod processes;
 pub mod simulation;
 pub mod tills;
 pub mod waits;
+pub mod watching;

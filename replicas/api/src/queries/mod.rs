@@ -2,6 +2,8 @@
 
 mod live;
 mod pace;
+#[cfg(test)]
+mod tests;
 mod watchers;
 
 use futures::future::{self, BoxFuture};

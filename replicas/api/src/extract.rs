@@ -12,9 +12,9 @@ use bytes::Bytes;
 use http_body_util::Limited;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use skerry_model::document;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
+use skerry_model::{CollectionName, IndexName, document};
 use tokio::sync::Semaphore;
 
 use crate::cbor;
@@ -37,6 +37,24 @@ impl<S: Send + Sync> FromRequestParts<S> for AtDocument {
         let path: Result<Path<(String, String)>, PathRejection> = Path::from_request_parts(parts, state).await;
         let Path((collection, key)) = path.map_err(|error| malformed("the path", &error.body_text()))?;
         Ok(Self(Address { collection: collection.parse()?, key: key.parse()? }))
+    }
+}
+
+/// The index that the path names.
+pub struct AtIndex {
+    /// The collection of the index.
+    pub collection: CollectionName,
+    /// The name within that collection.
+    pub name: IndexName,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for AtIndex {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
+        let path: Result<Path<(String, String)>, PathRejection> = Path::from_request_parts(parts, state).await;
+        let Path((collection, name)) = path.map_err(|error| malformed("the path", &error.body_text()))?;
+        Ok(Self { collection: collection.parse()?, name: name.parse()? })
     }
 }
 

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed, of_shared_routes, segments};
 use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
@@ -89,6 +89,7 @@ fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, 
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))
         .route(SCHEMA, get(schema))
+        .route(routes::INDEX, put(refuse_index).delete(refuse_index))
         .route("/v1/sync", post(sync_now))
         .route("/v1/sync/status", get(status))
         .route("/v1/sync/offline", post(async |State(edge): State<Edge>| set_online(&edge, false)))
@@ -129,6 +130,8 @@ fn with_description(router: Router, access: &Access) -> Router {
     collection.answers::<Collection>(200).problems(&[ProblemKind::CollectionNotFound]);
     let mut schema = api.get(SCHEMA, "Shows the JSON Schema of a collection");
     schema.answers::<CollectionSchema>(200).problems(&[ProblemKind::CollectionNotFound]);
+    api.put(routes::INDEX, "Fails: only the core creates indexes").problems(&[ProblemKind::NotWritableHere]);
+    api.delete(routes::INDEX, "Fails: only the core drops indexes").problems(&[ProblemKind::NotWritableHere]);
     api.post("/v1/sync", "Syncs now, and answers when that is done").answers::<SyncStatus>(200);
     api.get("/v1/sync/status", "Tells the state of the sync").answers::<SyncStatus>(200);
     api.post("/v1/sync/offline", "Stops syncing").answers::<SyncStatus>(200);
@@ -160,6 +163,11 @@ async fn schema(
     Named(name): Named<CollectionName>,
 ) -> Result<Json<CollectionSchema>, ProblemResponse> {
     Ok(Json(CollectionSchema::of(edge.reader().known().collection(&name)?.schema.as_ref())?))
+}
+
+async fn refuse_index() -> ProblemResponse {
+    let detail = "an edge gets its indexes from the core: create or drop them there, with `skerry index`";
+    Problem::new(ProblemKind::NotWritableHere, detail).into()
 }
 
 fn set_online(edge: &Edge, online: bool) -> Json<SyncStatus> {

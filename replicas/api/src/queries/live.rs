@@ -69,7 +69,10 @@ impl LiveQuery {
             match &mut self.phase {
                 Phase::Unreported => {
                     self.phase = Phase::Idle;
-                    if let Some(update) = self.seen.update(&self.newest.page) {
+                    let update = self.seen.update(&self.newest.page);
+                    // These copies keep no storage blocks in memory.
+                    self.newest.page.documents = self.seen.documents().to_vec();
+                    if let Some(update) = update {
                         return Ok(update);
                     }
                 }

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use futures::stream;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Moment;
+use skerry_model::{CollectionName, IndexName};
 use skerry_query::limits::REQUEST_BYTES_MAX;
 use skerry_query::{Answer, Find, IndexList, Query};
 use tokio::time::timeout;
@@ -78,6 +78,7 @@ pub(super) fn routes(handler: QueryHandler) -> Router {
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
+    api.segment::<IndexName>("index");
     let describe = |query: &mut Operation<'_>| {
         query.query::<QueryParameters>().answers::<Answer>(200).answers_as(200, media::CBOR).answers_as(200, EVENTS);
         query.problems(&[ProblemKind::CollectionNotFound, ProblemKind::QueryTooCostly]);

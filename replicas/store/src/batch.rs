@@ -9,6 +9,8 @@ use crate::limits::{KEY_BYTES_MAX, ROW_OVERHEAD_BYTES};
 pub struct Batch {
     rows: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,
+    /// The positions of the rows that add or remove a member, in order.
+    pub(crate) members: Vec<usize>,
 }
 
 impl Batch {
@@ -19,7 +21,7 @@ impl Batch {
 
     #[must_use]
     pub fn with_capacity(rows: usize) -> Self {
-        Self { rows: Vec::with_capacity(rows), bytes: 0 }
+        Self { rows: Vec::with_capacity(rows), ..Self::default() }
     }
 
     /// # Panics
@@ -44,9 +46,29 @@ impl Batch {
         self.rows.push((key, value));
     }
 
+    /// Puts an absent key with an empty value. The key must have been written only by this method and by
+    /// [`Self::remove_member`]. Then the two cancel out in memory, so a short-lived key leaves no tombstone for scans to skip.
+    ///
+    /// # Panics
+    /// As [`Self::push`].
+    pub fn add_member(&mut self, key: Bytes) {
+        self.members.push(self.rows.len());
+        self.push(key, Some(Bytes::new()));
+    }
+
+    /// Deletes a key that [`Self::add_member`] has put, and that is still present.
+    ///
+    /// # Panics
+    /// As [`Self::push`].
+    pub fn remove_member(&mut self, key: Bytes) {
+        self.members.push(self.rows.len());
+        self.push(key, None);
+    }
+
     /// Adds all rows of `later` after the present ones.
     pub fn append(&mut self, mut later: Self) {
         self.bytes += later.bytes;
+        self.members.extend(later.members.iter().map(|at| self.rows.len() + at));
         self.rows.append(&mut later.rows);
     }
 

@@ -1,10 +1,11 @@
 //! The rows that a shard has installed and that are not in its keyspace yet. There are two maps: one takes new
 //! installs, and the other is being written.
-//! Invariants: a row leaves the overlay only after the keyspace has it. Each write takes everything installed so far,
-//! so the keyspace always holds a prefix of the installs.
+//! Invariants: a row leaves the overlay only after the keyspace has it, or when it is undone. Each write takes everything
+//! installed so far, so the keyspace always holds a prefix of the installs.
 //! Pure: knows nothing of threads or stores.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,8 +34,18 @@ pub(crate) struct Handover {
 
 impl Overlay {
     /// Makes a batch visible to readers. It uses `room` bytes of the writer's limit.
-    pub(crate) fn install(&mut self, batch: Batch, room: usize) {
-        self.active.extend(batch.into_rows());
+    pub(crate) fn install(&mut self, mut batch: Batch, room: usize) {
+        let mut members = std::mem::take(&mut batch.members).into_iter().peekable();
+        for (at, (key, value)) in batch.into_rows().into_iter().enumerate() {
+            let is_member = members.next_if_eq(&at).is_some();
+            match self.active.entry(key) {
+                Entry::Occupied(undone) if is_member && undone.get().is_some() != value.is_some() => {
+                    drop(undone.remove())
+                }
+                Entry::Occupied(mut older) => *older.get_mut() = value,
+                Entry::Vacant(new) => _ = new.insert(value),
+            }
+        }
         self.active_room += room;
     }
 
@@ -47,7 +58,7 @@ impl Overlay {
     /// Returns all installed rows to be written. Must not be called again before [`Self::written`].
     pub(crate) fn hand_over(&mut self) -> Option<Handover> {
         assert!(self.writing.is_none(), "the rows of the last call are still being written");
-        if self.active.is_empty() {
+        if self.active.is_empty() && self.active_room == 0 {
             return None;
         }
         let rows = Arc::new(std::mem::take(&mut self.active));

@@ -633,3 +633,27 @@ async fn callers_get_an_error_after_a_panic() {
     store.flush().await.unwrap_err();
     assert_eq!(store.get(b"key").unwrap().as_deref(), Some(&b"1"[..]));
 }
+
+/// Tries every way to write between five changes of one key.
+#[tokio::test]
+async fn a_member_is_written_only_if_it_differs_from_the_keyspace() {
+    for writes in 0..32 {
+        let writer = StateWriter::start(Arc::new(Disk::new(0).state()), Mode::Stepped).unwrap();
+        let (store, mut is_stored, mut rows) = (writer.shard("0").unwrap(), false, 0);
+        for change in 0..5 {
+            let (mut batch, key, is_present) = (Batch::new(), Bytes::from_static(b"key"), change % 2 == 0);
+            if is_present {
+                batch.add_member(key)
+            } else {
+                batch.remove_member(key)
+            }
+            store.install(batch).await.unwrap();
+            if writes & (1 << change) != 0 {
+                writer.tick().unwrap();
+                rows += u64::from(std::mem::replace(&mut is_stored, is_present) != is_present);
+                assert_eq!((writer.counters().rows_written.load(Ordering::Relaxed), writer.overlay_bytes()), (rows, 0));
+            }
+            assert_eq!(store.get(b"key").unwrap().is_some(), is_present);
+        }
+    }
+}

@@ -406,6 +406,7 @@ fn messages() -> Result<[Answer; 6], Box<dyn Error>> {
         is_local: false,
         profile: None,
         plain_writers: false,
+        indexes: Vec::new(),
     };
     let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
     let cursor = |position| Cursor {

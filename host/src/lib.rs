@@ -9,7 +9,7 @@ pub mod cli;
 pub use skerry_host_fusion as fusion;
 pub use skerry_host_node::{lost_quorum, membership, node};
 pub use skerry_host_server::{api, cache, server, telemetry};
-pub use skerry_host_services::{access, archive, documents, evaluator, links, plugins, sync, transactions};
+pub use skerry_host_services::{access, archive, documents, evaluator, links, plugins, queries, sync, transactions};
 pub use skerry_host_shard::{messages, shard};
 
 pub mod consensus {
@@ -59,6 +59,7 @@ pub mod limits {
     pub use skerry_host_services::evaluator::limits::*;
     pub use skerry_host_services::links::limits::*;
     pub use skerry_host_services::plugins::limits::*;
+    pub use skerry_host_services::queries::limits::*;
     pub use skerry_host_services::sync::limits::*;
     pub use skerry_host_services::transactions::limits::*;
     pub use skerry_host_shard::evaluate::limits::*;

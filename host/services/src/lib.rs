@@ -1,4 +1,4 @@
-//! The services of a core node: documents, transactions, sync, links, plugins, access and the archive.
+//! The services of a core node: documents, queries, transactions, sync, links, plugins, access and the archive.
 
 #![allow(
     missing_docs,
@@ -13,6 +13,7 @@ pub mod evaluator;
 pub mod links;
 pub mod plugins;
 mod proxy;
+pub mod queries;
 pub mod sync;
 pub mod transactions;
 

@@ -140,6 +140,7 @@ fn the_documented_answers_are_given() {
         is_local: false,
         profile: None,
         plain_writers: false,
+        indexes: Vec::new(),
     };
     let welcome = Welcome {
         protocol: OLDEST_PROTOCOL,

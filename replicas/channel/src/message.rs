@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::engine::{Delta, Version};
+use skerry_model::index::IndexDefinition;
 use skerry_model::limits::{COLLECTIONS_MAX, TEXT_FIELDS_MAX};
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::ProblemKind;
@@ -680,6 +681,9 @@ pub struct Collection {
     /// The runtime profile of the plugin. `None` for [`FIRST_PROFILE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
+    /// In the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexes: Vec<IndexDefinition>,
 }
 
 /// The only runtime profile of the releases before format 12.

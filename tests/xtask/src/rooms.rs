@@ -2,7 +2,7 @@
 //! (ARCHITECTURE.md, "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 23] = [
+const ROOMS: [&str; 24] = [
     "cli",
     "cache",
     "server",
@@ -15,6 +15,7 @@ const ROOMS: [&str; 23] = [
     "archive",
     "proxy",
     "transactions",
+    "queries",
     "documents",
     "evaluator",
     "membership",

@@ -76,6 +76,7 @@ impl LogEnd {
                     | Effect::ForgetEpoch(_)
                     | Effect::IndexConflicts
                     | Effect::IndexAutomergeIds
+                    | Effect::AdvanceIndex(..)
                     | Effect::Pulled(_)
                     | Effect::ForgetFeed { .. }
                     | Effect::Nothing

@@ -37,7 +37,7 @@ pub fn check_conditions(
 /// A digest of the collection's id and of all settings that can change. Its documents do not count.
 #[must_use]
 pub fn collection_etag(timeline: Timeline, catalog: &Catalog, collection: &Collection) -> ETag {
-    let Collection { id, policy, settle, sharing, template: _, text: _, inbox: _ } = collection;
+    let Collection { id, policy, settle, sharing, template: _, text: _, inbox: _, indexes: _ } = collection;
     let home = collection.shared().map(|shared| catalog.links.name_of(shared.home));
     let settings = (timeline, id, policy, catalog.digest(policy), settle, *sharing == Sharing::Local, home);
     let mut hasher = blake3::Hasher::new();

@@ -51,6 +51,9 @@ impl Node {
         if is_conditional {
             self.await_format(Format::RESOLVERS, "conditions on collections").await?;
         }
+        if matches!(step, CatalogStep::Index { .. }) {
+            self.await_format(Format::QUERIES, "indexes").await?;
+        }
         if step.needs_links_format() {
             self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
         }

@@ -51,6 +51,7 @@ use crate::membership::MembershipService;
 use crate::node::Node;
 use crate::plugins::PluginService;
 use crate::plugins::audit::AuditOptions;
+use crate::queries::QueryService;
 use crate::sync::SyncService;
 use crate::telemetry::metrics::Metrics;
 use crate::transactions::TransactionService;
@@ -60,6 +61,7 @@ use crate::transactions::TransactionService;
 pub struct Services {
     pub node: Node,
     pub documents: DocumentService,
+    pub queries: QueryService,
     pub transactions: TransactionService,
     pub plugins: PluginService,
     pub membership: MembershipService,
@@ -86,6 +88,7 @@ impl Services {
             plugins,
             membership: MembershipService::new(node.clone()),
             archive: ArchiveService::new(node.clone(), archive),
+            queries: QueryService::new(documents.clone()),
             transactions: TransactionService::new(documents.clone(), Arc::clone(&random)),
             access: AccessService::new(node.clone(), random),
             sync: SyncService::new(node.clone(), documents.clone(), answers),
@@ -137,7 +140,7 @@ pub(crate) fn dispatcher(
     allowed: Allowed,
     access: Access,
 ) -> Dispatcher {
-    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links } =
+    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links, .. } =
         services.clone();
     let administration = Router::new()
         .merge(collections::routes(node.clone(), documents.clone(), links.clone()))

@@ -64,6 +64,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(archive.clone().archive_log(Arc::clone(shard)));
         tasks.spawn(sweep::delete_old_versions(node.clone(), Arc::clone(shard), retention));
         tasks.spawn(conflicts::build_index(node.clone(), Arc::clone(shard)));
+        tasks.spawn(services.queries.clone().advance_indexes(Arc::clone(shard)));
         tasks.spawn(retention::delete_old_entries(node.clone(), Arc::clone(shard), retention.rejoin_window));
         tasks.spawn(sync.clone().wake_polls(Arc::clone(shard)));
         tasks.spawn(plugins.clone().review_views(Arc::clone(shard)));

@@ -232,7 +232,7 @@ pub(super) fn check_horizon(shard: &Shard, scn: Scn, limit: impl FnOnce(Horizon)
 }
 
 /// The collection that had this name when `version` was the newest version.
-pub(super) fn collection_at(
+pub(crate) fn collection_at(
     rows: &impl OrderedStore,
     catalog: &Catalog,
     name: &CollectionName,

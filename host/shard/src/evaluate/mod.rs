@@ -7,6 +7,7 @@ mod health;
 pub mod limits;
 mod link;
 mod push;
+pub mod query;
 mod renew;
 mod review;
 mod schema;

@@ -1,6 +1,6 @@
 //! Applies a log record: checks its preconditions, assigns its SCN and installs its rows. The result must be the same
-//! on every node. So this code never parses a client's bytes, runs no engine and no plugin, and reads no clock. It is
-//! cheap, and every record has a result.
+//! on every node. So this code runs no engine and no plugin, and reads no clock. It looks into views only for
+//! [`indexes`]. Every record has a result.
 
 mod changes;
 mod documents;
@@ -30,7 +30,7 @@ use super::keys::{
 };
 use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
-use super::{DocumentId, conflicts, read};
+use super::{DocumentId, conflicts, indexes, read};
 use crate::shard::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
 use crate::shard::mistake::Mistake;
 
@@ -155,6 +155,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                 if let CatalogStep::Edge { name, command } = step {
                     links::steer_edge(&mut batch, rows, (name, *command), scn)?;
                 }
+                indexes::follow_catalog(&mut batch, rows, known, &next)?;
                 links::note_new_ids(&mut batch, known, &next, step);
                 catalog::write(&mut batch, &next, step, if record.is_migrated() { Scn::ZERO } else { scn });
                 moved = Some(next);
@@ -199,6 +200,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             unindexed.map(|heads| conflicts::build_step(&mut batch, rows, &heads)).transpose()?.is_some()
         }
         Effect::IndexAutomergeIds => links::index_ids(&mut batch, rows, known)?,
+        Effect::AdvanceIndex(collection, id) => indexes::advance(&mut batch, shard, *collection, *id)?,
         Effect::Pulled(effect) => links::install_pull(&mut batch, rows, effect)?,
         Effect::PluginChunk { digest, chunk, chunks, bytes } => {
             batch.put(plugin::chunk_key(*digest, *chunk), bytes.clone());

@@ -2,6 +2,7 @@
 //! have. Shard 0 logs each step. Every other shard logs the same steps in the same order, and evaluates requests under
 //! the version that it has reached.
 
+pub mod indexes;
 pub mod links;
 mod migrated;
 mod problems;
@@ -21,6 +22,7 @@ use skerry_model::limits::{CATALOG_BYTES_MAX, COLLECTIONS_MAX};
 use skerry_model::policy::{EngineKind, Policy, World};
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
+use self::indexes::{IndexId, IndexStep, Indexes};
 use self::links::{LinkStep, Links};
 use self::restores::{RestoreStep, Restores};
 use self::shared::{End, Sharing};
@@ -62,6 +64,8 @@ pub struct Catalog {
     /// The version that created the last collection of release 0.1.0.
     #[serde(default, skip_serializing_if = "is_default")]
     migrated: CatalogVersion,
+    #[serde(default, skip_serializing_if = "is_default")]
+    last_index: IndexId,
     #[serde(skip)]
     names: NameIndex,
 }
@@ -130,6 +134,8 @@ pub struct Collection {
     pub inbox: Option<Inbox>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub sharing: Sharing,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub indexes: Indexes,
 }
 
 /// About how many bytes a collection takes in the catalog that each edge stores.
@@ -231,6 +237,8 @@ pub enum CatalogStep {
     Restore { name: CollectionName, step: RestoreStep },
     /// Sets or removes the JSON Schema of a collection. Needs [`Format::QUERIES`].
     SetSchema { name: CollectionName, schema: Option<View> },
+    /// Creates or drops an index of a collection. Needs [`Format::QUERIES`].
+    Index { name: CollectionName, step: IndexStep },
 }
 
 /// What an operator or a linked cluster can decide about the replication with an edge.
@@ -257,6 +265,7 @@ impl CatalogStep {
             | Self::Links(_)
             | Self::Edge { .. }
             | Self::Restore { .. }
+            | Self::Index { .. }
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
@@ -330,6 +339,8 @@ pub enum Error {
     RestoreSuperseded(CollectionName),
     #[error(transparent)]
     Link(#[from] links::Error),
+    #[error(transparent)]
+    Index(#[from] indexes::Error),
 }
 
 impl Catalog {
@@ -483,6 +494,7 @@ impl Catalog {
             CatalogStep::SetWhenFull(when_full) => Ok(self.when_full != *when_full),
             CatalogStep::RaiseFormat(format) => Ok(self.format < *format),
             CatalogStep::Links(step) => self.check_link_step(step),
+            CatalogStep::Index { name, step } => self.check_index_step(name, step),
             CatalogStep::Edge { .. } => Ok(true),
             CatalogStep::Migrated(creation) => self.check(creation),
             CatalogStep::Restore { name, step } if self.collections.contains_key(name) => {
@@ -494,7 +506,7 @@ impl Catalog {
 
     /// About how many bytes the catalog takes at an edge.
     fn bytes(&self) -> usize {
-        let bytes = |known: &Collection| settings_bytes(known.template.as_ref(), &known.text);
+        let bytes = |known: &Collection| settings_bytes(known.template.as_ref(), &known.text) + known.indexes.bytes();
         self.collections.values().map(bytes).sum::<usize>() + self.schema_bytes()
     }
 
@@ -578,7 +590,8 @@ impl Catalog {
             CatalogStep::CreateCollection { name, policy, template, text, settle, inbox, local } => {
                 let (policy, template, text, inbox) = (policy.clone(), template.clone(), text.clone(), inbox.clone());
                 let sharing = if *local { Sharing::Local } else { Sharing::Unlinked };
-                let mut new = Collection { id: next.new_id(), policy, template, text, settle: *settle, inbox, sharing };
+                let (id, indexes) = (next.new_id(), Indexes::default());
+                let mut new = Collection { id, policy, template, text, settle: *settle, inbox, sharing, indexes };
                 new.sharing = next.links.sharing_of_new(&new);
                 next.collections.entry(name.clone()).or_insert(new);
             }
@@ -600,6 +613,7 @@ impl Catalog {
             CatalogStep::SetWhenFull(when_full) => next.when_full = *when_full,
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
             CatalogStep::Links(step) => next.take_link_step(step),
+            CatalogStep::Index { name, step } => next.take_index_step(name, step),
             CatalogStep::Edge { .. } => {}
             CatalogStep::Migrated(creation) => next = self.after_migrated(creation),
             CatalogStep::Restore { name, step } => next.restores.take(name, *step),
@@ -697,6 +711,7 @@ impl Catalog {
             is_local: collection.sharing == Sharing::Local,
             profile: profile(&collection.policy).map(str::to_owned),
             plain_writers: self.has_plain_writers(collection),
+            indexes: collection.indexes.definitions().cloned().collect(),
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

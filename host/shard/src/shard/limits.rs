@@ -32,6 +32,14 @@ pub const LIVE_BYTES_MAX: u64 = 256 << 20;
 /// How many documents one record looks at while the index of conflicts is built after an upgrade. Apply uses this
 /// number, so it is part of the format.
 pub const INDEXED_HEADS_STEP: usize = 1_024;
+/// Documents that one record adds to a new secondary index. This number and the next two are part of the format.
+pub const BACKFILL_STEP_DOCUMENTS: usize = 512;
+/// Entries of a dropped index that one record deletes.
+pub const INDEX_ROWS_DROPPED: usize = 2_048;
+/// The bytes of views and entries after which such a record stops.
+pub const INDEX_STEP_BYTES: usize = 1 << 20;
+/// Bytes of views that a query reads from one shard at once.
+pub const QUERY_STEP_BYTES: usize = 1 << 20;
 /// The length to which the version of an edge is cut.
 pub const VERSION_CHARS_MAX: usize = 40;
 /// The bytes of changes from which a deleted document is the last one that a record deletes.

@@ -1,4 +1,4 @@
-//! Switches that each leave out one rule of transactions or of linked clusters. Tests use them to show that the simulation
+//! Switches that each leave out one rule of transactions, links or queries. Tests use them to show that the simulation
 //! finds the mistake (`tests/simulation`). A switch holds for one thread, because a simulated cluster runs on one.
 //!
 //! Only builds with debug assertions have the switches. Unlike a Cargo feature, this cannot reach a release binary through
@@ -44,6 +44,12 @@ pub enum Mistake {
     MajorityOfReachable,
     /// Every cluster writes decided conflicts back, not only the home.
     AllSettle,
+    /// Versions that come from intents do not update indexes.
+    IntentsUnindexed,
+    /// A query trusts its index, although documents have changed since the query's moment.
+    ChangesUnmerged,
+    /// Live queries do not hear of deletes.
+    DeletesUnreported,
 }
 
 thread_local! {

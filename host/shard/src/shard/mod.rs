@@ -7,6 +7,7 @@ pub mod conflicts;
 pub mod effects;
 pub mod finished;
 pub mod format;
+pub mod indexes;
 pub mod intents;
 pub mod keys;
 pub mod limits;

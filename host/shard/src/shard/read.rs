@@ -17,6 +17,7 @@ use skerry_model::engine::Delta;
 use skerry_model::{CollectionId, DocumentKey, Origin, PluginDigest, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
+pub(crate) use self::heads::documents_towards;
 use self::heads::live_head;
 pub use self::heads::{Deleted, StoredHead, documents, stored_head};
 use super::catalog::Catalog;

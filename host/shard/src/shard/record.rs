@@ -18,6 +18,7 @@ use skerry_model::{
 };
 
 use super::catalog::CatalogStep;
+use super::catalog::indexes::IndexId;
 use super::finished::FinishedChanges;
 use super::format::Format;
 use super::keys::archived::ArchivedLog;
@@ -88,6 +89,8 @@ pub enum Effect {
     IndexConflicts,
     /// The next documents of a collection get rows for their new Automerge ids. Linking two clusters can change these ids.
     IndexAutomergeIds,
+    /// A new secondary index gets its next entries, or a dropped one loses them.
+    AdvanceIndex(CollectionId, IndexId),
     /// This cluster has pulled more of a linked one.
     Pulled(Box<PullEffect>),
     /// A chunk of a plugin's component.
@@ -164,6 +167,7 @@ impl Effect {
             | Self::ForgetAnswers { .. }
             | Self::IndexConflicts
             | Self::IndexAutomergeIds
+            | Self::AdvanceIndex(..)
             | Self::Pulled(_)
             | Self::ForgetFeed { .. }
             | Self::PluginChunk { .. }
@@ -198,6 +202,7 @@ impl Effect {
             | Self::ForgetAnswers { .. }
             | Self::IndexConflicts
             | Self::IndexAutomergeIds
+            | Self::AdvanceIndex(..)
             | Self::Pulled(_)
             | Self::ForgetFeed { .. }
             | Self::Archived { .. }
@@ -408,6 +413,7 @@ impl Record {
             | Effect::ForgetAnswers { .. }
             | Effect::IndexConflicts
             | Effect::IndexAutomergeIds
+            | Effect::AdvanceIndex(..)
             | Effect::Pulled(_)
             | Effect::ForgetFeed { .. }
             | Effect::Token { .. }

@@ -32,6 +32,7 @@ mod tests {
             is_local: false,
             profile: None,
             plain_writers: false,
+            indexes: Vec::new(),
         };
         let catalog = Catalog { version: CatalogVersion::new(2), collections: vec![collection] };
         check_golden(&ROWS.key(()), "03");

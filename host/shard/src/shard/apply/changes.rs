@@ -11,6 +11,7 @@ use super::documents::{count_conflicts, heads_if_unchanged, index_conflicts, ins
 use super::{Application, Error, ShardView};
 use crate::shard::finished::FinishedChange;
 use crate::shard::format::Format;
+use crate::shard::indexes::IndexUpdater;
 use crate::shard::intents::{Access, StandingIntents};
 use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
 use crate::shard::keys::decision::{self, Decision};
@@ -38,6 +39,7 @@ pub(super) struct ChangeInstaller<'a> {
     /// `None` until an answer is counted.
     tally: Option<AnswerTally>,
     first: Vec<Option<u32>>,
+    indexes: IndexUpdater,
     application: Application,
 }
 
@@ -52,6 +54,7 @@ impl<'a> ChangeInstaller<'a> {
             answered: BTreeSet::new(),
             tally: None,
             first: Vec::new(),
+            indexes: IndexUpdater::default(),
             application: Application::new(scn),
         }
     }
@@ -79,6 +82,7 @@ impl<'a> ChangeInstaller<'a> {
     }
 
     pub(super) fn finish(mut self) -> Application {
+        self.indexes.finish(&mut self.application.batch);
         if let Some(tally) = &self.tally {
             self.application.batch.put(answer::tally_key(), answer::encode_tally(tally));
         }
@@ -135,6 +139,12 @@ impl<'a> ChangeInstaller<'a> {
         install_documents(batch, self.shard, documents, heads, first)?;
         if self.shard.catalog.format >= Format::CONSOLE {
             index_conflicts(batch, rows, documents, heads, first.scn)?;
+        }
+        if Mistake::IntentsUnindexed.is_made() && first.scn < self.next.scn {
+            return Ok(());
+        }
+        for (document, head) in documents.documents.iter().zip(heads) {
+            self.indexes.update(batch, self.shard, document, head.as_ref())?;
         }
         Ok(())
     }

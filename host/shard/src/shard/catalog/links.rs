@@ -10,6 +10,7 @@ use skerry_model::{
     CatalogVersion, ClusterId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
 };
 
+use super::indexes::SharedIndexes;
 use super::schemas::SharedSchema;
 use super::shared::{Birth, Description, End, Member, Members, Shared, SharedCollection, Sharing};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin};
@@ -162,6 +163,8 @@ pub enum LinkStep {
         name: CollectionName,
         schema: SharedSchema,
     },
+    /// Takes newer definitions of a collection's indexes from another cluster.
+    Indexes(CollectionName, SharedIndexes),
 }
 
 impl LinkStep {
@@ -529,6 +532,7 @@ impl Catalog {
             LinkStep::Delete { name, birth } => self.has_birth(name, birth),
             LinkStep::Plugin { name, plugin } => self.check_shared_plugin(name, plugin)?,
             LinkStep::Collection { name, settings } => self.check_shared_collection(name, settings)?,
+            LinkStep::Indexes(name, indexes) => self.check_shared_indexes(name, indexes)?,
         })
     }
 
@@ -657,6 +661,7 @@ impl Catalog {
                 self.plugins.insert(name, plugin);
             }
             LinkStep::Collection { name, settings } => self.take_collection(name, *settings),
+            LinkStep::Indexes(name, indexes) => self.take_shared_indexes(&name, &indexes),
         }
     }
 
@@ -694,7 +699,9 @@ impl Catalog {
             plugin.versions.insert(0, version);
         }
         let id = self.collections.get(&name).map_or_else(|| self.new_id(), |known| known.id);
-        let collection = Collection { id, policy, template, text, settle, inbox, sharing: Sharing::Shared(shared) };
+        let indexes = self.collections.get(&name).map(|known| known.indexes_under(shared.birth)).unwrap_or_default();
+        let collection =
+            Collection { id, policy, template, text, settle, inbox, sharing: Sharing::Shared(shared), indexes };
         self.collections.insert(name.clone(), collection);
         self.take_over(&name);
     }

@@ -2,7 +2,7 @@
 
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
-use super::{Error, links};
+use super::{Error, indexes, links};
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
@@ -11,7 +11,12 @@ impl From<Error> for Problem {
             Error::NoCollection(_) => ProblemKind::CollectionNotFound,
             Error::UnknownPlugin(_) => ProblemKind::PluginNotFound,
             Error::TooManyCollections | Error::CatalogTooLarge { .. } | Error::TooManyPlugins => ProblemKind::TooLarge,
+            Error::Index(indexes::Error::Exists(_)) => ProblemKind::IndexExists,
+            Error::Index(indexes::Error::NotFound(..)) => ProblemKind::IndexNotFound,
+            Error::Index(indexes::Error::TooMany(_)) => ProblemKind::TooLarge,
+            Error::Index(indexes::Error::Invalid(_)) => ProblemKind::Malformed,
             Error::NoPlugin(_)
+            | Error::Index(indexes::Error::NeedsUpgrade(_))
             | Error::EngineChange { .. }
             | Error::OtherWorld(_)
             | Error::SchemaNeedsUpgrade(_)

@@ -14,6 +14,7 @@ use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginName, PublicKey, Timeline};
 
+use super::indexes::SharedIndexes;
 use super::links::{Error, LinkStep};
 use super::schemas::SharedSchema;
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin, PluginVersion};
@@ -133,6 +134,8 @@ pub struct SharedCatalog {
     pub collections: BTreeMap<CollectionName, SharedCollection>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schemas: BTreeMap<CollectionName, SharedSchema>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub indexes: BTreeMap<CollectionName, SharedIndexes>,
 }
 
 /// What a cluster tells another one before they are linked.
@@ -195,6 +198,7 @@ impl Catalog {
             schemas: self.shared_schemas(),
             plugins: self.plugins.clone(),
             collections: collections.collect(),
+            indexes: self.shared_indexes(),
         }
     }
 
@@ -202,7 +206,7 @@ impl Catalog {
     /// whether it is newer than the entry here, or clashes with it.
     #[must_use]
     pub fn steps_to_follow(&self, theirs: SharedCatalog) -> Vec<LinkStep> {
-        let SharedCatalog { members, mut ended, plugins, collections, schemas } = theirs;
+        let SharedCatalog { members, mut ended, plugins, collections, schemas, indexes } = theirs;
         ended.retain(|birth, end| self.links.ended.get(birth) < Some(&*end));
         let is_deleted = |birth| ended.get(birth).max(self.links.ended.get(birth)) == Some(&End::Deleted);
         let deleted = self.collections.iter().filter_map(|(name, collection)| {
@@ -220,6 +224,7 @@ impl Catalog {
         let collection = |(name, settings)| LinkStep::Collection { name, settings: Box::new(settings) };
         steps.extend(collections.into_iter().map(collection));
         steps.extend(schemas.into_iter().map(|(name, schema)| LinkStep::Schema { name, schema }));
+        steps.extend(indexes.into_iter().map(|(name, indexes)| LinkStep::Indexes(name, indexes)));
         steps
     }
 

@@ -94,6 +94,12 @@ pub fn range(collection: CollectionId, key_prefix: &str) -> KeyRange {
     KeyRange::prefix(prefix(collection, key_prefix))
 }
 
+/// The heads of a collection from the key `start` to before `end`. The bounds need not be UTF-8.
+pub(crate) fn between(collection: CollectionId, start: &[u8], end: &[u8]) -> KeyRange {
+    let key = |bound: &[u8]| Bytes::from([&prefix(collection, "")[..], bound].concat());
+    KeyRange::new(key(start)..key(end))
+}
+
 /// The heads of all collections.
 #[must_use]
 pub fn all() -> KeyRange {

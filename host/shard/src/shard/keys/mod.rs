@@ -26,6 +26,7 @@ pub mod fold;
 pub mod head;
 pub mod header;
 pub mod horizon;
+pub mod index;
 pub mod intent;
 pub mod landmark;
 pub mod link;
@@ -77,6 +78,8 @@ pub(super) enum RowKind {
     AnswerTally = 0x44,
     LinkProgress = 0x50,
     Hold = 0x51,
+    IndexStates = 0x60,
+    IndexEntry = 0x61,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

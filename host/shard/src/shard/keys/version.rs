@@ -1,6 +1,7 @@
 //! The versions of a document, newest first. The newest one may be in the [head](super::head) row instead.
 
 use bytes::Bytes;
+use ciborium_ll::{Decoder, Header, simple};
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::document::Splice;
@@ -135,12 +136,60 @@ pub fn decode(value: &[u8]) -> Result<Version, Unreadable> {
     super::decode("version", value)
 }
 
+/// Decodes only [`Version::body`] and [`Version::plugin`]. A whole view without a plugin is not copied.
+pub(crate) fn decode_body(value: &Bytes) -> Result<(StoredView, Option<PluginDigest>), Unreadable> {
+    match plain_view(value) {
+        Some(view) => Ok((StoredView::Whole(value.slice_ref(view)), None)),
+        None => decode(value).map(|version| (version.body, version.plugin)),
+    }
+}
+
+/// Finds the first byte string of a row, if it is a whole view and no plugin follows it.
+fn plain_view(value: &[u8]) -> Option<&[u8]> {
+    let (mut rest, mut name) = (value.strip_prefix(&[super::FORMAT])?, None);
+    loop {
+        let header = Decoder::from(&mut rest).pull().ok()?;
+        match header {
+            Header::Text(length) => name = Some(rest.split_off(..length?)?),
+            Header::Bytes(length) => {
+                let view = rest.split_off(..length?)?;
+                let is_plain = name? == b"Whole" && Decoder::from(rest).pull().ok()? == Header::Simple(simple::NULL);
+                return is_plain.then_some(view);
+            }
+            _ => name = None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn version(scn: u64, index: u64, position: u32) -> VersionId {
         VersionId { scn: Scn::from_bits(scn), ordinal: Ordinal { index, position } }
+    }
+
+    #[test]
+    fn a_body_is_decoded_alone() {
+        let whole = StoredView::Whole(Bytes::from_static(b"{}"));
+        let splice = StoredView::Splice(Splice::between(&Bytes::from_static(b"ab"), &Bytes::from_static(b"ac")));
+        for body in [whole.clone(), splice, StoredView::Deleted] {
+            for plugin in [None, Some(PluginDigest::of(b""))] {
+                let row = encode(&Version {
+                    previous: Some(version(u64::MAX, 300, 0)),
+                    origin: Origin::core(),
+                    time_ms: -1,
+                    body: body.clone(),
+                    plugin,
+                    conflicts: 0,
+                    fallback: Some("Whole".to_owned()),
+                    seen: Some(Seen::default()),
+                    epoch: Epoch::new(0),
+                });
+                assert_eq!(plain_view(&row).is_some(), body == whole && plugin.is_none());
+                assert_eq!(decode_body(&row).unwrap(), (body.clone(), plugin));
+            }
+        }
     }
 
     #[test]

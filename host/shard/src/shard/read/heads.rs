@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
-use skerry_model::{CollectionId, DocumentKey, VersionId};
+use skerry_model::document::View;
+use skerry_model::{CollectionId, DocumentKey, PluginDigest, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
 
 use super::{Error, VersionedView, version_in_row, with_view};
 use crate::shard::keys::head::{self, Head};
+use crate::shard::keys::version::{self, StoredView};
 use crate::shard::keys::{feed, tombstone};
 use crate::shard::limits::TOMBSTONES_STEP;
 
@@ -46,6 +48,26 @@ impl StoredHead {
     pub fn newest(&self, rows: &dyn OrderedStore) -> Result<VersionedView, Error> {
         let version = (self.collection, &self.key, self.head.version);
         self.inline.as_ref().map_or_else(|| version_in_row(rows, version), |row| with_view(rows, version, row))
+    }
+
+    /// The newest view. `None` if the document is deleted.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn view(&self, rows: &dyn OrderedStore) -> Result<Option<View>, Error> {
+        Ok(self.view_with_plugin(rows)?.map(|(view, _)| view))
+    }
+
+    /// Also returns the plugin that has computed the view. Cheaper than [`Self::newest`].
+    pub(crate) fn view_with_plugin(
+        &self,
+        rows: &dyn OrderedStore,
+    ) -> Result<Option<(View, Option<PluginDigest>)>, Error> {
+        match self.inline.as_ref().map(version::decode_body).transpose()? {
+            _ if !self.head.live => Ok(None),
+            Some((StoredView::Whole(view), plugin)) => Ok(Some((View::from_canonical(view), plugin))),
+            _ => self.newest(rows).map(|newest| Some((newest.view?, newest.version.plugin))),
+        }
     }
 }
 
@@ -96,11 +118,22 @@ pub fn documents(
     deleted: Deleted,
     limit: usize,
 ) -> Result<Vec<StoredHead>, Error> {
+    documents_towards(rows, range, deleted, limit, Direction::Forward)
+}
+
+/// Like [`documents`], in either direction.
+pub(crate) fn documents_towards(
+    rows: &dyn OrderedStore,
+    range: &KeyRange,
+    deleted: Deleted,
+    limit: usize,
+    direction: Direction,
+) -> Result<Vec<StoredHead>, Error> {
     let (mut found, mut rest) = (Vec::new(), Some(range.clone()));
     // Documents that were deleted under an older format are among the live ones.
     let mut step = limit;
     while rest.is_some() && found.len() < limit {
-        for (key, row) in next_rows(rows, &mut rest, step)? {
+        for (key, row) in next_rows(rows, &mut rest, step, direction)? {
             let stored = StoredHead::decode(head::decode_key(&key)?, &row)?;
             found.extend(deleted.admits(&stored.head).then_some(stored));
         }
@@ -110,11 +143,12 @@ pub fn documents(
     if deleted == Deleted::None {
         return Ok(found);
     }
+    let back = if direction == Direction::Forward { Direction::Backward } else { Direction::Forward };
     let window = match found.last().filter(|_| found.len() == limit) {
-        Some(last) => range.clone().behind(head::key(last.collection, &last.key), Direction::Backward),
+        Some(last) => range.clone().behind(head::key(last.collection, &last.key), back),
         None => range.clone(),
     };
-    let tombstones = tombstones(rows, &window, deleted, limit)?;
+    let tombstones = tombstones(rows, &window, deleted, limit, direction)?;
     if tombstones.is_empty() {
         return Ok(found);
     }
@@ -122,7 +156,7 @@ pub fn documents(
     for stored in tombstones.into_iter().chain(found) {
         merged.insert((stored.collection, stored.key.clone()), stored);
     }
-    Ok(merged.into_values().take(limit).collect())
+    Ok(towards(merged.into_values(), direction).take(limit).collect())
 }
 
 /// The first admitted tombstones for a range of heads: all, or at least `limit`.
@@ -134,6 +168,7 @@ fn tombstones(
     heads: &KeyRange,
     deleted: Deleted,
     limit: usize,
+    direction: Direction,
 ) -> Result<Vec<StoredHead>, Error> {
     let admitted = |head_key: &[u8], row: &Bytes| -> Result<Option<StoredHead>, Error> {
         Ok(Some(StoredHead::decode(head::decode_key(head_key)?, row)?).filter(|stored| deleted.admits(&stored.head)))
@@ -142,31 +177,40 @@ fn tombstones(
     let mut entries = if let Deleted::After(version) = deleted { Some(feed::after(version)) } else { None };
     let mut changed = BTreeSet::new();
     loop {
-        for (key, row) in next_rows(rows, &mut rest, TOMBSTONES_STEP)? {
+        for (key, row) in next_rows(rows, &mut rest, TOMBSTONES_STEP, direction)? {
             found.extend(admitted(&tombstone::head_key(&key), &row)?);
         }
         if rest.is_none() || found.len() >= limit {
             return Ok(found);
         }
-        for (_, row) in next_rows(rows, &mut entries, TOMBSTONES_STEP)? {
+        for (_, row) in next_rows(rows, &mut entries, TOMBSTONES_STEP, Direction::Forward)? {
             let entry = feed::decode(&row)?;
             changed.extend(Some(head::key(entry.collection, &entry.key)).filter(|key| contains(heads.bounds(), key)));
         }
         if deleted != Deleted::All && entries.is_none() {
             let read = |key: &Bytes| rows.get(&tombstone::key(key))?.map_or(Ok(None), |row| admitted(key, &row));
-            return changed.iter().map(read).filter_map(Result::transpose).take(limit).collect();
+            return towards(changed.iter(), direction).map(read).filter_map(Result::transpose).take(limit).collect();
         }
     }
+}
+
+fn towards<T>(mut sorted: impl DoubleEndedIterator<Item = T>, direction: Direction) -> impl Iterator<Item = T> {
+    std::iter::from_fn(move || if direction == Direction::Forward { sorted.next() } else { sorted.next_back() })
 }
 
 fn contains(bounds: (Bound<&[u8]>, Bound<&[u8]>), key: &[u8]) -> bool {
     RangeBounds::<[u8]>::contains(&bounds, key)
 }
 
-/// Takes up to `count` rows from the start of a range. The range becomes `None` at its end.
-fn next_rows(rows: &dyn OrderedStore, rest: &mut Option<KeyRange>, count: usize) -> Result<Vec<Row>, Error> {
+/// Takes up to `count` rows from one side of a range. The range becomes `None` at its end.
+fn next_rows(
+    rows: &dyn OrderedStore,
+    rest: &mut Option<KeyRange>,
+    count: usize,
+    direction: Direction,
+) -> Result<Vec<Row>, Error> {
     let Some(range) = rest.take().filter(|range| !range.is_empty()) else { return Ok(Vec::new()) };
-    let found = rows.scan(&range, Limit::rows(count), Direction::Forward)?;
-    *rest = found.get(count - 1).map(|(last, _)| range.behind(last.clone(), Direction::Forward));
+    let found = rows.scan(&range, Limit::rows(count), direction)?;
+    *rest = found.get(count - 1).map(|(last, _)| range.behind(last.clone(), direction));
     Ok(found)
 }

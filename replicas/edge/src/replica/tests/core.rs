@@ -108,6 +108,7 @@ impl Core {
             is_local: false,
             profile: None,
             plain_writers: false,
+            indexes: Vec::new(),
         };
         self.catalog.collections.retain(|other| other.name != collection.name);
         self.catalog.collections.push(collection);

@@ -1,0 +1,138 @@
+//! Queries and secondary indexes. Any node answers a query from its own replicas, once they are as fresh as it demands.
+//!
+//! `shard/indexes.rs` maintains the rows of indexes, and `evaluate/query` reads them.
+
+mod changes;
+mod indexes;
+pub mod limits;
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, try_join_all};
+use skerry_api::queries::{ChangeListener, LiveQueries, Queries};
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::{Consistency, Moment};
+use skerry_model::{CollectionId, CollectionName, Scn, VersionId};
+use skerry_query::{Answer, IndexList, Query};
+
+use self::limits::QUERY_ATTEMPTS_MAX;
+use crate::documents::DocumentService;
+use crate::documents::requests::{NOW, collection_at};
+use crate::env::executor::compute;
+use crate::evaluate::query::{QueryReader, ShardMoment};
+use crate::node::steps::known;
+use crate::node::{Node, Shard};
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct QueryService {
+    node: Node,
+    documents: DocumentService,
+    live: LiveQueries,
+}
+
+impl Queries for QueryService {
+    fn query(&self, query: Query, consistency: Consistency) -> BoxFuture<'_, Result<Answer, Problem>> {
+        Box::pin(self.answer(query, consistency))
+    }
+
+    fn indexes(&self, collection: CollectionName) -> BoxFuture<'_, Result<IndexList, Problem>> {
+        Box::pin(self.list_indexes(collection))
+    }
+
+    fn live_queries(&self) -> &LiveQueries {
+        &self.live
+    }
+
+    fn listen(&self, listener: ChangeListener) -> BoxFuture<'static, Problem> {
+        changes::report(&self.node, listener)
+    }
+
+    fn be_in_touch(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(self.node.be_in_touch())
+    }
+}
+
+impl QueryService {
+    #[must_use]
+    pub fn new(documents: DocumentService) -> Self {
+        Self { node: documents.node().clone(), documents, live: LiveQueries::default() }
+    }
+
+    async fn answer(&self, query: Query, consistency: Consistency) -> Result<Answer, Problem> {
+        let as_of = self.be_as_fresh_as(&query, &consistency).await?;
+        for _ in 0..QUERY_ATTEMPTS_MAX {
+            let collection = self.collection(query.collection(), as_of)?;
+            let reader = match self.read(query.clone(), collection, as_of).await {
+                Err(problem) if problem.kind == ProblemKind::PastHorizon && as_of.is_none() => continue,
+                read => read?,
+            };
+            let exists =
+                |id| self.node.shards().iter().all(|shard| shard.state.catalog().index(collection, id).is_some());
+            if reader.used_index().is_none_or(exists) {
+                return Ok(reader.finish(as_of.map(|scn| format!("{}.{scn}", self.node.timeline())).as_deref()));
+            }
+        }
+        Err(Problem::unavailable(
+            Outcome::NotProposed,
+            "indexes or versions were deleted while the query ran: try again",
+        ))
+    }
+
+    /// Waits for all shards. Returns the SCN of a query with `as_of`. All its pages show the moment of the first one.
+    async fn be_as_fresh_as(&self, query: &Query, consistency: &Consistency) -> Result<Option<Scn>, Problem> {
+        let shards = self.node.shards();
+        let scn = match (query.moment(), consistency) {
+            (Some(moment), _) => self.node.session_scn(&Moment(moment.to_owned()), "the moment of the cursor")?,
+            (None, Consistency::AsOf(moment)) if moment.0 == NOW => Box::pin(self.node.present_scn()).await?,
+            (None, _) => {
+                let waits: Vec<_> =
+                    shards.iter().map(|shard| self.documents.be_as_fresh_as(shard, consistency, None)).collect();
+                return Ok(try_join_all(waits).await?.pop().flatten().map(|version| version.scn));
+            }
+        };
+        let waits: Vec<_> = shards.iter().map(|shard| self.node.await_scn(shard, scn)).collect();
+        try_join_all(waits).await.map(|_| Some(scn))
+    }
+
+    fn collection(&self, name: &CollectionName, as_of: Option<Scn>) -> Result<CollectionId, Problem> {
+        let state = &self.node.catalog_shard().state;
+        let catalog = state.catalog();
+        if let Some(present) = catalog.collection(name) {
+            catalog.links.check_read(name, present, self.node.timeline())?;
+        }
+        Ok(match as_of {
+            None => known(&catalog, name)?.id,
+            Some(scn) => collection_at(&state.store(), &catalog, name, VersionId::last_of(scn))?.id,
+        })
+    }
+
+    /// Most queries need one step, which shares a thread with point reads. Further steps take turns with other scans.
+    async fn read(&self, query: Query, collection: CollectionId, as_of: Option<Scn>) -> Result<QueryReader, Problem> {
+        let step = |mut reader: QueryReader| reader.step().map(|is_done| (reader, is_done));
+        let (node, rows) = (self.node.clone(), self.node.catalog_shard().state.store());
+        let first = rows.read(move |_| {
+            let moment = |shard: &Arc<Shard>| {
+                let scn = as_of.unwrap_or_else(|| shard.state.progress().scn);
+                ShardMoment::new(
+                    node.timeline(),
+                    collection,
+                    scn,
+                    &shard.state.intents(),
+                    Arc::new(shard.state.store()),
+                )
+            };
+            let (catalog, moments) = (node.catalog_shard().state.catalog(), node.shards().iter().map(moment).collect());
+            step(QueryReader::new(query, catalog.indexes(collection), moments)?)
+        });
+        let (mut reader, mut is_done) = first.await?;
+        while !is_done {
+            (reader, is_done) = compute(self.node.readers(), move || step(reader)).await.ok_or_else(panicked)??;
+        }
+        Ok(reader)
+    }
+}
+
+fn panicked() -> Problem {
+    Problem::new(ProblemKind::Internal, "the query failed because of a bug; the log has the details")
+}

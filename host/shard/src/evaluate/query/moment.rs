@@ -1,0 +1,181 @@
+//! The documents of a collection in one shard, as they were at one moment.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use skerry_model::document::View;
+use skerry_model::request::VersionState;
+use skerry_model::{CollectionId, DocumentKey, PluginDigest, Scn, Timeline, VersionId};
+use skerry_query::{Found, Scanned};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
+
+use crate::evaluate::etag;
+use crate::shard::catalog::indexes::IndexId;
+use crate::shard::intents::{Access, Intents};
+use crate::shard::keys::index::{self, IndexStates};
+use crate::shard::keys::{feed, head, horizon};
+use crate::shard::limits::{FEED_STEP, QUERY_STEP_BYTES};
+use crate::shard::read::{self, Deleted, Error, StoredHead};
+
+pub struct ShardMoment {
+    rows: Arc<dyn OrderedStore>,
+    timeline: Timeline,
+    collection: CollectionId,
+    scn: Scn,
+    /// Documents with intents, each with the SCN before its intent. They can still get a version below `scn`, which must
+    /// stay invisible.
+    undecided: BTreeMap<DocumentKey, Scn>,
+    /// The lowest of all these SCNs.
+    resolved: Scn,
+    /// Changed documents that have not been read yet.
+    changed: VecDeque<DocumentKey>,
+    /// The unread part of the feed. `None` after its end.
+    feed: Option<KeyRange>,
+}
+
+/// Some documents that have changed since the moment, as they were at the moment.
+#[derive(Default)]
+pub(super) struct ChangedDocuments {
+    pub(super) documents: Vec<Found>,
+    /// The number of feed entries that were read.
+    pub(super) rows: usize,
+    pub(super) bytes: usize,
+    pub(super) has_more: bool,
+}
+
+impl ShardMoment {
+    /// The shard must have applied all records up to `scn` before the caller took `intents`, and then `rows`.
+    #[must_use]
+    pub fn new(
+        timeline: Timeline,
+        collection: CollectionId,
+        scn: Scn,
+        intents: &Intents,
+        rows: Arc<dyn OrderedStore>,
+    ) -> Self {
+        let mut undecided = BTreeMap::new();
+        for (id, standing) in intents.standing().iter().take_while(|(id, _)| id.scn <= scn) {
+            let written =
+                standing.documents.iter().filter(|((of, _), access)| *of == collection && *access == Access::Write);
+            undecided.extend(written.map(|((_, key), _)| (key.clone(), Scn::from_bits(id.scn.bits() - 1))));
+        }
+        let (resolved, changed) =
+            (undecided.values().copied().fold(scn, Scn::min), undecided.keys().cloned().collect());
+        let feed = Some(feed::after(VersionId::last_of(scn)));
+        Self { rows, timeline, collection, scn, undecided, resolved, changed, feed }
+    }
+
+    pub(super) fn index_states(&self) -> Result<IndexStates, Error> {
+        index::states(&*self.rows, self.collection)
+    }
+
+    /// Whether the shard still has all versions of the moment, and all later feed entries.
+    pub(super) fn is_kept(&self) -> Result<bool, Error> {
+        Ok(horizon::read::<Error>(&*self.rows)?.deleted <= self.resolved)
+    }
+
+    /// The present entries of an index.
+    pub(super) fn entries(
+        &self,
+        id: IndexId,
+        range: &skerry_query::KeyRange,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let keys = KeyRange::new(index::entry_key(id, &range.start)..index::entry_key(id, &range.end));
+        let found = self.rows.scan(&keys, Limit::rows(limit), direction(range))?;
+        Ok(found.iter().map(|(key, _)| key[index::PREFIX_BYTES..].to_vec()).collect())
+    }
+
+    /// A document, unless it is one for [`Self::next_changes`].
+    pub(super) fn unchanged(&self, key: &DocumentKey) -> Result<Option<Found>, Error> {
+        let stored = read::stored_head(&*self.rows, self.collection, key)?;
+        stored.filter(|stored| self.is_unchanged(stored)).map_or(Ok(None), |stored| self.newest(stored))
+    }
+
+    pub(super) fn scan(&self, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Error> {
+        let heads = head::between(self.collection, &range.start, &range.end);
+        let deleted = Deleted::After(VersionId::last_of(self.resolved));
+        let (mut documents, mut bytes) = (Vec::new(), 0);
+        for (count, stored) in
+            (1..).zip(read::documents_towards(&*self.rows, &heads, deleted, limit, direction(range))?)
+        {
+            let key = stored.key.clone();
+            let found = if self.is_unchanged(&stored) { self.newest(stored)? } else { self.past(stored.key)? };
+            documents.extend(found.inspect(|found| bytes += found.view.bytes().len()));
+            if count == limit || bytes >= QUERY_STEP_BYTES {
+                return Ok(Scanned { documents, last: Some(key) });
+            }
+        }
+        Ok(Scanned { documents, last: None })
+    }
+
+    /// All calls together return each changed document once, if its key has the prefix.
+    pub(super) fn next_changes(&mut self, prefix: &str) -> Result<ChangedDocuments, Error> {
+        let mut changes = ChangedDocuments::default();
+        if self.changed.is_empty() {
+            changes.rows = self.read_feed()?;
+        }
+        while changes.bytes < QUERY_STEP_BYTES
+            && let Some(key) = self.changed.pop_front()
+        {
+            if key.as_str().starts_with(prefix)
+                && let Some(found) = self.past(key)?
+            {
+                changes.bytes += found.view.bytes().len();
+                changes.documents.push(found);
+            }
+        }
+        changes.has_more = self.feed.is_some() || !self.changed.is_empty();
+        Ok(changes)
+    }
+
+    /// Returns the number of entries.
+    fn read_feed(&mut self) -> Result<usize, Error> {
+        let Some(range) = self.feed.take() else { return Ok(0) };
+        let entries = self.rows.scan(&range, Limit::rows(FEED_STEP), Direction::Forward)?;
+        self.feed = entries.get(FEED_STEP - 1).map(|(last, _)| range.behind(last.clone(), Direction::Forward));
+        for (_, row) in &entries {
+            let feed::Entry { collection, key, previous, .. } = feed::decode(row)?;
+            let is_first_change = previous.is_some_and(|previous| previous.scn <= self.scn);
+            if collection == self.collection && is_first_change && !self.undecided.contains_key(&key) {
+                self.changed.push_back(key);
+            }
+        }
+        Ok(entries.len())
+    }
+
+    fn is_unchanged(&self, stored: &StoredHead) -> bool {
+        stored.head.version.scn <= self.scn && !self.undecided.contains_key(&stored.key)
+    }
+
+    fn newest(&self, stored: StoredHead) -> Result<Option<Found>, Error> {
+        let mut viewed = stored.view_with_plugin(&*self.rows)?;
+        // A slice of the row would keep a whole block of the database in memory.
+        if let Some((view, _)) = viewed.as_mut().filter(|_| stored.inline.is_some()) {
+            *view = View::from_canonical(view.bytes().to_vec().into());
+        }
+        Ok(viewed
+            .map(|(view, plugin)| self.found(stored.key, (stored.head.version, plugin), stored.head.conflicts, view)))
+    }
+
+    fn past(&self, key: DocumentKey) -> Result<Option<Found>, Error> {
+        let at = VersionId::last_of(self.undecided.get(&key).copied().unwrap_or(self.scn));
+        let past = read::version_at(&*self.rows, self.collection, &key, at)?;
+        Ok(past
+            .and_then(|past| Some(self.found(key, (past.id, past.version.plugin), past.version.conflicts, past.view?))))
+    }
+
+    fn found(
+        &self,
+        key: DocumentKey,
+        (id, plugin): (VersionId, Option<PluginDigest>),
+        conflicts: u32,
+        view: View,
+    ) -> Found {
+        Found { key, etag: etag(self.timeline, id, plugin), conflicts, state: VersionState::Committed, view }
+    }
+}
+
+const fn direction(range: &skerry_query::KeyRange) -> Direction {
+    if range.reverse { Direction::Backward } else { Direction::Forward }
+}

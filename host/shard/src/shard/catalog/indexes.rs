@@ -1,0 +1,308 @@
+//! The definitions of secondary indexes. Only the home of a collection changes them. Linked clusters take the definitions
+//! with the highest revision, and build their own rows.
+//!
+//! This revision is separate from that of the collection, because older clusters pass a collection on without its indexes.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use skerry_model::index::IndexDefinition;
+use skerry_model::limits::CATALOG_BYTES_MAX;
+use skerry_model::{CollectionId, CollectionName, IndexName};
+use skerry_query::Index;
+use skerry_query::limits::INDEXES_MAX;
+
+use super::shared::Birth;
+use super::{Catalog, Collection, links};
+use crate::shard::format::Format;
+
+/// Identifies an index within one cluster. It is never used again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub struct IndexId(pub(crate) u32);
+
+/// The indexes of one collection.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct Indexes {
+    revision: u64,
+    /// In the order of their names.
+    declared: Vec<DeclaredIndex>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct DeclaredIndex {
+    pub id: IndexId,
+    pub index: Index,
+}
+
+/// The indexes of a collection, as one cluster tells them to another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedIndexes {
+    birth: Birth,
+    revision: u64,
+    definitions: Vec<IndexDefinition>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexStep {
+    Create(IndexDefinition),
+    Drop(IndexName),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("index {} already exists with the fields {}: drop it first, or use another name", .0.name, .0.fields.join(","))]
+    Exists(IndexDefinition),
+    #[error("collection {0} has no index {1}")]
+    NotFound(CollectionName, IndexName),
+    #[error("collection {0} can have at most {INDEXES_MAX} indexes: drop one first")]
+    TooMany(CollectionName),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("collection {0} gets its indexes once all nodes of this cluster are upgraded")]
+    NeedsUpgrade(CollectionName),
+}
+
+impl Indexes {
+    /// In the order of their names.
+    #[must_use]
+    pub fn all(&self) -> &[DeclaredIndex] {
+        &self.declared
+    }
+
+    pub fn definitions(&self) -> impl Iterator<Item = &IndexDefinition> {
+        self.declared.iter().map(|declared| declared.index.definition())
+    }
+
+    /// About how many bytes the definitions take in the catalog of an edge.
+    pub(super) fn bytes(&self) -> usize {
+        self.definitions().map(definition_bytes).sum()
+    }
+
+    fn definitions_after(&self, step: &IndexStep) -> Vec<IndexDefinition> {
+        let (name, new) = match step {
+            IndexStep::Create(new) => (&new.name, Some(new)),
+            IndexStep::Drop(name) => (name, None),
+        };
+        let mut all: Vec<_> = self.definitions().filter(|known| known.name != *name).chain(new).cloned().collect();
+        all.sort();
+        all
+    }
+}
+
+impl Collection {
+    /// The indexes once the collection has this birth. If it becomes part of another cluster's collection, they yield to
+    /// any definitions of that cluster.
+    pub(super) fn indexes_under(&self, birth: Birth) -> Indexes {
+        let is_same = self.shared().is_some_and(|shared| shared.birth == birth);
+        Indexes { revision: if is_same { self.indexes.revision } else { 0 }, ..self.indexes.clone() }
+    }
+}
+
+impl Catalog {
+    /// The indexes of a collection. A deleted collection has none.
+    #[must_use]
+    pub fn indexes(&self, collection: CollectionId) -> &[DeclaredIndex] {
+        self.collection_by_id(collection).map(|(_, known)| known.indexes.all()).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn index(&self, collection: CollectionId, id: IndexId) -> Option<&Index> {
+        self.indexes(collection).iter().find(|declared| declared.id == id).map(|declared| &declared.index)
+    }
+
+    pub(super) fn check_index_step(&self, name: &CollectionName, step: &IndexStep) -> Result<bool, super::Error> {
+        let known = self.collections.get(name).ok_or_else(|| super::Error::NoCollection(name.clone()))?;
+        let (IndexStep::Create(IndexDefinition { name: index, .. }) | IndexStep::Drop(index)) = step;
+        match (step, known.indexes.definitions().find(|old| old.name == *index)) {
+            (IndexStep::Create(new), Some(old)) if new == old => return Ok(false),
+            (IndexStep::Create(_), Some(old)) => return Err(Error::Exists(old.clone()).into()),
+            (IndexStep::Create(_), None) => self.check_indexes(name, known, &known.indexes.definitions_after(step))?,
+            (IndexStep::Drop(_), None) => return Err(Error::NotFound(name.clone(), index.clone()).into()),
+            (IndexStep::Drop(_), Some(_)) => {}
+        }
+        self.links.check_home(name, known)?;
+        Ok(true)
+    }
+
+    pub(super) fn take_index_step(&mut self, name: &CollectionName, step: &IndexStep) {
+        let Some(Collection { indexes, .. }) = self.collections.get(name) else { return };
+        let (revision, definitions) = (indexes.revision.saturating_add(1), indexes.definitions_after(step));
+        self.set_indexes(name, revision, &definitions);
+    }
+
+    pub(super) fn shared_indexes(&self) -> BTreeMap<CollectionName, SharedIndexes> {
+        let indexed = self.collections.iter().filter(|(_, known)| known.indexes != Indexes::default());
+        let shared = indexed.filter_map(|(name, known)| {
+            let (birth, definitions) = (known.shared()?.birth, known.indexes.definitions().cloned().collect());
+            Some((name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions }))
+        });
+        shared.collect()
+    }
+
+    pub(super) fn check_shared_indexes(
+        &self,
+        name: &CollectionName,
+        theirs: &SharedIndexes,
+    ) -> Result<bool, super::Error> {
+        let Some(known) = self.collections.get(name).filter(|_| self.has_birth(name, &theirs.birth)) else {
+            return Ok(false);
+        };
+        let own = &known.indexes;
+        if own.revision.cmp(&theirs.revision).then_with(|| own.definitions().cmp(&theirs.definitions)).is_ge() {
+            return Ok(false);
+        }
+        if !theirs.definitions.is_sorted_by(|one, next| one.name < next.name) {
+            return Err(links::Error::Malformed("a list of indexes").into());
+        }
+        self.check_indexes(name, known, &theirs.definitions).map(|()| true)
+    }
+
+    pub(super) fn take_shared_indexes(&mut self, name: &CollectionName, theirs: &SharedIndexes) {
+        self.set_indexes(name, theirs.revision, &theirs.definitions);
+    }
+
+    fn check_indexes(
+        &self,
+        name: &CollectionName,
+        known: &Collection,
+        new: &[IndexDefinition],
+    ) -> Result<(), super::Error> {
+        if self.format < Format::QUERIES {
+            return Err(Error::NeedsUpgrade(name.clone()).into());
+        }
+        if new.len() > INDEXES_MAX {
+            return Err(Error::TooMany(name.clone()).into());
+        }
+        for definition in new {
+            Index::new(definition).map_err(|problem| Error::Invalid(problem.detail))?;
+        }
+        let bytes = self.bytes() - known.indexes.bytes() + new.iter().map(definition_bytes).sum::<usize>();
+        if bytes > CATALOG_BYTES_MAX { Err(super::Error::CatalogTooLarge { bytes }) } else { Ok(()) }
+    }
+
+    /// An unchanged definition keeps its id, and so its rows.
+    fn set_indexes(&mut self, name: &CollectionName, revision: u64, definitions: &[IndexDefinition]) {
+        let Some(Collection { indexes, .. }) = self.collections.get_mut(name) else { return };
+        let declare = |definition: &IndexDefinition| {
+            indexes.declared.iter().find(|known| known.index.definition() == definition).cloned().or_else(|| {
+                self.last_index = IndexId(self.last_index.0.checked_add(1)?);
+                Some(DeclaredIndex { id: self.last_index, index: Index::new(definition).ok()? })
+            })
+        };
+        let declared = definitions.iter().filter_map(declare).collect();
+        *indexes = Indexes { revision, declared };
+    }
+}
+
+fn definition_bytes(definition: &IndexDefinition) -> usize {
+    const NAMES_BYTES: usize = 128;
+    NAMES_BYTES + definition.fields.iter().map(String::len).sum::<usize>()
+}
+
+impl Serialize for DeclaredIndex {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.id, self.index.definition()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for DeclaredIndex {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (id, definition) = <(IndexId, IndexDefinition)>::deserialize(deserializer)?;
+        Ok(Self { id, index: Index::new(&definition).map_err(de::Error::custom)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skerry_model::policy::Policy;
+    use skerry_model::{ClusterId, Nonce, Secret, Timeline};
+
+    use super::*;
+    use crate::shard::catalog::CatalogStep;
+    use crate::shard::catalog::links::{LinkStep, OwnCluster};
+    use crate::shard::catalog::shared::SharedCatalog;
+    use crate::shard::keys;
+
+    fn orders() -> CollectionName {
+        "orders".parse().unwrap()
+    }
+
+    /// Its collection yields to that of a cluster with a lower number.
+    fn cluster(number: u8, format: Format) -> Catalog {
+        let (cluster, timeline) = (ClusterId::from_bytes([number; 16]), Timeline::from_bytes([number; 16]));
+        let own = OwnCluster { cluster, timeline, secret: Secret::new(Nonce::from_bytes([0; 16])) };
+        let (name, policy, text) = (orders(), Policy::Json, Vec::new());
+        Catalog::default()
+            .after(&CatalogStep::RaiseFormat(format))
+            .after(&CatalogStep::CreateCollection {
+                name,
+                policy,
+                template: None,
+                text,
+                settle: false,
+                inbox: None,
+                local: false,
+            })
+            .after(&CatalogStep::Links(LinkStep::Begin(own)))
+    }
+
+    fn create(name: &str, field: &str) -> CatalogStep {
+        let definition = IndexDefinition { name: name.parse().unwrap(), fields: vec![field.to_owned()] };
+        CatalogStep::Index { name: orders(), step: IndexStep::Create(definition) }
+    }
+
+    fn remove(name: &str) -> CatalogStep {
+        CatalogStep::Index { name: orders(), step: IndexStep::Drop(name.parse().unwrap()) }
+    }
+
+    fn follow(own: Catalog, theirs: SharedCatalog) -> Catalog {
+        let steps = own.steps_to_follow(theirs).into_iter().map(CatalogStep::Links);
+        steps.fold(own, |own, step| if own.check(&step) == Ok(true) { own.after(&step) } else { own })
+    }
+
+    fn listed(catalog: &Catalog) -> Vec<(&str, u32)> {
+        let all = catalog.collection(&orders()).unwrap().indexes.all();
+        all.iter().map(|declared| (declared.index.definition().name.as_str(), declared.id.0)).collect()
+    }
+
+    #[test]
+    fn an_index_that_is_created_again_has_a_new_id() {
+        let steps = [create("a", "x"), create("b", "y"), remove("a"), create("a", "x")];
+        let catalog = steps.iter().fold(cluster(1, Format::QUERIES), |catalog, step| catalog.after(step));
+        assert_eq!(listed(&catalog), [("a", 3), ("b", 2)]);
+        assert_eq!(keys::catalog::decode(&keys::catalog::encode(&catalog)).unwrap(), catalog);
+    }
+
+    #[test]
+    fn a_refused_step_names_its_cause() {
+        let one = cluster(1, Format::QUERIES).after(&create("a", "x"));
+        let full = (1..INDEXES_MAX).fold(one.clone(), |catalog, at| catalog.after(&create(&format!("a{at}"), "x")));
+        assert_eq!(full.check(&create("a", "x")), Ok(false));
+        assert_eq!(full.check(&create("b", "x")), Err(Error::TooMany(orders()).into()));
+        assert_eq!(one.check(&remove("b")), Err(Error::NotFound(orders(), "b".parse().unwrap()).into()));
+        assert!(one.check(&create("a", "y")).unwrap_err().to_string().contains("exists with the fields x"));
+    }
+
+    #[test]
+    fn linked_clusters_take_the_definitions_of_the_home() {
+        let other = cluster(2, Format::QUERIES).after(&create("a", "x")).after(&create("b", "y"));
+        let home = cluster(1, Format::QUERIES).after(&create("b", "y"));
+        let other = follow(other, home.for_clusters());
+        assert_eq!(listed(&other), [("b", 2)]);
+        assert!(other.check(&remove("b")).unwrap_err().to_string().contains("is the home"));
+        let home = follow(home.after(&remove("b")), other.for_clusters());
+        assert_eq!(listed(&follow(other, home.for_clusters())), []);
+    }
+
+    #[test]
+    fn an_older_cluster_neither_logs_nor_removes_definitions() {
+        let home = cluster(1, Format::QUERIES).after(&create("a", "x"));
+        let third = follow(cluster(3, Format::QUERIES), home.for_clusters());
+        let home = home.after(&CatalogStep::SetPolicy { name: orders(), policy: Policy::Lww, settle: false });
+        let older = follow(cluster(2, Format::LINKS), home.for_clusters());
+        assert_eq!(listed(&older), []);
+        assert_eq!(listed(&follow(third, older.for_clusters())), [("a", 1)]);
+        let upgraded = older.after(&CatalogStep::RaiseFormat(Format::QUERIES));
+        assert_eq!(listed(&follow(upgraded, home.for_clusters())), [("a", 1)]);
+    }
+}

@@ -18,7 +18,6 @@ mod schema;
 mod serve;
 mod token;
 mod transfer;
-mod txn;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -67,7 +66,7 @@ enum Command {
     #[command(after_help = "Example:\n  skerry delete items lantern")]
     Delete(Delete),
     #[command(after_help = "Example:\n  skerry txn transfer.json --key 17")]
-    Txn(txn::Txn),
+    Txn(skerry_api::cli::Txn),
     #[command(visible_aliases = ["ls", "list"], after_help = "Example:\n  skerry scan items --prefix lan")]
     Scan(Scan),
     #[command(after_help = "Example:\n  skerry find orders '{\"shop\": \"north\"}' --sort=-total --limit 10")]
@@ -152,7 +151,7 @@ enum Error {
     #[error(transparent)]
     Transfer(#[from] transfer::Error),
     #[error(transparent)]
-    Txn(#[from] txn::Error),
+    Txn(#[from] skerry_api::cli::TxnError),
     #[error(transparent)]
     Bench(#[from] bench::Error),
     #[error(transparent)]

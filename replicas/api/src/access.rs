@@ -103,6 +103,20 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// The name under which transactions and idempotency keys belong to this sender. It is stored, so it never changes.
+    #[must_use]
+    pub fn owner_name(&self) -> Arc<str> {
+        match &self.proof {
+            Proof::Nothing => "nobody".into(),
+            Proof::Operator | Proof::Session { token: None, .. } => "operator".into(),
+            Proof::Token(id) | Proof::Session { token: Some(id), .. } => {
+                format!("token {}", hex::encode(id.as_bytes())).into()
+            }
+            Proof::Edge(edge) => format!("edge {}", edge.name).into(),
+            Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
+        }
+    }
+
     /// A user of this machine, who may do everything.
     #[must_use]
     pub fn local_operator() -> Self {

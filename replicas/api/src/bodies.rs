@@ -952,6 +952,27 @@ pub struct StrandedPage {
     pub after: Option<String>,
 }
 
+/// A page of stranded changes, with all changes of each transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedEntries {
+    /// Ordered by shard and then by the order in which they were written.
+    pub stranded: Vec<StrandedEntry>,
+    /// The id to pass as `after` for the next page; `None` at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// A stranded write or transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedEntry {
+    /// The write, or the change that has caused the refusal of the transaction.
+    #[serde(flatten)]
+    pub change: StrandedWork,
+    /// All changes of the transaction. They are retried or discarded together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transaction: Vec<StrandedWork>,
+}
+
 /// Body of `POST /v1/stranded` at an edge: the decision about one stranded change, by its id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -68,6 +68,7 @@ pub const fn status(kind: ProblemKind) -> u16 {
         | ProblemKind::IndexExists
         | ProblemKind::NotWritableHere
         | ProblemKind::Changed
+        | ProblemKind::Stranded
         | ProblemKind::Deadlock => 409,
         ProblemKind::CursorGone | ProblemKind::PastHorizon => 410,
         ProblemKind::PreconditionFailed | ProblemKind::UnknownBase => 412,
@@ -104,6 +105,7 @@ pub const fn title(kind: ProblemKind) -> &'static str {
         ProblemKind::Changed => "A document that the transaction has read has changed",
         ProblemKind::Deadlock => "Transactions waited for each other",
         ProblemKind::Locked => "A transaction has locked the document",
+        ProblemKind::Stranded => "The core has not accepted the write",
         ProblemKind::KeyReused => "The key was used for another request",
         ProblemKind::CursorGone => "The cursor is no longer valid",
         ProblemKind::PastHorizon => "That moment can no longer be read",

@@ -38,7 +38,7 @@ use crate::problem::ProblemResponse;
 use crate::queries::Queries;
 use crate::transactions::bodies::base_version;
 use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, REPLAYED, idempotency_key};
-use crate::transactions::{self, Marked, MaybeTransactions, Transactions};
+use crate::transactions::{self, EdgeTransactions, Marked, MaybeTransactions, Transactions};
 use crate::wait::{LinkedClusters, MaybeClusters, Wait, WaitParameters};
 use crate::wire::{PageBody, WrittenBody, headers, media};
 use crate::{conditions, respond};
@@ -71,12 +71,17 @@ pub struct DocumentRoutes {
 impl DocumentRoutes {
     /// The routes of a server without transactions.
     pub fn new(documents: impl Documents) -> Self {
-        routes(documents, MaybeTransactions(None), MaybeClusters(None))
+        routes(documents, MaybeTransactions::None, MaybeClusters(None))
+    }
+
+    /// The routes of an edge.
+    pub fn of_edge(edge: impl Documents + EdgeTransactions + Clone) -> Self {
+        routes(edge.clone(), MaybeTransactions::Edge(Arc::new(edge)), MaybeClusters(None))
     }
 
     /// The routes of a core node.
     pub fn of_core(documents: impl Documents, transactions: impl Transactions, clusters: impl LinkedClusters) -> Self {
-        routes(documents, MaybeTransactions(Some(Arc::new(transactions))), MaybeClusters(Some(Arc::new(clusters))))
+        routes(documents, MaybeTransactions::Core(Arc::new(transactions)), MaybeClusters(Some(Arc::new(clusters))))
     }
 
     /// Adds the routes that run queries and list indexes.
@@ -209,7 +214,7 @@ const VERSION: [(&str, &str); 6] = [
 
 /// `GET` for [`DOCUMENT`] alone, for a server that lets another one answer all other requests.
 pub fn document_read<R: DocumentReader>(reader: R) -> MethodRouter {
-    let served = Served { documents: reader, transactions: MaybeTransactions(None), clusters: MaybeClusters(None) };
+    let served = Served { documents: reader, transactions: MaybeTransactions::None, clusters: MaybeClusters(None) };
     get(get_document::<R>).with_state(Arc::new(served))
 }
 
@@ -261,7 +266,9 @@ impl ReadParameters {
     /// The state of the documents that the parameters and the header `Skerry-Scn` ask for. An edge ignores the header.
     fn wanted(self, headers: &HeaderMap, transactions: &MaybeTransactions) -> Result<Consistency, Problem> {
         let wanted = self.named()?;
-        let (Some(scn), Some(transactions)) = (headers.get(headers::SCN), &transactions.0) else { return Ok(wanted) };
+        let (Some(scn), MaybeTransactions::Core(transactions)) = (headers.get(headers::SCN), transactions) else {
+            return Ok(wanted);
+        };
         let scn = Moment(String::from_utf8_lossy(scn.as_bytes()).into_owned());
         transactions.check_scn(&scn)?;
         Ok(match wanted {
@@ -419,10 +426,13 @@ async fn write<D: Documents>(
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
-        (None, None) => Marked::first(documents.write(at, request).await),
+        (None, None) => Marked::first(match transactions.waiting_edge(parameters.wait)? {
+            Some(edge) => write_through(edge, at, request).await,
+            None => documents.write(at, request).await,
+        }),
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
-            let done = transactions.at_core()?.run_marked(&known(sender)?, transaction, key).await;
+            let done = transactions.run(&known(sender)?, transaction, key, parameters.wait).await?;
             done.map(|result| result.map(only_write))
         }
         (Some(id), None) => {
@@ -441,11 +451,15 @@ async fn write<D: Documents>(
     Ok(Marked { result: response.await, is_repeated }.into_response())
 }
 
+async fn write_through(edge: &dyn EdgeTransactions, at: Address, request: WriteRequest) -> Result<Written, Problem> {
+    edge.write_through(vec![(at, request)]).await.pop().expect("each write has a result")
+}
+
 /// The answer to a write that ran as a transaction of its own.
 fn only_write(Committed { scn, documents }: Committed) -> Written {
     let only = documents.into_values().next().and_then(|document| Some((document.change?, document.stamp)));
     let (change, stamp) = only.expect("the transaction has one document, and has written it");
-    Written { change, stamp, deleted_at: (change == DocumentChange::Deleted).then_some(scn) }
+    Written { change, stamp, deleted_at: (change == DocumentChange::Deleted && !scn.is_empty()).then_some(scn) }
 }
 
 async fn conflicts<D: Documents>(
@@ -505,8 +519,11 @@ async fn settle<D: Documents>(
     let settlement = Settlement { conflicts, notes };
     let conditions = Conditions { if_match: Some(Match::Tags(vec![open.etag])), if_none_match: None };
     let waiter = served.clusters.prepare(wait, [&at]).await?;
-    let written =
-        documents.write(at, WriteRequest { conditions, ..WriteRequest::new(Write::Settle(settlement)) }).await?;
+    let request = WriteRequest { conditions, ..WriteRequest::new(Write::Settle(settlement)) };
+    let written = match served.transactions.waiting_edge(wait)? {
+        Some(edge) => write_through(edge, at, request).await?,
+        None => documents.write(at, request).await?,
+    };
     waiter.wait().await?;
     respond::written(&written, Format::wanted(&headers, DOCUMENT_FORMATS))
 }

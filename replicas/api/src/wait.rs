@@ -1,4 +1,4 @@
-//! The parameter `wait`: a write is answered only once more replicas have it than its own cluster.
+//! The parameter `wait`: a write is answered only once more replicas have it than its own cluster or edge.
 
 use std::sync::Arc;
 
@@ -19,11 +19,13 @@ pub trait LinkedClusters: Send + Sync + 'static {
 }
 
 /// The values of the parameter `wait`.
-#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Wait {
     /// A majority of the linked clusters, this one included.
     Clusters,
+    /// The verdict of the core on a write at an edge. A core node responds after its commit in any case.
+    Core,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

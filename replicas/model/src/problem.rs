@@ -81,6 +81,8 @@ pub enum ProblemKind {
     IndexExists,
     /// The query would examine too much data.
     QueryTooCostly,
+    /// An edge had stored the write, but the core has not accepted it.
+    Stranded,
 }
 
 /// The error for a write that names a base version in a collection whose documents cannot merge with past versions.
@@ -127,6 +129,7 @@ impl ProblemKind {
             Self::DiskFull => "disk-full",
             Self::IndexNotFound => "index-not-found",
             Self::IndexExists => "index-exists",
+            Self::Stranded => "stranded",
             Self::QueryTooCostly => "query-too-costly",
         }
     }
@@ -140,8 +143,8 @@ pub enum Outcome {
     NotProposed,
     /// The write may have happened, or may still happen. Read the document before you send the write again.
     Unknown,
-    /// This cluster has committed the write, but a majority of the linked clusters has not confirmed it yet. Do not send
-    /// it again.
+    /// This cluster has committed the write, but a majority of the linked clusters has not confirmed it yet. Or this edge
+    /// has stored it, and has no verdict of the core yet. Do not send it again.
     Here,
 }
 

@@ -1,10 +1,8 @@
 //! The transactions of this node's clients: passes each request to the code that answers it, or to the node that keeps
 //! its transaction.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
-use skerry_api::access::{Principal, Proof};
+use skerry_api::access::Principal;
 use skerry_api::transactions::{Locking, Marked, Transactions};
 use skerry_channel::rights::Right;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -43,7 +41,7 @@ impl Transactions for TransactionService {
         if let Err(problem) = self.await_format().await {
             return Marked::first(Err(problem));
         }
-        let repeatable = key.map(|key| Repeatable::of_request(&name_of(sender), &key, &transaction));
+        let repeatable = key.map(|key| Repeatable::of_request(&sender.owner_name(), &key, &transaction));
         let plan = Plan::of_request(&self.0.node, transaction);
         let answer = self.run_plan(&plan, repeatable).await;
         self.count_result(&answer.result, plan.parts().len());
@@ -58,7 +56,7 @@ impl Transactions for TransactionService {
         }
         // Senders that can only read must not take all places.
         let places = if sender.rights.allow_some_writes() { OPEN_TRANSACTIONS_MAX } else { OPEN_TRANSACTIONS_MAX / 2 };
-        self.begin_here(name_of(sender), locking, places)
+        self.begin_here(sender.owner_name(), locking, places)
     }
 
     async fn read(&self, sender: &Principal, id: TransactionId, at: Address) -> Result<Read, Problem> {
@@ -95,7 +93,7 @@ impl Transactions for TransactionService {
             Ok(OpenReply::Committed(answer)) => answer,
             // The node is lost, or does not know the outcome itself.
             Ok(_) | Err(Problem { kind: ProblemKind::Unavailable, .. }) if sender.rights.allow_some_writes() => {
-                self.commit_from_logs(&name_of(sender), id).await?
+                self.commit_from_logs(&sender.owner_name(), id).await?
             }
             Ok(_) => return Err(not_found(id)),
             Err(problem) => return Err(problem),
@@ -152,7 +150,7 @@ impl TransactionService {
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
         self.await_format().await?;
-        let (node, sender) = (&self.0.node, name_of(sender));
+        let (node, sender) = (&self.0.node, sender.owner_name());
         if id.node == node.id() {
             return self.answer_open(&sender, id, request).await;
         }
@@ -201,18 +199,5 @@ impl TransactionService {
 
     pub(super) fn count(&self, outcome: &'static str, shards: usize) {
         *self.0.counts.outcomes.lock().entry((outcome, shards)).or_default() += 1;
-    }
-}
-
-/// The name under which a sender's transactions and keys are kept. It is the same on all nodes.
-fn name_of(sender: &Principal) -> Arc<str> {
-    match &sender.proof {
-        Proof::Nothing => "nobody".into(),
-        Proof::Operator | Proof::Session { token: None, .. } => "operator".into(),
-        Proof::Token(id) | Proof::Session { token: Some(id), .. } => {
-            format!("token {}", hex::encode(id.as_bytes())).into()
-        }
-        Proof::Edge(edge) => format!("edge {}", edge.name).into(),
-        Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
     }
 }

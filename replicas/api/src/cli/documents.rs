@@ -150,6 +150,8 @@ pub struct Wait {
 enum Awaited {
     /// A majority of the linked clusters
     Clusters,
+    /// The core, for a write at an edge
+    Core,
 }
 
 impl Wait {
@@ -158,8 +160,13 @@ impl Wait {
     pub fn apply(self, client: &Client) -> Client {
         match self.wait {
             Some(Awaited::Clusters) => client.clone().waiting_for_clusters(),
+            Some(Awaited::Core) => client.clone().waiting_for_core(),
             None => client.clone(),
         }
+    }
+
+    pub(super) fn is_for_core(self) -> bool {
+        matches!(self.wait, Some(Awaited::Core))
     }
 }
 

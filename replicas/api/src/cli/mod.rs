@@ -12,6 +12,7 @@ pub mod logs;
 pub mod memory;
 mod output;
 mod tokens;
+mod txn;
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ pub use self::http::{HttpArguments, OriginArguments};
 pub use self::index::Index;
 pub use self::output::{Output, Table, fail, patiently, plain, remark, short, utc};
 pub use self::tokens::list_tokens;
+pub use self::txn::{Error as TxnError, Txn};
 use crate::client::{self, Client};
 
 /// The node that a command talks to, and the format of its output.

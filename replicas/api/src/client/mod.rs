@@ -44,8 +44,8 @@ pub use self::transactions::OpenTransaction;
 use crate::bodies::{
     ArchiveSpec, Audit, Backup, Backups, Cluster, Collection, CollectionSpec, Collections, ConsoleTicket, Deployed,
     Drain, DryRun, History, HotDocument, NewBackup, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement,
-    RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone, StrandedPage,
-    StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
+    RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone, StrandedEntries,
+    StrandedEntry, StrandedPage, StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
 };
 use crate::conditions;
 use crate::limits::{
@@ -68,7 +68,8 @@ pub struct Client {
     retries: usize,
     timeout: Option<Duration>,
     notice: Option<fn(&str)>,
-    waits_for_clusters: bool,
+    /// The query of writes and commits, with its `?`, or empty.
+    wait_query: &'static str,
 }
 
 impl Client {
@@ -119,7 +120,7 @@ impl Client {
             retries: 0,
             timeout: None,
             notice: None,
-            waits_for_clusters: false,
+            wait_query: "",
         })
     }
 
@@ -146,12 +147,18 @@ impl Client {
     /// Lets writes and commits succeed only once a majority of the linked clusters has them (`?wait=clusters`).
     #[must_use]
     pub fn waiting_for_clusters(self) -> Self {
-        Self { waits_for_clusters: true, ..self }
+        Self { wait_query: "?wait=clusters", ..self }
+    }
+
+    /// Lets writes and transactions at an edge succeed only once the core has accepted them (`?wait=core`).
+    #[must_use]
+    pub fn waiting_for_core(self) -> Self {
+        Self { wait_query: "?wait=core", ..self }
     }
 
     /// The path of a write or a commit, with its query.
     fn waiting(&self, path: String) -> String {
-        if self.waits_for_clusters { path + "?wait=clusters" } else { path }
+        path + self.wait_query
     }
 
     /// How the client checks the certificates of nodes, for programs that connect by themselves.
@@ -632,6 +639,15 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn stranded(&self, after: Option<&str>, limit: usize) -> Result<StrandedPage, Error> {
+        let StrandedEntries { stranded, after } = self.stranded_entries(after, limit).await?;
+        Ok(StrandedPage { stranded: stranded.into_iter().map(|entry| entry.change).collect(), after })
+    }
+
+    /// Like [`Self::stranded`], with all changes of each transaction.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn stranded_entries(&self, after: Option<&str>, limit: usize) -> Result<StrandedEntries, Error> {
         let after = after.map_or_else(String::new, |after| format!("&after={}", escaped(after)));
         self.send(Request::get(format!("/v1/stranded?limit={limit}{after}"))).await?.json()
     }
@@ -641,6 +657,14 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn stranded_one(&self, id: &str) -> Result<StrandedWork, Error> {
+        Ok(self.stranded_entry(id).await?.change)
+    }
+
+    /// Like [`Self::stranded_one`], with all changes of its transaction.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn stranded_entry(&self, id: &str) -> Result<StrandedEntry, Error> {
         self.send(Request::get(format!("/v1/stranded/{}", escaped(id)))).await?.json()
     }
 

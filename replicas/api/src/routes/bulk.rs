@@ -118,7 +118,13 @@ async fn write_checked<D: Documents>(
         None => Vec::new(),
     };
     let waiter = served.clusters.prepare(wait, &awaited).await?;
-    let mut results = served.documents.write_bulk(collection, writes).await;
+    let mut results = match served.transactions.waiting_edge(wait)? {
+        Some(edge) => {
+            let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();
+            edge.write_through(writes).await
+        }
+        None => served.documents.write_bulk(collection, writes).await,
+    };
     if let Some(Err(problem)) = results.first()
         && results
             .iter()

@@ -153,7 +153,8 @@ pub(crate) fn base_version(base: &str) -> Result<ETag, Problem> {
 /// The answer to a transaction that has committed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CommittedBody {
-    /// `TIMELINE.SCN`. All new versions have this SCN. A read that names it as `min_scn` sees the transaction.
+    /// `TIMELINE.SCN`. All new versions have this SCN. A read that names it as `min_scn` sees the transaction. Empty at
+    /// an edge.
     pub scn: String,
     /// All documents of the transaction, by `COLLECTION/KEY`.
     pub documents: BTreeMap<String, DocumentBody>,

@@ -1,5 +1,5 @@
-//! The HTTP contract of transactions: their bodies, their routes, and the trait behind the routes. Only core nodes run
-//! transactions. Edges have the same routes, and refuse them.
+//! The HTTP contract of transactions: their bodies, their routes, and the traits behind the routes. An edge runs only
+//! transactions in one request.
 
 pub(crate) mod bodies;
 pub(crate) mod parse;
@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, Read, WriteRequest, Written};
 use skerry_model::transaction::{Committed, IdempotencyKey, Transaction, TransactionId};
 
 pub use self::bodies::{BeginBody, BegunBody, CommittedBody, DocumentBody, TransactionBody, WriteBody};
 use crate::access::Principal;
+use crate::wait::Wait;
 use crate::wire::headers;
 
 /// How a transaction takes locks. Others wait to write the documents that it has used, until it ends.
@@ -111,15 +113,65 @@ pub trait Transactions: Send + Sync + 'static {
     fn check_scn(&self, scn: &Moment) -> Result<(), Problem>;
 }
 
-/// The transactions of a server. `None` at an edge.
+/// Runs transactions in one request at an edge. The caller has checked the sender's rights to the documents.
+pub trait EdgeTransactions: Send + Sync + 'static {
+    /// Like [`Transactions::run_marked`]. The SCN of the result is empty.
+    fn run<'a>(
+        &'a self,
+        sender: &'a Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+        waits_for_core: bool,
+    ) -> BoxFuture<'a, Marked<Result<Committed, Problem>>>;
+
+    /// Carries out independent writes, and returns a result for each after the verdicts of the core.
+    fn write_through(&self, writes: Vec<(Address, WriteRequest)>) -> BoxFuture<'_, Vec<Result<Written, Problem>>>;
+}
+
+/// The transactions of a server.
 #[derive(Clone)]
-pub(crate) struct MaybeTransactions(pub(crate) Option<Arc<dyn Transactions>>);
+pub(crate) enum MaybeTransactions {
+    None,
+    Core(Arc<dyn Transactions>),
+    Edge(Arc<dyn EdgeTransactions>),
+}
 
 impl MaybeTransactions {
     pub(crate) fn at_core(&self) -> Result<&dyn Transactions, Problem> {
-        self.0.as_deref().ok_or_else(|| {
-            let detail = "an edge has no transactions and no idempotency keys: send the request to a core node";
-            Problem::new(ProblemKind::NotWritableHere, detail)
-        })
+        let detail = match self {
+            Self::Core(transactions) => return Ok(transactions.as_ref()),
+            Self::Edge(_) => {
+                "an edge has no transactions in several requests: send all writes in one POST /v1/transactions, or \
+                 use a core node"
+            }
+            Self::None => "this server has no transactions and no idempotency keys: send the request to a core node",
+        };
+        Err(Problem::new(ProblemKind::NotWritableHere, detail))
+    }
+
+    /// The edge, if its writes must wait for the core.
+    pub(crate) fn waiting_edge(&self, wait: Option<Wait>) -> Result<Option<&dyn EdgeTransactions>, Problem> {
+        match (self, wait) {
+            (Self::Edge(edge), Some(Wait::Core)) => Ok(Some(edge.as_ref())),
+            (Self::None, Some(Wait::Core)) => {
+                Err(Problem::new(ProblemKind::NotWritableHere, "this server cannot wait for the core"))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Runs a transaction in one request.
+    pub(crate) async fn run(
+        &self,
+        sender: &Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+        wait: Option<Wait>,
+    ) -> Result<Marked<Result<Committed, Problem>>, Problem> {
+        let running = match self {
+            Self::Edge(edge) => edge.run(sender, transaction, key, wait == Some(Wait::Core)),
+            Self::Core(_) | Self::None => self.at_core()?.run_marked(sender, transaction, key),
+        };
+        Ok(running.await)
     }
 }

@@ -40,6 +40,7 @@ pub(crate) const OF_WRITES: &[ProblemKind] = &[
     ProblemKind::PreconditionFailed,
     ProblemKind::UnknownBase,
     ProblemKind::HistoryFull,
+    ProblemKind::Stranded,
 ];
 /// Problems that every request in a transaction can be answered with.
 pub(crate) const IN_TRANSACTIONS: &[ProblemKind] =
@@ -57,7 +58,7 @@ pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters) -
 
 pub(crate) fn describe_routes(api: &mut OpenApi) {
     const SCN: &[(&str, &str)] = &[("Skerry-Scn", "The same as the field scn"), REPLAYED];
-    let mut run = api.post(RUN, "Reads and writes several documents together, at a core node");
+    let mut run = api.post(RUN, "Reads and writes several documents together");
     run.query::<WaitParameters>().header("Idempotency-Key", KEY).takes::<TransactionBody>().takes_as(media::CBOR);
     run.problems(OF_WRITES).problems(&[ProblemKind::Locked, ProblemKind::KeyReused]);
     run.answers::<CommittedBody>(200).answers_headers(200, SCN);
@@ -77,7 +78,6 @@ async fn run(
     Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let transactions = transactions.at_core()?;
     let (head, body) = request.into_parts();
     let key = idempotency_key(&head.headers)?;
     let body = Body::read(&head.headers, body, TRANSACTION_BYTES_MAX, "a transaction")
@@ -88,7 +88,7 @@ async fn run(
     check_rights(&sender, &transaction)?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
-    let Marked { result, is_repeated } = transactions.run_marked(&sender, transaction, key).await;
+    let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;
     let response = async {
         let done = result?;
         waiter.wait().await?;
@@ -174,5 +174,6 @@ async fn committed(Committed { scn, documents }: &Committed) -> Result<Response,
     }
     body.extend_from_slice(b"}}");
     let body = after_write(body).await;
-    Ok(([(CONTENT_TYPE, media::JSON)], [(headers::SCN, header_value(&headers::SCN, scn)?)], body).into_response())
+    let scn = (!scn.is_empty()).then_some([(headers::SCN, header_value(&headers::SCN, scn)?)]);
+    Ok(([(CONTENT_TYPE, media::JSON)], scn, body).into_response())
 }

@@ -4,7 +4,7 @@ use axum::http::Method;
 use bytes::Bytes;
 use maud::{Markup, html};
 use skerry_api::bodies::{
-    Holds, StrandedAction, StrandedDone, StrandedOutcome, StrandedPage, StrandedWork, SubscriptionBody, SyncStatus,
+    Holds, StrandedAction, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome, SubscriptionBody, SyncStatus,
     Wanted,
 };
 use skerry_model::problem::Problem;
@@ -71,10 +71,10 @@ pub(super) fn sync(api: &Api) -> Result<Markup, Problem> {
 
 pub(super) fn stranded(api: &Api, after: Option<&str>) -> Result<Markup, Problem> {
     let read =
-        |limit, after| api.get::<StrandedPage>(&format!("/v1/stranded?limit={limit}{}", parameter("after", after)));
-    let StrandedPage { mut stranded, after } = read(LISTED_MAX, after)?;
+        |limit, after| api.get::<StrandedEntries>(&format!("/v1/stranded?limit={limit}{}", parameter("after", after)));
+    let StrandedEntries { mut stranded, after } = read(LISTED_MAX, after)?;
     let has_more = after.is_some() && !read(1, after.as_deref())?.stranded.is_empty();
-    stranded.sort_by_key(|work| work.time);
+    stranded.sort_by_key(|entry| entry.change.time);
     Ok(html! {
         h1 { "Waiting for a person" }
         p class="quiet" {
@@ -87,7 +87,7 @@ pub(super) fn stranded(api: &Api, after: Option<&str>) -> Result<Markup, Problem
 }
 
 /// Neither decision can be undone, so each takes two clicks.
-fn change(work: &StrandedWork) -> Markup {
+fn change(StrandedEntry { change: work, transaction }: &StrandedEntry) -> Markup {
     let (verb, value) = match &work.wanted {
         Wanted::Put(value) => ("Replace the document with", Some(value)),
         Wanted::Patch(value) => ("Set the fields", Some(value)),
@@ -107,6 +107,12 @@ fn change(work: &StrandedWork) -> Markup {
                         @if value.chars().count() > TEXT_CHARS_MAX {
                             p { code { "skerry-edge stranded show " (work.id) } " shows the whole change." }
                         }
+                    }
+                }
+                @if !transaction.is_empty() {
+                    dt { "Transaction" } dd {
+                        "Your decision applies to all its " (transaction.len()) " changes. "
+                        code { "skerry-edge stranded show " (work.id) } " shows them."
                     }
                 }
                 dt { "Written" } dd { (time(work.time)) }

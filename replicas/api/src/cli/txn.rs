@@ -1,11 +1,8 @@
-//! `skerry txn`: runs a transaction from a file.
+//! The command `txn`: runs a transaction from a file.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use skerry_api::cli::{Output, Source, Table, Wait, patiently, plain};
-use skerry_api::client::Client;
-use skerry_api::transactions::{CommittedBody, TransactionBody};
 use skerry_model::Nonce;
 use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
@@ -13,12 +10,16 @@ use skerry_model::problem::Problem;
 use skerry_model::request::DocumentChange;
 use skerry_model::transaction::IdempotencyKey;
 
+use super::{Output, Source, Table, Wait, patiently, plain};
+use crate::client::{self, Client};
+use crate::transactions::{CommittedBody, TransactionBody};
+
 /// Read and write several documents together: all writes take effect, or none
 ///
 /// The file has the body of POST /v1/transactions, such as {"read": ["accounts/ann"], "write": [{"patch":
 /// "accounts/bob", "value": {"balance": 70}, "if_match": "ETAG"}]}. A write is a put, patch, delete, operate or check.
 #[derive(Debug, Clone, Args)]
-pub(super) struct Txn {
+pub struct Txn {
     /// The file with the transaction as JSON, or - for standard input
     file: PathBuf,
     /// A name for this transaction. For 24 hours, the same command gets the same answer and changes nothing
@@ -28,18 +29,34 @@ pub(super) struct Txn {
     wait: Wait,
 }
 
+/// Why `txn` has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub enum Error {
+    /// The file cannot be read, or the request has failed.
     #[error(transparent)]
-    Command(#[from] skerry_api::cli::Error),
+    Command(#[from] super::Error),
+    /// The file has no transaction.
     #[error("{file} is not a transaction: {reason}")]
-    Malformed { file: String, reason: String },
+    Malformed {
+        /// The name of the file.
+        file: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The transaction may have committed.
     #[error("{source}; with --key {}, the same command has no second effect", key.as_str())]
-    Uncertain { source: skerry_api::client::Error, key: IdempotencyKey },
+    Uncertain {
+        /// The cause.
+        source: client::Error,
+        /// The key with which it was sent.
+        key: IdempotencyKey,
+    },
 }
 
 impl Error {
-    pub(super) fn problem(&self) -> Option<&Problem> {
+    /// The problem that the server has responded with.
+    #[must_use]
+    pub fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Command(error) => error.problem(),
             Self::Malformed { .. } | Self::Uncertain { .. } => None,
@@ -48,18 +65,22 @@ impl Error {
 }
 
 impl Txn {
-    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let (transaction, client) = (self.read()?, self.wait.apply(client));
         // With a key of its own, the command can send the transaction again if an answer is lost.
         let key = self.key.clone().unwrap_or_else(|| Nonce::from_bytes(SystemRandom.id()).into());
         let committed = match patiently("committing", client.run_marked(&transaction, Some(&key))).await {
-            Err(source @ skerry_api::client::Error::Uncertain { .. }) => return Err(Error::Uncertain { source, key }),
-            committed => committed.map_err(skerry_api::cli::Error::from)?,
+            Err(source @ client::Error::Uncertain { .. }) => return Err(Error::Uncertain { source, key }),
+            committed => committed.map_err(super::Error::from)?,
         };
         if committed.is_repeated && self.key.is_some() {
             output.warn("repeated: an earlier request with this key has committed, and this is its answer");
         }
-        Ok(output.show(&committed.result, table).map_err(skerry_api::cli::Error::from)?)
+        Ok(output.show(&committed.result, |body| table(body, self.wait)).map_err(super::Error::from)?)
     }
 
     fn read(&self) -> Result<TransactionBody, Error> {
@@ -72,7 +93,7 @@ impl Txn {
     }
 }
 
-fn table(CommittedBody { scn, documents }: &CommittedBody) -> String {
+fn table(CommittedBody { scn, documents }: &CommittedBody, wait: Wait) -> String {
     let mut table = Table::new(&["DOCUMENT", "RESULT"]);
     for (name, document) in documents {
         let result = match (document.change, &document.value) {
@@ -86,5 +107,11 @@ fn table(CommittedBody { scn, documents }: &CommittedBody) -> String {
         table.row([name, &result]);
     }
     let has_writes = documents.values().any(|document| document.change.is_some());
-    format!("{table}\n{} {}", if has_writes { "committed at" } else { "as of" }, plain(scn))
+    match (scn.is_empty(), has_writes) {
+        (false, true) => format!("{table}\ncommitted at {}", plain(scn)),
+        (false, false) => format!("{table}\nas of {}", plain(scn)),
+        (true, true) if wait.is_for_core() => format!("{table}\naccepted by the core"),
+        (true, true) => format!("{table}\nstored at this edge"),
+        (true, false) => table.to_string(),
+    }
 }

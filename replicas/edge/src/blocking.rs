@@ -2,9 +2,11 @@
 //! answered. Do not use it within a tokio runtime.
 
 use std::io;
+use std::time::Duration;
 
 use skerry_api::bodies::SyncStatus;
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
+use skerry_model::transaction::{IdempotencyKey, Transaction};
 use skerry_model::{CollectionName, DocumentKey};
 use tokio::runtime::{Builder, Runtime};
 
@@ -13,7 +15,7 @@ use crate::changes::{ChangeEvent, Changes};
 use crate::edge::{self, EdgeOptions, OpenError};
 use crate::limits::BLOCKING_THREADS;
 use crate::owner::Stopped;
-use crate::replica::{Answer, Progress};
+use crate::replica::{Answer, CoreVerdict, Progress, Receipt, Transacted};
 use crate::sync;
 
 /// A running edge with blocking calls.
@@ -75,6 +77,22 @@ impl Edge {
     /// A [`skerry_model::problem::Problem`].
     pub fn write(&self, at: Address, request: impl Into<WriteRequest>) -> Answer<Written> {
         self.runtime.block_on(self.edge.write(at, request.into()))
+    }
+
+    /// Like [`edge::Edge::transact`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn transact(&self, transaction: Transaction, key: Option<IdempotencyKey>) -> Answer<Transacted> {
+        self.runtime.block_on(self.edge.transact(transaction, key))
+    }
+
+    /// Like [`edge::Edge::wait_for_core`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn wait_for_core(&self, receipt: &Receipt, timeout: Duration) -> Answer<CoreVerdict> {
+        self.runtime.block_on(self.edge.wait_for_core(receipt, timeout))
     }
 
     /// Like [`edge::Edge::write_bulk`].

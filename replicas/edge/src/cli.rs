@@ -86,6 +86,8 @@ enum Command {
     Put(cli::Put),
     /// Delete a document
     Delete(cli::Delete),
+    #[command(after_help = "Example:\n  skerry-edge txn order.json --key order-17")]
+    Txn(cli::Txn),
     /// List the documents of a collection, or the collections
     #[command(visible_aliases = ["ls", "list"])]
     Scan(cli::Scan),
@@ -234,6 +236,8 @@ enum Error {
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
+    Txn(#[from] cli::TxnError),
+    #[error(transparent)]
     Open(#[from] OpenError),
     #[error("{0}: check the disk; to start without the unsent changes behind the damage, add --cut-damaged-journal")]
     DamagedJournal(#[source] OpenError),
@@ -325,6 +329,7 @@ fn execute(cli: &Arguments, settings: Option<&Parsed>) -> ExitCode {
             let problem = match &error {
                 Error::Documents(error) => error.problem(),
                 Error::Client(error) => error.problem(),
+                Error::Txn(error) => error.problem(),
                 _ => None,
             };
             cli::fail(&error, problem, cli.remote.output().is_json())
@@ -340,6 +345,7 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
         Command::Enrol(enrol) => enrol.run(output).await,
         Command::Get(get) => Ok(get.run(&client()?, output).await?),
         Command::Put(put) => Ok(put.run(&client()?, output).await?),
+        Command::Txn(txn) => Ok(txn.run(&client()?, output).await?),
         Command::Delete(delete) => Ok(delete.run(&client()?, output).await?),
         Command::Scan(scan) => Ok(scan.run(&client()?, output).await?),
         Command::Status => Ok(output.show(&client()?.sync_status().await?, people)?),

@@ -40,6 +40,7 @@ mod bulk;
 mod memory;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 /// How to open an edge. [`Edge::builder`] has further options.
 #[derive(Debug, Clone)]
@@ -356,7 +357,7 @@ impl Edge {
 
     /// Lists stranded changes: changes that the core refused and that wait for a person. They are ordered by shard and
     /// position, and begin behind `after`. The list has at most `limit` changes and a few MiB. It is empty only at the
-    /// end.
+    /// end. A transaction is listed once: see [`Edge::stranded_transaction`].
     ///
     /// # Errors
     /// [`Stopped`].
@@ -372,20 +373,27 @@ impl Edge {
         self.owner.answer(move |replica| replica.stranded_one(id)).await
     }
 
-    /// Reapplies a stranded change as a new write, to the document as this edge shows it now.
+    /// Reads all changes of the transaction to which a stranded change belongs. The list is empty for a single write.
+    ///
+    /// # Errors
+    /// As for [`Edge::stranded_one`].
+    pub async fn stranded_transaction(&self, id: StrandedId) -> Answer<Vec<StrandedChange>> {
+        self.owner.answer(move |replica| replica.stranded_transaction(id)).await
+    }
+
+    /// Reapplies a stranded change, or its whole transaction, to the documents as this edge shows them now.
     ///
     /// # Errors
     /// A [`Problem`] that says why not. The change then stays stranded.
     pub async fn retry_stranded(&self, id: StrandedId) -> Answer<Retried> {
         self.check_disk()?;
-        let StrandedChange { collection, key, .. } = self.stranded_one(id).await?;
-        match collection.map(|collection| Address { collection, key }) {
-            Some(at) => self.exchange.scheduler.answer(at, move |replica, _| replica.retry_stranded(id)).await,
-            None => self.owner.answer(move |replica| replica.retry_stranded(id)).await,
-        }
+        let (one, members) = (self.stranded_one(id).await?, self.stranded_transaction(id).await?);
+        let address = |change: StrandedChange| Some(Address { collection: change.collection?, key: change.key });
+        let documents = members.into_iter().chain([one]).filter_map(address).collect();
+        self.exchange.scheduler.answer_for(documents, move |replica| replica.retry_stranded(id)).await
     }
 
-    /// Deletes a stranded change for good.
+    /// Deletes a stranded change, or its whole transaction, for good.
     ///
     /// # Errors
     /// A [`Problem`]; its kind is `stranded-not-found` when no stranded change has this id.

@@ -38,6 +38,7 @@ mod deprecated;
 mod metrics;
 mod stranded;
 mod tokens;
+mod transactions;
 
 #[expect(deprecated, reason = "kept for programs that use them")]
 pub use self::deprecated::{Error, bind};
@@ -84,7 +85,7 @@ pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
 }
 
 fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, shared: ServerMetrics) -> Dispatcher {
-    let of_documents = DocumentRoutes::new(edge.clone());
+    let of_documents = DocumentRoutes::of_edge(edge.clone());
     let own = Router::new()
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))

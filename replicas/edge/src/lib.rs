@@ -73,6 +73,7 @@ pub use enrolment::{Enrolment, Error as EnrolmentError};
 pub use keys::Error as RowError;
 pub use keys::outbox::Operation;
 pub use owner::{RunsOn, Stopped};
+pub use replica::{CoreVerdict, Receipt, Transacted};
 pub use sync::Error as SyncError;
 
 pub use skerry_api::bodies::SyncStatus;
@@ -85,6 +86,7 @@ pub use skerry_model::request::{
     Address, Conditions, Conflicts, Consistency, ETag, Listed, Match, OpenConflict, Page, Read, Scan, Stamp,
     VersionState, WriteRequest, Written,
 };
+pub use skerry_model::transaction::{Action, CommittedDocument, IdempotencyKey, Transaction};
 pub use skerry_model::{CollectionName, DocumentKey, Origin};
 
 /// The earlier name of [`ChangeEvent`].

@@ -10,6 +10,14 @@ pub(crate) const RESTATED_DOCUMENT_BYTES_MAX: usize = 64 << 10;
 pub const OUTBOX_BYTES_MAX: usize = 256 << 20;
 /// The most commands that wait for the owner of the replica. Beyond that, requests are answered with 429.
 pub const QUEUE_COMMANDS_MAX: usize = 1_024;
+/// The documents that one transaction writes, in bytes. They are all in memory until the commit.
+pub const TRANSACTION_VIEWS_BYTES_MAX: usize = 16 << 20;
+/// The merge documents that a transaction holds for the cache, in bytes.
+pub(crate) const TRANSACTION_CACHED_BYTES_MAX: usize = 8 << 20;
+/// How long the response under an idempotency key is kept, in milliseconds: a day. Only time in which the edge runs counts.
+pub const RESPONSE_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+/// How long a request with `wait=core` waits for the verdict.
+pub const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most writes in one dry run.
 pub(crate) const DRY_RUN_STEPS_MAX: usize = 64;
 /// After this many dry runs the owner runs a step, even if it has to call plugins itself.

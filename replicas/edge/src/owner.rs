@@ -58,6 +58,7 @@ pub(crate) struct Owner {
 struct Shared {
     runs: RunsOn,
     counts: watch::Sender<Counts>,
+    verdicts: watch::Sender<u64>,
     changes: broadcast::Sender<Address>,
     outdated: Mutex<BTreeSet<Address>>,
     has_outdated: Notify,
@@ -80,6 +81,7 @@ impl Owner {
             runs,
             counts: watch::Sender::new(replica.counts()),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
+            verdicts: watch::Sender::default(),
             outdated: Mutex::default(),
             has_outdated: Notify::new(),
             readers: Readers::default(),
@@ -183,6 +185,11 @@ impl Owner {
     /// The state of the edge in numbers, as of the last commit. The receiver is notified when they change.
     pub(crate) fn counts(&self) -> watch::Receiver<Counts> {
         self.shared.counts.subscribe()
+    }
+
+    /// Notified after each commit that may have brought a verdict.
+    pub(crate) fn verdicts(&self) -> watch::Receiver<u64> {
+        self.shared.verdicts.subscribe()
     }
 
     /// The documents that change from now on.
@@ -312,6 +319,8 @@ fn take_group(
 fn publish(replica: &mut Replica, shared: &Shared) {
     // Sending fails only if nobody listens.
     replica.take_changed().into_iter().for_each(|changed| drop(shared.changes.send(changed)));
+    let ended = replica.ended_waits();
+    shared.verdicts.send_if_modified(|published| std::mem::replace(published, ended) != ended);
     let counts = replica.counts();
     shared.counts.send_if_modified(|published| {
         let changed = *published != counts;

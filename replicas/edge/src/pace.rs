@@ -39,10 +39,11 @@ pub(crate) struct PushSize {
 }
 
 impl PushSize {
-    pub(crate) fn of(push: &Push, pace: usize) -> Self {
-        let bytes = push.changes.iter().map(|change| change.len()).sum();
+    pub(crate) fn of(parts: &[Push], pace: usize) -> Self {
+        let changes = parts.iter().flat_map(|part| &part.changes);
+        let bytes = changes.clone().map(|change| change.len()).sum();
         // The target size applies to the rows of the outbox, which also have the operations.
-        Self { pace, bytes, is_full: push.changes.len() == PUSH_CHANGES_MAX || bytes >= pace / 4 }
+        Self { pace, bytes, is_full: changes.count() == PUSH_CHANGES_MAX || bytes >= pace / 4 }
     }
 }
 

@@ -57,6 +57,7 @@
 //! # Invariants
 //!
 //! - A change leaves the outbox only if the core has it, if it is stranded, or if reapplying it would change nothing.
+//! - A transaction is stored, sent and stranded as a whole (`transaction.rs`).
 //! - Documents and cursor of a batch are stored in one write, so the feed continues exactly where the documents end.
 //! - Every step only stages rows. [`Replica::commit`] writes them in one batch with one fsync, and nobody may be told
 //!   of a step before that. So a crash loses only steps that nobody knows of. If it loses the core's answer to a push,
@@ -93,6 +94,7 @@ use crate::keys::identity::{Identity, KnownCluster};
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::subscription::Subscribed;
 use crate::keys::tally::RowCounts;
+use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::table::Table;
 
@@ -104,7 +106,9 @@ mod document;
 mod dry_run;
 mod echo;
 mod history;
+mod idempotency;
 mod install;
+mod joint;
 mod kept;
 pub(crate) mod known;
 mod live;
@@ -121,13 +125,17 @@ mod stranded;
 mod subscribe;
 mod time;
 mod tombstones;
+mod transaction;
 mod upkeep;
+mod verdict;
 mod write;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
 use audit::Audit;
+use idempotency::ResponseAges;
+pub(crate) use idempotency::has_writes;
 pub use install::{Installed, Welcomed};
 use kept::RunningTime;
 use known::{ClusterView, SharedClusterView};
@@ -141,6 +149,8 @@ pub(crate) use rebase::classify::Findings;
 pub use stranded::{BadId, Retried, StrandedChange, StrandedId};
 use subscribe::UnwantedDocuments;
 use time::LatestTime;
+pub use transaction::Transacted;
+pub use verdict::{CoreVerdict, Receipt};
 
 /// The earlier name of [`PushOutcome`].
 #[deprecated(note = "use `PushOutcome`")]
@@ -193,6 +203,10 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    fn about(self, subject: impl std::fmt::Display) -> Self {
+        self.refusal().map_or_else(Self::Fatal, |problem| Self::Refused(problem.about(subject)))
+    }
+
     /// The problem to return to the caller.
     ///
     /// # Errors
@@ -326,6 +340,9 @@ pub struct Replica {
     oldest_tombstone_ms: Option<u64>,
     kept_bytes_max: u64,
     stranded: u64,
+    /// Transactions of which the present step has stranded a member.
+    broken: BTreeSet<Positions>,
+    responses: ResponseAges,
 }
 
 /// What this edge knows of one shard.
@@ -360,7 +377,7 @@ pub struct Counts {
     pub unsent: u64,
     /// The size of these changes, in bytes.
     pub unsent_bytes: usize,
-    /// Stranded changes, which wait for a person.
+    /// Stranded changes, which wait for a person. A transaction counts once.
     pub stranded: u64,
     /// Whether everything in the subscription has been copied. `false` again while the edge copies a shard anew or
     /// documents join the subscription.
@@ -474,7 +491,8 @@ impl Replica {
         let known = known.with_catalog(&catalog).with_rights(identity.may.clone());
         let time = stored_value(&table, &keys::time::ROWS, ())?;
         let latest = LatestTime::stored(time.unwrap_or_default(), clock.counted_ms());
-        let running = RunningTime::load(&table, clock.as_ref())?;
+        let running = RunningTime::load(&table, &keys::kept::ROWS, clock.as_ref())?;
+        let responses = ResponseAges::load(&table, clock.as_ref())?;
         let tally = stored_value(&table, &keys::tally::ROWS, ())?;
         let tally = tally.unwrap_or(RowCounts { next_position: 1, ..RowCounts::default() });
         let known = Arc::new(known);
@@ -510,6 +528,8 @@ impl Replica {
             oldest_tombstone_ms: Some(0),
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
+            broken: BTreeSet::new(),
+            responses,
         };
         opened.make_engines();
         if anew {
@@ -538,8 +558,8 @@ impl Replica {
         }
         self.outbox = Outbox::load(&self.table)?;
         let mut stranded = 0;
-        self.table.for_each(keys::stranded::ROWS.all(), |_, _| {
-            stranded += 1;
+        self.table.for_each(keys::stranded::ROWS.all(), |_, row| {
+            stranded += u64::from(!keys::stranded::ROWS.decode(&row)?.is_unlisted);
             Ok::<_, Error>(())
         })?;
         self.stranded = stranded;

@@ -10,14 +10,14 @@
 //! The results fit as long as nobody changes the step's documents between the two runs:
 //!
 //! - Steps on one document, such as writes, wait in the queue of their collection. One task for each collection takes
-//!   them in batches, in their order, and holds the collection's latch meanwhile.
+//!   them in batches, in their order, and holds the collection's latch meanwhile. A transaction waits in the queue of
+//!   its first collection with a plugin, and its batch takes the latches of the others too.
 //! - Steps of the sync span collections, and run one at a time. They begin without latches. If a document that they
 //!   change was written meanwhile, they take the latch of its collection and repeat the dry run. Latches are fair, so
 //!   neither side starves.
 
 mod calls;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, LazyLock, Weak};
@@ -51,6 +51,8 @@ struct Shared {
     queues: Mutex<Queues>,
 }
 
+type Latches = BTreeMap<CollectionName, OwnedSemaphorePermit>;
+
 #[derive(Default)]
 struct Queues {
     /// A queue exists while its task runs.
@@ -68,20 +70,20 @@ struct Queue {
 }
 
 struct DocumentStep {
-    at: Address,
+    documents: Vec<Address>,
     dry_run: Arc<dyn Fn(&mut Replica) + Send + Sync>,
     work: Work,
 }
 
 impl DocumentStep {
     fn new<T: Send + 'static>(
-        at: Address,
-        step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
+        documents: Vec<Address>,
+        step: impl Fn(&mut Replica) -> Result<T, RequestError> + Send + Sync + 'static,
     ) -> (Self, oneshot::Receiver<Answer<T>>) {
-        let real = Arc::new((step, at.clone()));
+        let real = Arc::new(step);
         let dry = Arc::clone(&real);
-        let (work, answered) = owner::work_for(move |replica| owner::answer_of((real.0)(replica, &real.1)));
-        (Self { at, dry_run: Arc::new(move |copy: &mut Replica| drop((dry.0)(copy, &dry.1))), work }, answered)
+        let (work, answered) = owner::work_for(move |replica| owner::answer_of(real(replica)));
+        (Self { documents, dry_run: Arc::new(move |copy: &mut Replica| drop(dry(copy))), work }, answered)
     }
 }
 
@@ -105,6 +107,19 @@ impl Scheduler {
         }
         self.admit(&at.collection)?;
         self.enqueue(at, step).await.map_err(|_| self.0.owner.stopped_error())?
+    }
+
+    /// Like [`Self::answer`], for a step on several documents.
+    pub(crate) async fn answer_for<T: Send + 'static>(
+        &self,
+        documents: Vec<Address>,
+        step: impl Fn(&mut Replica) -> Result<T, RequestError> + Send + Sync + 'static,
+    ) -> Answer<T> {
+        let Some(first) = self.with_plugins(&documents).pop_first() else { return self.0.owner.answer(step).await };
+        self.admit(&first)?;
+        let (step, answered) = DocumentStep::new(documents, step);
+        self.push_step(first, step);
+        answered.await.map_err(|_| self.0.owner.stopped_error())?
     }
 
     /// Writes documents of a collection that has a plugin, in their order: as many as fit into one dry run.
@@ -131,12 +146,14 @@ impl Scheduler {
     ) -> Result<T, Stopped> {
         let owner = &self.0.owner;
         let turn = Arc::new(acquire(Arc::clone(&self.0.sync_latch)).await);
-        let (mut input, mut results, mut latches) = (input, CallResults::default(), BTreeMap::new());
+        let (mut input, mut results, mut latches) = (input, CallResults::default(), Latches::new());
         // The documents that the last dry run has changed, and those that others have written since it began.
         let (mut changed, mut written) = (None::<Vec<Address>>, self.watch_writes());
         let mut dry_runs = 0;
         loop {
             let (collections, real, others) = (collections.clone(), step.clone(), Arc::clone(&written));
+            // A batch that waits for one of these latches has named its documents already.
+            changed.iter_mut().for_each(|changed| changed.retain(|at| !latches.contains_key(&at.collection)));
             let attempt = owner.stage(move |replica, finishes| {
                 let next = match changed {
                     _ if dry_runs == DRY_RUNS_MAX => None,
@@ -176,12 +193,8 @@ impl Scheduler {
                     (results, changed, dry_runs) = (found, Some(documents), dry_runs + 1);
                 }
                 BeforeSync::Latch(collections) => {
-                    for collection in collections {
-                        if let Entry::Vacant(missing) = latches.entry(collection) {
-                            let latch = acquire(self.latch(missing.key())).await;
-                            missing.insert(latch);
-                        }
-                    }
+                    let all = std::mem::take(&mut latches).into_keys().chain(collections).collect();
+                    latches = self.latch_all(all).await;
                     (changed, written) = (None, self.watch_writes());
                 }
             }
@@ -198,6 +211,11 @@ impl Scheduler {
         self.0.reader.known().collection(collection).is_ok_and(|collection| collection.plugin.is_some())
     }
 
+    fn with_plugins<'a>(&self, documents: impl IntoIterator<Item = &'a Address>) -> BTreeSet<CollectionName> {
+        let all: BTreeSet<_> = documents.into_iter().map(|at| &at.collection).collect();
+        all.into_iter().filter(|collection| self.has_plugin(collection)).cloned().collect()
+    }
+
     fn admit(&self, collection: &CollectionName) -> Answer<()> {
         if self.0.tasks.is_closed() || self.0.owner.stopped().is_cancelled() {
             return Err(self.0.owner.not_queued());
@@ -211,14 +229,19 @@ impl Scheduler {
         at: Address,
         step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
     ) -> oneshot::Receiver<Answer<T>> {
-        let (step, answered) = DocumentStep::new(at, step);
+        let collection = at.collection.clone();
+        let (step, answered) = DocumentStep::new(vec![at.clone()], move |replica| step(replica, &at));
+        self.push_step(collection, step);
+        answered
+    }
+
+    fn push_step(&self, collection: CollectionName, step: DocumentStep) {
         let mut queues = self.0.queues.lock();
-        let queue = queues.by_collection.entry(step.at.collection.clone()).or_insert_with_key(|collection| {
+        let queue = queues.by_collection.entry(collection).or_insert_with_key(|collection| {
             self.0.tasks.spawn_on(self.clone().work(collection.clone()), &self.0.runtime);
             Queue::default()
         });
         queue.waiting.push_back(step);
-        answered
     }
 
     /// Works on a collection's queue until it is empty.
@@ -226,6 +249,9 @@ impl Scheduler {
         loop {
             let _latch = acquire(self.latch(&collection)).await;
             let Some(steps) = self.0.queues.lock().next_batch(&collection) else { return };
+            let mut others = self.with_plugins(steps.iter().flat_map(|step| &step.documents));
+            others.retain(|other| *other > collection);
+            let _others = self.latch_all(others).await;
             // If the edge has stopped, the dropped steps tell their callers.
             drop(self.run_batch(steps).await);
             self.0.queues.lock().by_collection.entry(collection.clone()).and_modify(|queue| queue.running.clear());
@@ -234,16 +260,16 @@ impl Scheduler {
 
     async fn run_batch(&self, mut steps: Vec<DocumentStep>) -> Result<(), Stopped> {
         for dry_runs in 1.. {
-            let documents: Vec<_> = steps.iter().map(|step| step.at.clone()).collect();
+            let documents: Vec<_> = steps.iter().flat_map(|step| step.documents.clone()).collect();
             let copied =
                 self.0.owner.stage(move |replica, _| Ok((replica.copy_for(&documents), replica.plugin_setup())));
             let (copy, setup) = copied.await?;
-            let dry: Vec<_> = steps.iter().map(|step| (step.at.clone(), Arc::clone(&step.dry_run))).collect();
+            let dry: Vec<_> = steps.iter().map(|step| Arc::clone(&step.dry_run)).collect();
             let dry_run = self.dry_run(CallResults::default(), move || {
                 let Some(mut copy) = copy else { return Vec::new() };
                 let mut stamps = Vec::new();
-                for (at, step) in dry {
-                    let stamp = copy.next_stamp(&at);
+                for step in dry {
+                    let stamp = copy.next_stamp();
                     copy.at_time(stamp.time_ms, |copy| step(copy));
                     stamps.push(stamp);
                 }
@@ -255,11 +281,12 @@ impl Scheduler {
                     return Ok(steps);
                 }
                 let (mut stamps, calls) = (stamps.into_iter(), results.calls);
-                for DocumentStep { at, work, .. } in steps {
-                    let now = replica.next_stamp(&at);
+                for DocumentStep { work, .. } in steps {
+                    let now = replica.next_stamp();
                     // Once a plugin has seen a present number, it must not get an earlier one.
-                    let stamp = stamps.next().filter(|_| results.calls == calls).unwrap_or(now);
-                    results.renumbered = Some((stamp.sequence, now.sequence));
+                    let stamp = stamps.next().filter(|_| results.calls == calls).unwrap_or_else(|| now.clone());
+                    results.renumbered =
+                        stamp.sequences.into_iter().zip(now.sequences).filter(|(then, now)| then < now).collect();
                     finishes.push(results.during(|| replica.at_time(stamp.time_ms, work))?);
                 }
                 Ok(Vec::new())
@@ -294,6 +321,16 @@ impl Scheduler {
         }
     }
 
+    /// Everybody takes latches in the order of their names, so there is no deadlock.
+    async fn latch_all(&self, collections: BTreeSet<CollectionName>) -> Latches {
+        let mut latches = Latches::new();
+        for collection in collections {
+            let latch = acquire(self.latch(&collection)).await;
+            latches.insert(collection, latch);
+        }
+        latches
+    }
+
     fn latch(&self, collection: &CollectionName) -> Arc<Semaphore> {
         let latches = &mut self.0.queues.lock().latches;
         latches.get(collection).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -324,8 +361,13 @@ impl Queues {
     /// Removes the queue if it is empty.
     fn next_batch(&mut self, collection: &CollectionName) -> Option<Vec<DocumentStep>> {
         let mut queue = self.by_collection.remove(collection).filter(|queue| !queue.waiting.is_empty())?;
-        let steps: Vec<_> = queue.waiting.drain(..queue.waiting.len().min(DRY_RUN_STEPS_MAX)).collect();
-        queue.running = steps.iter().map(|step| step.at.clone()).collect();
+        let mut steps = Vec::new();
+        while queue.running.len() < DRY_RUN_STEPS_MAX
+            && let Some(step) = queue.waiting.pop_front()
+        {
+            queue.running.extend(step.documents.iter().cloned());
+            steps.push(step);
+        }
         if let Some(written) = self.written.upgrade() {
             written.lock().extend(queue.running.iter().cloned());
         }

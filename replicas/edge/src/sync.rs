@@ -21,6 +21,7 @@ use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timelin
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, Stopped};
@@ -266,11 +267,6 @@ impl Exchange {
         }
     }
 
-    /// Shards with unsent changes and no batch on its way.
-    pub(crate) async fn ready_shards(&self) -> Result<Vec<ShardId>, Error> {
-        Ok(self.owner.run(|replica| Ok(replica.ready_shards())).await?)
-    }
-
     /// Makes the next request go to another node, because this one has lost changes.
     fn leave_older_core(&self) -> Error {
         let core = self.core.url();
@@ -484,13 +480,13 @@ impl Exchange {
             self.pull(0).await?;
         }
         while counts.borrow_and_update().unsent > 0 {
-            let ready = self.ready_shards().await?;
+            let ready = self.ready_pushes().await?;
             if ready.is_empty() {
                 // Another task is already sending them.
                 counts.changed().await.map_err(|_| self.owner.stopped_error())?;
                 continue;
             }
-            let mut pushes: FuturesUnordered<_> = ready.into_iter().map(|shard| self.push(shard)).collect();
+            let mut pushes: FuturesUnordered<_> = ready.into_iter().map(|ready| self.push(ready)).collect();
             while let Some(pushed) = pushes.next().await {
                 pushed?;
             }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::stream::{FuturesUnordered, StreamExt};
-use skerry_model::ShardId;
 use skerry_model::env::Random;
+use skerry_model::problem::ProblemKind;
 use tokio::sync::watch;
 
 use crate::core_client;
 use crate::limits;
 use crate::replica::Counts;
-use crate::sync::{Error, Exchange};
+use crate::sync::{Error, Exchange, ReadyPush};
 
 /// The state of the connection to the core, as shown to people.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -146,16 +146,16 @@ impl SyncLoop {
         let (mut busy, mut pushes) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             if counts.borrow_and_update().unsent > 0 {
-                for shard in self.exchange.ready_shards().await? {
-                    if busy.insert(shard) {
-                        pushes.push(self.push_shard(shard));
+                for ready in self.exchange.ready_pushes().await? {
+                    if busy.insert(ready) {
+                        pushes.push(self.push_one(ready));
                     }
                 }
             }
             tokio::select! {
                 biased;
-                Some((shard, pushed)) = pushes.next(), if !pushes.is_empty() => {
-                    busy.remove(&shard);
+                Some((ready, pushed)) = pushes.next(), if !pushes.is_empty() => {
+                    busy.remove(&ready);
                     pushed?;
                 }
                 changed = counts.changed() => changed.map_err(|_| self.exchange.owner.stopped_error())?,
@@ -163,16 +163,21 @@ impl SyncLoop {
         }
     }
 
-    /// Pushes a shard. If the core cannot be reached, only this shard pauses, since other batches may still get
-    /// through. Any other error ends the connection.
-    async fn push_shard(&self, shard: ShardId) -> (ShardId, Result<(), Error>) {
-        let pushed = match self.exchange.push(shard).await {
+    /// If the core cannot be reached, only this push pauses, since other batches may still get through. Most other errors
+    /// end the connection.
+    async fn push_one(&self, ready: ReadyPush) -> (ReadyPush, Result<(), Error>) {
+        let only_pauses = |error: &Error| match error {
             // An edge that may not push continues to pull.
-            Err(
-                error @ Error::Core(
-                    core_client::Error::Unreachable { .. } | core_client::Error::Status { status: 403, .. },
-                ),
-            ) => {
+            Error::Core(core_client::Error::Unreachable { .. } | core_client::Error::Status { status: 403, .. }) => {
+                true
+            }
+            // So does an edge whose core is too old for transactions.
+            Error::Core(core_client::Error::Status { .. }) => ready == ReadyPush::Joint,
+            Error::Refused(refusal) => refusal.kind == ProblemKind::NotWritableHere.name(),
+            _ => false,
+        };
+        let pushed = match self.exchange.push(ready).await {
+            Err(error) if only_pauses(&error) => {
                 self.link.send_replace(LinkState::down(&error));
                 tokio::time::sleep(limits::PUSH_RETRY_DELAY).await;
                 Ok(())
@@ -183,7 +188,7 @@ impl SyncLoop {
             }
             failed => failed,
         };
-        (shard, pushed)
+        (ready, pushed)
     }
 
     /// Pulls in a loop and waits for news in between.

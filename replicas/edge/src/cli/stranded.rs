@@ -8,19 +8,21 @@ use std::pin::pin;
 use clap::{Args, Subcommand};
 use futures::stream::{self, Stream, TryStreamExt};
 use serde::Serialize;
-use skerry_api::bodies::{StrandedAction, StrandedOutcome, StrandedWork, Wanted};
+use skerry_api::bodies::{StrandedAction, StrandedEntry, StrandedOutcome, StrandedWork, Wanted};
 use skerry_api::cli::{Output, Table, patiently, plain, utc};
 use skerry_api::client::{self, Client};
 
 use super::Error;
+use crate::keys::OutboxSlot;
 use crate::limits::STRANDED_PAGE_MAX;
+use crate::replica::StrandedId;
 
 /// Changes that the core refused. They wait at the edge until a person decides.
 #[derive(Debug, Subcommand)]
 pub(super) enum Stranded {
     /// List the stranded changes and why the core refused them
     List,
-    /// Show one stranded change in full
+    /// Show one stranded change or transaction in full
     #[command(after_help = "Example:\n  skerry-edge stranded show 0.17")]
     Show {
         /// Id of the change, from `list`
@@ -32,9 +34,9 @@ pub(super) enum Stranded {
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Write changes again, to the documents as they are now
+    /// Write changes again, to the documents as they are now. A transaction is retried whole
     Retry(Which),
-    /// Delete changes for good
+    /// Delete changes for good. A transaction is deleted whole
     Discard(Which),
 }
 
@@ -63,7 +65,7 @@ impl Stranded {
         match self {
             Self::List => list(client, output).await,
             Self::Show { id } => {
-                let work = client.stranded_one(id).await?;
+                let work = client.stranded_entry(id).await?;
                 Ok(output.show(&work, show)?)
             }
             Self::Export { out: None } => {
@@ -89,10 +91,10 @@ impl Stranded {
 fn pages<'a>(
     client: &'a Client,
     doing: &'static str,
-) -> impl Stream<Item = Result<Vec<StrandedWork>, client::Error>> + 'a {
+) -> impl Stream<Item = Result<Vec<StrandedEntry>, client::Error>> + 'a {
     stream::try_unfold(Some(None::<String>), move |at| async move {
         let Some(after) = at else { return Ok(None) };
-        let page = patiently(doing, client.stranded(after.as_deref(), STRANDED_PAGE_MAX)).await?;
+        let page = patiently(doing, client.stranded_entries(after.as_deref(), STRANDED_PAGE_MAX)).await?;
         Ok(Some((page.stranded, page.after.map(Some))))
     })
 }
@@ -106,8 +108,11 @@ async fn list(client: &Client, output: Output) -> Result<(), Error> {
             page.iter().try_for_each(|work| output.show(work, |_| String::new()))?;
         } else if !page.is_empty() {
             let mut table = Table::new(&["ID", "DOCUMENT", "WRITTEN", "WANTED", "REFUSED"]);
-            for work in &page {
-                let (wanted, _) = wanted(&work.wanted);
+            for StrandedEntry { change: work, transaction } in &page {
+                let wanted = match transaction.len() {
+                    0 => wanted(&work.wanted).0.to_owned(),
+                    size => format!("transaction of {size}"),
+                };
                 table.row([&work.id, &document(work), &utc(work.time), &wanted, &plain(&work.detail)]);
             }
             output.line(&table.to_string())?;
@@ -145,10 +150,12 @@ impl Which {
     }
 }
 
-/// The ids of all stranded changes.
+/// The ids of all stranded changes, in the order of writing. A transaction can build on a change in any shard.
 async fn all(client: &Client) -> Result<Vec<String>, Error> {
-    let ids = pages(client, "reading").map_ok(|page| page.into_iter().map(|work| work.id).collect::<Vec<_>>());
-    Ok(ids.try_concat().await?)
+    let ids = pages(client, "reading").map_ok(|page| page.into_iter().map(|entry| entry.change.id).collect::<Vec<_>>());
+    let mut ids = ids.try_concat().await?;
+    ids.sort_by_cached_key(|id| id.parse::<StrandedId>().ok().map(|id| OutboxSlot::from(id).position));
+    Ok(ids)
 }
 
 /// Carries out the decision about one change and prints the result. `false` when the edge refused.
@@ -189,13 +196,20 @@ fn wanted(wanted: &Wanted) -> (&'static str, Option<&serde_json::Value>) {
     }
 }
 
-fn show(work: &StrandedWork) -> String {
+fn in_full(work: &StrandedWork) -> String {
+    let (verb, value) = wanted(&work.wanted);
+    value.map_or_else(|| verb.to_owned(), |value| format!("{verb} {value}"))
+}
+
+fn show(StrandedEntry { change: work, transaction }: &StrandedEntry) -> String {
     let mut table = Table::default();
     table.row([&"id", &work.id]);
     table.row([&"document", &document(work)]);
     table.row([&"written", &utc(work.time)]);
-    let (verb, value) = wanted(&work.wanted);
-    table.row([&"wanted", &value.map_or_else(|| verb.to_owned(), |value| format!("{verb} {value}"))]);
+    table.row([&"wanted", &in_full(work)]);
     table.row([&"refused", &format!("{} ({})", plain(&work.detail), plain(&work.kind))]);
+    for other in transaction.iter().filter(|other| other.id != work.id) {
+        table.row([&"with", &format!("{}: {}", document(other), in_full(other))]);
+    }
     table.to_string()
 }

@@ -6,7 +6,9 @@ use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use skerry_api::bodies::{StrandedAction, StrandedDone, StrandedOutcome, StrandedPage, StrandedWork, Wanted};
+use skerry_api::bodies::{
+    StrandedAction, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome, StrandedWork, Wanted,
+};
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
@@ -16,7 +18,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::edge::Edge;
 use crate::keys::outbox::Operation;
-use crate::limits::{STRANDED_PAGE_DEFAULT, STRANDED_PAGE_MAX};
+use crate::limits::{STRANDED_PAGE_BYTES, STRANDED_PAGE_DEFAULT, STRANDED_PAGE_MAX};
 use crate::replica::{BadId, Retried, StrandedChange, StrandedId};
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -34,31 +36,42 @@ pub(super) fn routes(edge: Edge) -> Router {
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::StrandedNotFound, ProblemKind::CollectionNotFound];
     let mut list = api.get("/v1/stranded", "Lists the changes that the core has refused");
-    list.query::<ListParameters>().answers::<StrandedPage>(200);
+    list.query::<ListParameters>().answers::<StrandedEntries>(200);
     let mut act = api.post("/v1/stranded", "Retries or discards a refused change");
     act.takes::<StrandedAction>().answers::<StrandedDone>(200).problems(NOT_FOUND);
     act.problems(&[ProblemKind::NotWritableHere, ProblemKind::DocumentNotFound, ProblemKind::PreconditionFailed]);
-    api.get("/v1/stranded/{id}", "Shows a refused change").answers::<StrandedWork>(200).problems(NOT_FOUND);
+    api.get("/v1/stranded/{id}", "Shows a refused change").answers::<StrandedEntry>(200).problems(NOT_FOUND);
 }
 
 async fn list(
     State(edge): State<Edge>,
     Parameters(ListParameters { limit, after }): Parameters<ListParameters>,
-) -> Result<Json<StrandedPage>, ProblemResponse> {
+) -> Result<Json<StrandedEntries>, ProblemResponse> {
     let limit = limit.unwrap_or(STRANDED_PAGE_DEFAULT);
     if limit == 0 || limit > STRANDED_PAGE_MAX {
         let detail = format!("limit is {limit}, it must be 1 to {STRANDED_PAGE_MAX}");
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let after = after.as_deref().map(id).transpose()?;
-    let found = edge.stranded(after, limit).await?;
-    let after = found.last().map(|last| last.id.to_string());
-    let stranded = found.into_iter().map(described).collect::<Result<_, _>>()?;
-    Ok(Json(StrandedPage { stranded, after }))
+    let found = edge.stranded(after.as_deref().map(id).transpose()?, limit).await?;
+    let (mut stranded, mut after, mut bytes) = (Vec::new(), None, 0);
+    for change in found {
+        after = Some(change.id.to_string());
+        let entry = match entry(&edge, change).await {
+            // Somebody has just decided about it.
+            Err(problem) if problem.kind == ProblemKind::StrandedNotFound => continue,
+            entry => entry?,
+        };
+        bytes += serde_json::to_vec(&entry.transaction).map_or(0, |json| json.len());
+        stranded.push(entry);
+        if bytes >= STRANDED_PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(Json(StrandedEntries { stranded, after }))
 }
 
-async fn show(State(edge): State<Edge>, Path(named): Path<String>) -> Result<Json<StrandedWork>, ProblemResponse> {
-    Ok(Json(described(edge.stranded_one(id(&named)?).await?)?))
+async fn show(State(edge): State<Edge>, Path(named): Path<String>) -> Result<Json<StrandedEntry>, ProblemResponse> {
+    Ok(Json(entry(&edge, edge.stranded_one(id(&named)?).await?).await?))
 }
 
 async fn act(
@@ -83,6 +96,12 @@ async fn act(
 
 fn id(named: &str) -> Result<StrandedId, Problem> {
     named.parse().map_err(|error: BadId| Problem::new(ProblemKind::Malformed, error.to_string()))
+}
+
+async fn entry(edge: &Edge, change: StrandedChange) -> Result<StrandedEntry, Problem> {
+    let transaction =
+        edge.stranded_transaction(change.id).await?.into_iter().map(described).collect::<Result<_, _>>()?;
+    Ok(StrandedEntry { change: described(change)?, transaction })
 }
 
 fn described(change: StrandedChange) -> Result<StrandedWork, Problem> {

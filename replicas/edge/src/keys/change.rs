@@ -2,13 +2,13 @@
 //! need not be written again when the core accepts and publishes the change.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_bytes::ByteArray;
 use skerry_channel::change::Original;
 use skerry_model::Incarnation;
 use skerry_model::document::View;
 
-use super::outbox::{Operation, OutboxEntry, Withdrawal};
+use super::outbox::{Operation, OutboxEntry, Ties, Withdrawal};
 use super::{Error, OutboxSlot, RowKind, Rows};
 
 /// An entry without [`OutboxEntry::covered`].
@@ -34,6 +34,13 @@ struct EntryForm {
     replaced: bool,
     retry_of: Option<Original>,
     spliced: bool,
+    #[serde(skip_serializing_if = "Ties::is_empty", deserialize_with = "unless_at_end")]
+    ties: Ties,
+}
+
+/// The last field can be left out, because the row ends before it. So the rows of folder format 2 need no conversion.
+fn unless_at_end<'de, D: Deserializer<'de>>(rest: D) -> Result<Ties, D::Error> {
+    Ok(Ties::deserialize(rest).unwrap_or_default())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,7 +68,9 @@ pub(crate) fn missing(slot: OutboxSlot) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::outbox::Outdated;
     use crate::keys::testing::{check_golden, entry, incarnation, slot};
+    use crate::keys::transaction::Positions;
 
     #[track_caller]
     fn check(entry: &OutboxEntry, behind_frame: &str) {
@@ -86,6 +95,8 @@ mod tests {
         ] {
             check(&OutboxEntry { operation, ..entry() }, &format!("{expected}000000000000000000"));
         }
+        let ties = Ties { transaction: Some(Positions { first: 5, last: 7 }), outdated: Some(Outdated::Dependent) };
+        check(&OutboxEntry { ties, ..entry() }, "020000000000000000000105070101");
         let noted = OutboxEntry {
             seen: Some(view()),
             recreates: true,

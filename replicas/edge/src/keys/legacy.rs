@@ -14,7 +14,7 @@ pub(crate) const ACCEPTED: Rows<OutboxSlot, OutboxEntry> = Rows::new(RowKind::Le
 /// Keys begin with the same time as in `kept.rs`.
 pub(crate) const KEPT: Rows<(u64, OutboxSlot), OutboxEntry> = Rows::new(RowKind::LegacyKept, "kept");
 
-/// The row of the identity with the present folder format; `None` if it has that format already.
+/// The row of the identity with the present folder format; `None` unless it has format 1.
 pub(crate) fn raised(identity: &[u8]) -> Option<Bytes> {
     identity.strip_prefix(&[FORMAT]).map(|rest| [&[FOLDER_FORMAT], rest].concat().into())
 }

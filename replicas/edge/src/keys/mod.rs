@@ -17,11 +17,13 @@ pub(crate) mod outbox;
 pub(crate) mod pending;
 pub(crate) mod plugin;
 pub(crate) mod provisional;
+pub(crate) mod response;
 pub(crate) mod stranded;
 pub(crate) mod subscription;
 pub(crate) mod tally;
 pub(crate) mod time;
 pub(crate) mod tombstone;
+pub(crate) mod transaction;
 pub(crate) mod unsettled;
 pub(crate) mod withheld;
 
@@ -31,7 +33,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, ShardId};
+use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, PluginDigest, ShardId};
 use skerry_store::{KeyRange, value};
 
 /// A stored row cannot be read: the database is damaged, or another version has written the row.
@@ -70,6 +72,9 @@ enum RowKind {
     Change = 0x44,
     Pending = 0x45,
     Kept = 0x46,
+    Transaction = 0x47,
+    Response = 0x48,
+    ResponseAge = 0x49,
 }
 
 #[derive(Clone, Copy)]
@@ -87,7 +92,7 @@ const FORMAT: u8 = 1;
 /// The first byte of a compact value.
 const COMPACT_FORMAT: u8 = 2;
 /// The first byte of the identity. Every release reads that row first, and refuses a format that it does not know.
-const FOLDER_FORMAT: u8 = 2;
+const FOLDER_FORMAT: u8 = 3;
 /// The initial size of the buffer for a key.
 const USUAL_KEY_BYTES: usize = 32;
 /// The initial size of the buffer for encoding a value. Most values fit.
@@ -314,6 +319,16 @@ impl KeyPart for PluginDigest {
     }
 }
 
+impl KeyPart for Nonce {
+    fn write(&self, key: &mut Vec<u8>) {
+        key.extend_from_slice(self.as_bytes());
+    }
+
+    fn read(rest: &mut &[u8]) -> Result<Self, String> {
+        number(rest).map(Self::from_bytes)
+    }
+}
+
 impl<A: KeyPart, B: KeyPart> KeyPart for (A, B) {
     fn write(&self, key: &mut Vec<u8>) {
         self.0.write(key);
@@ -375,7 +390,7 @@ impl KeyPart for SlotPage {
 mod testing {
     use skerry_model::document::View;
     use skerry_model::engine::Version;
-    use skerry_model::{Incarnation, Nonce, Ordinal, Scn, VersionId};
+    use skerry_model::{Incarnation, Ordinal, Scn, VersionId};
 
     use super::head::Head;
     use super::outbox::{Operation, OutboxEntry};

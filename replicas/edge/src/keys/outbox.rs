@@ -9,7 +9,8 @@ use skerry_channel::push::sender::UnsentChange;
 use skerry_model::Incarnation;
 use skerry_model::document::View;
 
-use super::{DocumentId, Error, change};
+use super::transaction::Positions;
+use super::{DocumentId, Error, OutboxSlot, change};
 
 /// What a write was to do. An edge stores it with the change, so that it can reapply the write to newer content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +80,7 @@ pub(crate) struct OutboxEntry {
     /// Whether the write had `If-None-Match: *`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) create_only: bool,
-    /// The position of an earlier create-only write to the document that was stranded. This change may belong to that
+    /// The position of a stranded create-only write or transaction that created the document. This change may belong to that
     /// document, so it must not be merged by content into another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lost_creation: Option<u64>,
@@ -92,6 +93,31 @@ pub(crate) struct OutboxEntry {
     /// Whether the operation is a PUT that stands for splices of texts, whose positions belong to an ended epoch.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) spliced: bool,
+    #[serde(default, skip_serializing_if = "Ties::is_empty")]
+    pub(crate) ties: Ties,
+}
+
+/// How transactions affect a change.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ties {
+    /// The transaction of which the change is a member.
+    pub(crate) transaction: Option<Positions>,
+    pub(crate) outdated: Option<Outdated>,
+}
+
+impl Ties {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Why a change is not sent as it is. Its shard is rebased when it is the change's turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Outdated {
+    /// The change is stranded with its transaction. This copy only keeps the hash chain free of gaps.
+    Placeholder,
+    /// The change builds on a member of a stranded transaction.
+    Dependent,
 }
 
 /// Why a change is not sent again after a fork, although the core does not have it under its number. Later changes to the
@@ -121,7 +147,24 @@ impl OutboxEntry {
             replaced: false,
             retry_of: None,
             spliced: false,
+            ties: Ties::default(),
         }
+    }
+
+    /// The positions of the change's transaction, or else its own.
+    pub(crate) fn positions(&self, slot: OutboxSlot) -> Positions {
+        self.ties.transaction.unwrap_or(Positions { first: slot.position, last: slot.position })
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.ties.outdated == Some(Outdated::Placeholder)
+    }
+
+    /// Whether the change creates a document that later changes must not create in its place.
+    pub(crate) fn is_sole_creation(&self) -> bool {
+        let saw_none =
+            matches!(self.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
+        self.create_only || (saw_none && self.ties.transaction.is_some())
     }
 
     pub(crate) fn change(&self) -> Result<Change, Error> {

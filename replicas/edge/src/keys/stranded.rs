@@ -18,6 +18,9 @@ pub(crate) struct Stranded {
     /// If a restore has stranded the change: whether the core had it after the last restore. `None` if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) in_core: Option<bool>,
+    /// Whether another member stands for the change's transaction in lists and counts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unlisted: bool,
 }
 
 pub(crate) const ROWS: Rows<OutboxSlot, Stranded> = Rows::new(RowKind::Stranded, "stranded");
@@ -31,7 +34,7 @@ mod tests {
     fn golden() {
         let entry = entry();
         let refusal = Refusal { kind: "collection-gone".to_owned(), detail: "It is gone.".to_owned() };
-        let stranded = Stranded { entry, refusal, collection: None, in_core: None };
+        let stranded = Stranded { entry, refusal, collection: None, in_core: None, is_unlisted: false };
         check_golden(&ROWS.key(slot()), "4200020000000000000102");
         check_golden(
             &ROWS.encode(&stranded),

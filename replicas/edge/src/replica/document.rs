@@ -114,6 +114,9 @@ impl Replica {
         entry: &OutboxEntry,
         is_key_taken: &mut bool,
     ) -> Result<PendingMerge, Error> {
+        if entry.is_placeholder() {
+            return Ok(PendingMerge::Refused);
+        }
         let Change { delta, epoch, .. } = entry.change()?;
         if entry.create_only {
             let is_other_epoch = present.is_some_and(|present| present != epoch);
@@ -138,12 +141,12 @@ impl Replica {
                 false => {}
             }
         }
-        if present.is_some_and(|present| present != epoch) {
+        if present.is_some_and(|present| present != epoch) || entry.ties.outdated.is_some() {
             return Ok(match pending.phase {
                 // The core accepts only changes of the present epoch, so the document began the next one with this change.
                 PendingPhase::Accepted => PendingMerge::Had,
                 PendingPhase::Waiting if entry.covered => PendingMerge::Had,
-                // The change will be reapplied once the core has refused it. Until then this is done for the view alone.
+                // The change will be reapplied when it is its turn. Until then this is done for the view alone.
                 PendingPhase::Waiting if may_reapply && self.reapply_for_view(place, document, entry)? => {
                     PendingMerge::Added
                 }
@@ -390,7 +393,7 @@ fn up_to_last_creation(pending: &[(PendingChange, OutboxEntry)]) -> usize {
 }
 
 /// Merges pending changes in one step, since each merge costs as much as the document is large. If that fails, or if a
-/// change is not of the document's epoch, returns `false` and leaves the document unchanged.
+/// change is outdated or not of the document's epoch, returns `false` and leaves the document unchanged.
 fn merge_together(
     document: &mut Box<dyn MergeDocument>,
     present: Option<Epoch>,
@@ -400,7 +403,9 @@ fn merge_together(
     if changes.is_empty() {
         return Ok(true);
     }
-    if changes.iter().any(|change| present.is_some_and(|present| present != change.epoch)) {
+    if waiting.iter().any(|(_, entry)| entry.ties.outdated.is_some())
+        || changes.iter().any(|change| present.is_some_and(|present| present != change.epoch))
+    {
         return Ok(false);
     }
     let deltas: Vec<_> = changes.into_iter().map(|change| change.delta).collect();

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skerry_model::ids::shard_of;
 use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, CollectionId, Incarnation, PluginDigest};
 
@@ -11,11 +10,12 @@ use super::known::ClusterView;
 use super::{Replica, RequestError};
 use crate::keys::DocumentId;
 
-/// The time and the sequence number that a write gets.
-#[derive(Clone, Copy)]
+/// The time and the sequence numbers that the next writes get.
+#[derive(Clone)]
 pub(crate) struct WriteStamp {
     pub(crate) time_ms: i64,
-    pub(crate) sequence: u64,
+    /// For each shard.
+    pub(crate) sequences: Vec<u64>,
 }
 
 /// If this changes, a write calls other plugins, or with other arguments.
@@ -48,6 +48,7 @@ impl Replica {
             withheld: self.withheld.clone(),
             components: self.components.clone(),
             leaving: None,
+            broken: BTreeSet::new(),
             stale: BTreeSet::new(),
             unsettled: BTreeSet::new(),
             vanished: BTreeMap::new(),
@@ -67,9 +68,11 @@ impl Replica {
         PluginSetup(self.known.catalog, self.components.clone(), self.identity.incarnation)
     }
 
-    pub(crate) fn next_stamp(&self, at: &Address) -> WriteStamp {
-        let shard = self.known.home.map(|home| shard_of(&at.collection, &at.key, home.shards));
-        WriteStamp { time_ms: self.now_ms(), sequence: shard.map_or(1, |shard| self.next_sequence(shard)) }
+    pub(crate) fn next_stamp(&self) -> WriteStamp {
+        WriteStamp {
+            time_ms: self.now_ms(),
+            sequences: self.shards.values().map(|shard| shard.next_sequence).collect(),
+        }
     }
 
     /// The documents with a plugin that have changed since the copy was made.

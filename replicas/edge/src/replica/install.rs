@@ -418,6 +418,7 @@ impl Replica {
             let remade = self.reapply_unsent(id)?;
             tracing::info!(shard = id.get(), ?remade, "unsent changes were reapplied to the restored core's content");
         }
+        self.keep_transactions_whole()?;
         if is_copy && copied {
             self.join_when_copied();
         }
@@ -616,7 +617,7 @@ impl Replica {
         let (mut covered, mut came, mut stays) = (Vec::new(), 0, false);
         for pending in self.outbox.of(place) {
             let entry = self.outbox.entry(&self.table, pending.slot)?;
-            if entry.replayed {
+            if entry.replayed || entry.ties.outdated.is_some() {
                 return Ok(None);
             }
             let delta = entry.change()?.delta;

@@ -2,18 +2,21 @@
 //! the edge has run for a day. No clock ends that day early, neither a wrong one of the edge nor of the core.
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use skerry_channel::change::Change;
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
 use skerry_store::Limit;
 
 use super::{Error, Replica, stored_value};
-use crate::keys::outbox::OutboxEntry;
-use crate::keys::{self, DocumentId, OutboxSlot};
+use crate::keys::outbox::{OutboxEntry, Ties};
+use crate::keys::transaction::Positions;
+use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::limits;
 use crate::table::Table;
 
-/// How long an edge has run since it was set up. After a restart, the count goes on from the newest kept change.
+/// How long an edge has run since it was set up. After a restart, the count goes on from the newest row that has it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RunningTime {
     /// In milliseconds, when the edge was last opened.
@@ -23,10 +26,19 @@ pub(super) struct RunningTime {
 }
 
 impl RunningTime {
-    pub(super) fn load(table: &Table, clock: &dyn Clock) -> Result<Self, Error> {
-        let newest = table.database().last(&keys::kept::ROWS.all())?;
-        let newest = newest.map(|(key, _)| keys::kept::ROWS.decode_key(&key)).transpose()?;
+    /// The keys of `rows` begin with a running time.
+    pub(super) fn load<K: KeyPart, V: Serialize + DeserializeOwned>(
+        table: &Table,
+        rows: &Rows<(u64, K), V>,
+        clock: &dyn Clock,
+    ) -> Result<Self, Error> {
+        let newest = table.database().last(&rows.all())?;
+        let newest = newest.map(|(key, _)| rows.decode_key(&key)).transpose()?;
         Ok(Self { before_ms: newest.map_or(0, |(ran_ms, _)| ran_ms), opened_ms: clock.counted_ms() })
+    }
+
+    pub(super) fn now_ms(self, clock: &dyn Clock) -> u64 {
+        self.before_ms.saturating_add(clock.counted_ms().saturating_sub(self.opened_ms))
     }
 }
 
@@ -45,7 +57,7 @@ impl Replica {
     }
 
     fn running_ms(&self) -> u64 {
-        self.running.before_ms.saturating_add(self.clock.counted_ms().saturating_sub(self.running.opened_ms))
+        self.running.now_ms(self.clock.as_ref())
     }
 
     /// Takes an acknowledged change out of the outbox, and keeps its operation so that it can be reapplied.
@@ -111,6 +123,7 @@ impl Replica {
             withdrawn: None,
             lost_creation: None,
             replaced: false,
+            ties: Ties { outdated: None, ..entry.ties },
             ..entry
         })
     }
@@ -128,7 +141,9 @@ impl Replica {
             if !self.must_delete(kept.ran_ms) {
                 return Ok(false);
             }
-            self.forget_kept(kept)?;
+            if let Some(transaction) = self.forget_kept(kept)? {
+                self.set_size(transaction, 0);
+            }
             if bytes_before - self.tally.kept_bytes >= limits::SCAN_STEP_BYTES as u64 {
                 break;
             }
@@ -140,12 +155,15 @@ impl Replica {
         self.running_ms().saturating_sub(oldest_ms) >= limits::KEPT_MS || self.tally.kept_bytes > self.kept_bytes_max
     }
 
-    pub(super) fn forget_kept(&mut self, kept: KeptSlot) -> Result<(), Error> {
+    /// Returns the transaction of the change.
+    pub(super) fn forget_kept(&mut self, kept: KeptSlot) -> Result<Option<Positions>, Error> {
         let key = keys::change::ROWS.key(kept.slot);
-        let row_bytes = self.table.get(&key)?.map_or(0, |row| row.len());
+        let row = self.table.get(&key)?;
+        let row_bytes = row.as_ref().map_or(0, Bytes::len);
         self.tally.kept_bytes = self.tally.kept_bytes.saturating_sub(row_bytes as u64);
         self.table.delete(key);
-        mark_kept(&mut self.table, kept, false)
+        mark_kept(&mut self.table, kept, false)?;
+        Ok(row.map(|row| keys::change::ROWS.decode(&row)).transpose()?.and_then(|row| row.0.ties.transaction))
     }
 }
 

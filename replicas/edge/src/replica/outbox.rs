@@ -3,15 +3,19 @@
 //!
 //! Invariant: only this module changes the rows of pending changes, so the index and the counts always match them.
 
+mod index;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::push::sender::UnsentChange;
 use skerry_model::{CollectionId, ShardId};
 use skerry_store::Limit;
 
+use self::index::{ChangeIndex, DocumentDigest, IndexedChange};
 use super::{Error, stored_value};
-use crate::keys::outbox::OutboxEntry;
+use crate::keys::outbox::{OutboxEntry, Ties};
 use crate::keys::pending::PendingBits;
+use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, OutboxSlot, SlotPage};
 use crate::limits;
 use crate::table::Table;
@@ -65,29 +69,21 @@ impl PendingPhase {
 pub(super) struct Outbox {
     /// The rows of `keys/pending.rs`.
     pages: BTreeMap<SlotPage, PendingBits>,
-    /// By document and position.
-    index: BTreeMap<(DocumentDigest, u64), IndexedChange>,
+    /// Only for pages with such changes.
+    ties: BTreeMap<SlotPage, TieBits>,
+    index: ChangeIndex,
     waiting_counts: BTreeMap<ShardId, u64>,
     waiting_bytes: usize,
+    /// How often a change has left the phase `Waiting`, also to be written again.
+    pub(super) ended_waits: u64,
     collections: BTreeSet<CollectionId>,
 }
 
-/// Stands for a document, however long its key is. 128 bits of BLAKE3 do not collide.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct DocumentDigest(u64, u64);
-
-impl DocumentDigest {
-    fn of(place: &DocumentId) -> Self {
-        let hash = blake3::hash(&[&place.collection.get().to_be_bytes(), place.key.as_str().as_bytes()].concat());
-        let (words, _) = hash.as_bytes().as_chunks();
-        Self(u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1]))
-    }
-}
-
-#[derive(Clone, Copy)]
-struct IndexedChange {
-    shard: ShardId,
-    row_bytes: u32,
+/// The [`Ties`] of the changes in a page, with one bit for each slot.
+#[derive(Clone, Copy, Default)]
+struct TieBits {
+    members: u64,
+    outdated: u64,
 }
 
 impl Outbox {
@@ -102,7 +98,7 @@ impl Outbox {
             states.read(table, states.all_slots(phase), usize::MAX, |slot, entry, row_bytes| {
                 let place = entry.place()?;
                 outbox.collections.insert(place.collection);
-                outbox.add(DocumentDigest::of(&place), PendingChange { slot, phase }, entry.covered, row_bytes);
+                outbox.add(DocumentDigest::of(&place), PendingChange { slot, phase }, &entry, row_bytes);
                 Ok(())
             })?;
         }
@@ -113,11 +109,11 @@ impl Outbox {
     pub(super) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
         let (waiting_counts, waiting_bytes) = (self.waiting_counts.clone(), self.waiting_bytes);
         let mut copy = Self { waiting_counts, waiting_bytes, ..Self::default() };
-        let changes = places.iter().map(DocumentDigest::of).flat_map(|it| self.index.range((it, 0)..=(it, u64::MAX)));
-        copy.index = changes.map(|(key, change)| (*key, *change)).collect();
-        for ((_, position), change) in &copy.index {
-            let page = OutboxSlot { shard: change.shard, position: *position }.page();
+        for (key, change) in places.iter().flat_map(|place| self.index.of(DocumentDigest::of(place))) {
+            let page = OutboxSlot { shard: change.shard, position: key.1 }.page();
+            copy.index.insert(*key, *change);
             copy.pages.entry(page).or_insert_with(|| self.bits(page));
+            copy.ties.extend(self.ties.get_key_value(&page));
         }
         copy
     }
@@ -132,7 +128,7 @@ impl Outbox {
         let (document, row) = (DocumentDigest::of(place), keys::change::encode(entry));
         self.collections.insert(place.collection);
         self.take(document, pending.slot);
-        self.add(document, pending, entry.covered, row.len());
+        self.add(document, pending, entry, row.len());
         self.stage_page(table, pending.slot.page());
         table.put(keys::change::ROWS.key(pending.slot), row);
     }
@@ -222,18 +218,54 @@ impl Outbox {
 
     /// The same changes, in the form that the channel sends.
     pub(super) fn unsent(&self, table: &Table, shard: ShardId, limit: Limit) -> Result<Vec<UnsentChange>, Error> {
-        self.unsent_after(table, shard, 0, limit)
+        self.unsent_in(table, self.slots(shard, PendingPhase::Waiting), limit)
     }
 
-    /// Like [`Self::unsent`], but begins after the first `skip` changes.
-    pub(super) fn unsent_after(
+    /// The changes for a plain push: after the first `skip` ones, and up to the first one that is not plain.
+    pub(super) fn plain_after(
         &self,
         table: &Table,
         shard: ShardId,
         skip: usize,
         limit: Limit,
     ) -> Result<Vec<UnsentChange>, Error> {
-        let (mut found, slots) = (Vec::new(), self.slots(shard, PendingPhase::Waiting).skip(skip).take(limit.rows));
+        let plain = self.slots(shard, PendingPhase::Waiting).take_while(|slot| self.is_plain(*slot));
+        self.unsent_in(table, plain.skip(skip), limit)
+    }
+
+    /// Whether a change has no [`Ties`].
+    pub(super) fn is_plain(&self, slot: OutboxSlot) -> bool {
+        self.ties.get(&slot.page()).is_none_or(|ties| (ties.members | ties.outdated) & slot.bit() == 0)
+    }
+
+    pub(super) fn is_outdated(&self, slot: OutboxSlot) -> bool {
+        self.ties.get(&slot.page()).is_some_and(|ties| ties.outdated & slot.bit() != 0)
+    }
+
+    pub(super) fn ends_outdated(&self, place: &DocumentId) -> bool {
+        !self.ties.is_empty() && self.last_of(place).is_some_and(|last| self.is_outdated(last.slot))
+    }
+
+    pub(super) fn first_waiting(&self, shard: ShardId) -> Option<OutboxSlot> {
+        self.slots(shard, PendingPhase::Waiting).next()
+    }
+
+    /// The waiting changes at these positions, ordered by shard.
+    pub(super) fn waiting_at(&self, positions: Positions) -> Vec<OutboxSlot> {
+        let pages = self.waiting_counts.keys().flat_map(|&shard| {
+            let page = |position| OutboxSlot { shard, position }.page();
+            self.pages.range(page(positions.first)..=page(positions.last))
+        });
+        pages.flat_map(|(page, bits)| page.slots(bits.waiting)).filter(|slot| positions.contains(*slot)).collect()
+    }
+
+    fn unsent_in(
+        &self,
+        table: &Table,
+        slots: impl Iterator<Item = OutboxSlot>,
+        limit: Limit,
+    ) -> Result<Vec<UnsentChange>, Error> {
+        let (mut found, slots) = (Vec::new(), slots.take(limit.rows));
         self.read(table, slots, limit.bytes, |_, entry, _| {
             found.push(entry.waiting()?);
             Ok(())
@@ -241,14 +273,14 @@ impl Outbox {
         Ok(found)
     }
 
-    fn slots(&self, shard: ShardId, phase: PendingPhase) -> impl Iterator<Item = OutboxSlot> {
+    pub(super) fn slots(&self, shard: ShardId, phase: PendingPhase) -> impl Iterator<Item = OutboxSlot> {
         let page = |position| OutboxSlot { shard, position }.page();
         let pages = self.pages.range(page(0)..=page(u64::MAX));
         pages.flat_map(move |(page, bits)| page.slots(phase.of(bits)))
     }
 
     fn indexed(&self, document: DocumentDigest) -> impl DoubleEndedIterator<Item = PendingChange> {
-        self.index.range((document, 0)..=(document, u64::MAX)).map(|((_, position), change)| {
+        self.index.of(document).map(|((_, position), change)| {
             let slot = OutboxSlot { shard: change.shard, position: *position };
             let is_waiting = self.bits(slot.page()).waiting & slot.bit() != 0;
             PendingChange { slot, phase: if is_waiting { PendingPhase::Waiting } else { PendingPhase::Accepted } }
@@ -307,9 +339,10 @@ impl Outbox {
         self.pages.get(&page).copied().unwrap_or_default()
     }
 
-    fn add(&mut self, document: DocumentDigest, pending: PendingChange, covered: bool, row_bytes: usize) {
+    fn add(&mut self, document: DocumentDigest, pending: PendingChange, entry: &OutboxEntry, row_bytes: usize) {
         let OutboxSlot { shard, position } = pending.slot;
-        self.add_state(pending, covered, row_bytes);
+        self.add_state(pending, entry.covered, row_bytes);
+        self.set_ties(pending.slot, entry.ties);
         let row_bytes = u32::try_from(row_bytes).expect("a change has a few MiB at most");
         self.index.insert((document, position), IndexedChange { shard, row_bytes });
     }
@@ -318,7 +351,17 @@ impl Outbox {
     fn take(&mut self, document: DocumentDigest, slot: OutboxSlot) -> Option<usize> {
         let row_bytes = self.index.remove(&(document, slot.position))?.row_bytes as usize;
         self.clear_state(slot, row_bytes);
+        self.set_ties(slot, Ties::default());
         Some(row_bytes)
+    }
+
+    fn set_ties(&mut self, slot: OutboxSlot, ties: Ties) {
+        let TieBits { members, outdated } = self.ties.remove(&slot.page()).unwrap_or_default();
+        let set = |bits: u64, is_set| if is_set { bits | slot.bit() } else { bits & !slot.bit() };
+        let (members, outdated) = (set(members, ties.transaction.is_some()), set(outdated, ties.outdated.is_some()));
+        if members | outdated != 0 {
+            self.ties.insert(slot.page(), TieBits { members, outdated });
+        }
     }
 
     fn add_state(&mut self, pending: PendingChange, covered: bool, row_bytes: usize) {
@@ -334,6 +377,7 @@ impl Outbox {
         if *waiting & slot.bit() != 0 {
             *self.waiting_counts.entry(slot.shard).or_default() -= 1;
             self.waiting_bytes -= row_bytes;
+            self.ended_waits += 1;
         }
         [waiting, accepted, covered].into_iter().for_each(|bits| *bits &= !slot.bit());
     }

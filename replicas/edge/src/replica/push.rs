@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use skerry_channel::limits as channel_limits;
 use skerry_channel::message::{Hello, Push, Pushed, SequenceRuns, Verdict, newest_protocol};
 use skerry_channel::push::sender::{Acknowledged, Confirmed, Effect, Message, Sender};
+use skerry_model::problem::ProblemKind;
 use skerry_model::{Incarnation, ShardId, Timeline, VersionId};
 use skerry_store::Limit;
 
@@ -48,11 +49,12 @@ impl Replica {
         Hello { protocol: newest_protocol(), replica, incarnation, timeline, secret: self.identity.secret, cluster }
     }
 
-    /// Shards that have changes to send and no batch in flight.
+    /// Shards that have single writes to send and no batch in flight. Transactions go with [`Replica::next_joint_push`].
     #[must_use]
     pub fn ready_shards(&self) -> Vec<ShardId> {
         let may_send = |shard: &Shard| !shard.sender.is_waiting() && shard.may_send();
-        let ready = self.shards.iter().filter(|(id, shard)| self.outbox.waiting_count(**id) > 0 && may_send(shard));
+        let has_plain = |id| self.outbox.first_waiting(id).is_some_and(|slot| self.outbox.is_plain(slot));
+        let ready = self.shards.iter().filter(|(id, shard)| has_plain(**id) && may_send(shard));
         ready.map(|(id, _)| *id).collect()
     }
 
@@ -67,7 +69,7 @@ impl Replica {
             return Ok(None);
         }
         let limit = Limit { rows: channel_limits::PUSH_CHANGES_MAX, bytes };
-        let outbox = self.outbox.unsent(&self.table, id, limit)?;
+        let outbox = self.outbox.plain_after(&self.table, id, 0, limit)?;
         Ok(self.batch(id, Message::Ready { outbox: &outbox, timeline: home.timeline }))
     }
 
@@ -76,11 +78,11 @@ impl Replica {
         let sent = self.shards.get(&id).filter(|shard| shard.may_send()).and_then(|shard| shard.sender.ahead_after());
         let (Some(home), Some(sent)) = (self.identity.home, sent) else { return Ok(None) };
         let limit = Limit { rows: channel_limits::PUSH_CHANGES_MAX, bytes };
-        let outbox = self.outbox.unsent_after(&self.table, id, sent, limit)?;
+        let outbox = self.outbox.plain_after(&self.table, id, sent, limit)?;
         Ok(self.batch(id, Message::ReadyAhead { outbox: &outbox, timeline: home.timeline }))
     }
 
-    fn batch(&mut self, id: ShardId, ready: Message<'_>) -> Option<Push> {
+    pub(super) fn batch(&mut self, id: ShardId, ready: Message<'_>) -> Option<Push> {
         let Some(Effect::Send(push)) = self.step(id, ready) else { return None };
         Some(Push { secret: self.identity.secret, ..push })
     }
@@ -95,6 +97,12 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn pushed(&mut self, id: ShardId, answer: Pushed) -> Result<PushOutcome, Error> {
+        let outcome = self.take_answer(id, answer)?;
+        self.keep_transactions_whole()?;
+        Ok(outcome)
+    }
+
+    pub(super) fn take_answer(&mut self, id: ShardId, answer: Pushed) -> Result<PushOutcome, Error> {
         let (known, runs) = known_of(&answer);
         let sent = self.shards.get(&id).and_then(|shard| shard.sender.sent());
         let outbox = match self.shards.get(&id).map_or(0, |shard| shard.sender.compared(&answer)) {
@@ -141,12 +149,17 @@ impl Replica {
         published: Option<VersionId>,
     ) -> Result<PushOutcome, Error> {
         let entries = self.outbox.waiting(&self.table, id, Limit::rows(verdicts.len()))?;
-        let (mut accepted, mut refused) = (0, 0);
+        let (mut accepted, mut refused, mut forgotten) = (0, 0, BTreeSet::new());
         let (mut classified, mut purged, mut unwanted) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for ((slot, entry), verdict) in entries.into_iter().zip(verdicts) {
             let local = self.local(slot, &entry)?;
             let (fate, place) = (classify(&local, Evidence::Verdict(&verdict)), local.place());
-            match fate {
+            match &fate {
+                // A retry of the transaction must not build on the purged tombstone again.
+                Fate::Refused(refusal) if entry.recreates && refusal.kind == ProblemKind::DocumentNotFound.name() => {
+                    refused += 1;
+                    forgotten.insert(place.clone());
+                }
                 Fate::Refused(_) => refused += 1,
                 Fate::NumberUsed => purged.extend([place.clone()]),
                 _ => accepted += 1,
@@ -160,6 +173,7 @@ impl Replica {
         let outdated = self.settle(classified)?;
         self.confirm(id, confirmed);
         self.set_accepted_position(id, published);
+        self.forget_purged(&forgotten, published)?;
         if !purged.is_empty() {
             refused += self.follow_purge(id, &purged, published)?;
         }

@@ -5,13 +5,17 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use skerry_channel::message::{Collection, Refusal};
+use skerry_channel::push::joint::TRANSACTION_REFUSED;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, ShardId};
-use skerry_store::{Direction, KeyRange, Limit};
+use skerry_store::{Direction, Limit};
 
+use super::outbox::EVERYTHING;
 use super::{Error, PendingPhase, Replica, RequestError, stored_value};
 use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::keys::response::Remembered;
 use crate::keys::stranded::Stranded;
+use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::limits::STRANDED_PAGE_BYTES;
 
@@ -19,6 +23,8 @@ use crate::limits::STRANDED_PAGE_BYTES;
 pub(super) const COLLECTION_GONE: &str = "collection-gone";
 /// The kind of the refusal of a change that a restored core lacks.
 pub(super) const RESTORED: &str = "restored";
+
+pub(super) type StrandedRow = (OutboxSlot, Stranded);
 
 /// The id of a stranded change: its shard and its position in the edge's order, as in `3.17`. It is never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,18 +97,33 @@ pub enum Retried {
 
 impl Replica {
     /// A page of stranded changes, in the order of shards and positions, beginning after `after`. It has at most
-    /// `limit` changes and a few MiB. It is empty only at the end of the list.
+    /// `limit` changes and a few MiB. It is empty only at the end of the list. Of a transaction it has only the change
+    /// that has caused the refusal: see [`Self::stranded_transaction`].
     ///
     /// # Errors
     /// [`Error`].
     pub fn stranded(&self, after: Option<StrandedId>, limit: usize) -> Result<Vec<StrandedChange>, Error> {
-        let range = match after {
+        let mut range = match after {
             Some(after) => {
                 keys::stranded::ROWS.all().behind(keys::stranded::ROWS.key(OutboxSlot::from(after)), Direction::Forward)
             }
             None => keys::stranded::ROWS.all(),
         };
-        self.stranded_in(&range, limit)
+        let (rows, mut listed, mut bytes) = (keys::stranded::ROWS, Vec::new(), 0);
+        while listed.len() < limit && bytes < STRANDED_PAGE_BYTES {
+            let step =
+                self.table.scan(&range, Limit { rows: limit - listed.len(), bytes: STRANDED_PAGE_BYTES - bytes })?;
+            let Some((last, _)) = step.last() else { break };
+            range = range.behind(last.clone(), Direction::Forward);
+            for (key, row) in step {
+                let stranded = rows.decode(&row)?;
+                if !stranded.is_unlisted {
+                    bytes += key.len() + row.len();
+                    listed.push(self.described(rows.decode_key(&key)?, stranded)?);
+                }
+            }
+        }
+        Ok(listed)
     }
 
     /// One stranded change.
@@ -110,8 +131,16 @@ impl Replica {
     /// # Errors
     /// [`RequestError`]; `Refused` when no stranded change has this id.
     pub fn stranded_one(&self, id: StrandedId) -> Result<StrandedChange, RequestError> {
-        let found = self.stranded_in(&KeyRange::prefix(keys::stranded::ROWS.key(OutboxSlot::from(id))), 1)?.pop();
-        Ok(found.ok_or_else(|| unknown(id))?)
+        Ok(self.described(id.into(), self.stranded_row(id)?.ok_or_else(|| unknown(id))?)?)
+    }
+
+    /// All changes of the transaction to which a stranded change belongs. Empty for a single write.
+    ///
+    /// # Errors
+    /// As for [`Self::stranded_one`].
+    pub fn stranded_transaction(&self, id: StrandedId) -> Result<Vec<StrandedChange>, RequestError> {
+        let members = self.stranded_with(id)?.1.into_iter().filter(|(_, row)| row.entry.ties.transaction.is_some());
+        members.map(|(slot, row)| Ok(self.described(slot, row)?)).collect()
     }
 
     /// The changes of a shard that are stranded because the core was restored.
@@ -127,24 +156,39 @@ impl Replica {
         Ok(found)
     }
 
-    fn stranded_in(&self, range: &KeyRange, limit: usize) -> Result<Vec<StrandedChange>, Error> {
-        let listed = self.table.scan(range, Limit { rows: limit, bytes: STRANDED_PAGE_BYTES })?.into_iter().map(
-            |(key, value)| {
-                let (slot, stranded) = (keys::stranded::ROWS.decode_key(&key)?, keys::stranded::ROWS.decode(&value)?);
-                let present = self.collection_of(&stranded)?.map(|known| known.name.clone());
-                let Stranded { entry, refusal, collection, .. } = stranded;
-                let change = entry.change()?;
-                Ok(StrandedChange {
-                    id: slot.into(),
-                    collection: collection.or(present),
-                    key: change.key,
-                    time_ms: change.time_ms,
-                    operation: entry.operation,
-                    refusal,
-                })
-            },
-        );
-        listed.collect()
+    fn described(&self, slot: OutboxSlot, stranded: Stranded) -> Result<StrandedChange, Error> {
+        let present = self.collection_of(&stranded)?.map(|known| known.name.clone());
+        let Stranded { entry, refusal, collection, .. } = stranded;
+        let change = entry.change()?;
+        Ok(StrandedChange {
+            id: slot.into(),
+            collection: collection.or(present),
+            key: change.key,
+            time_ms: change.time_ms,
+            operation: entry.operation,
+            refusal,
+        })
+    }
+
+    /// The stranded changes at these positions, in their order.
+    pub(super) fn stranded_at(&self, positions: Positions) -> Result<Vec<StrandedRow>, Error> {
+        let (rows, mut found) = (keys::stranded::ROWS, Vec::new());
+        for shard in self.shards.keys().filter(|_| self.stranded > 0) {
+            for (key, row) in self.table.scan(&positions.keys(&rows, *shard), EVERYTHING)? {
+                found.push((rows.decode_key(&key)?, rows.decode(&row)?));
+            }
+        }
+        found.sort_by_key(|(slot, _)| slot.position);
+        Ok(found)
+    }
+
+    /// A stranded change with the other members of its transaction.
+    pub(super) fn stranded_with(&self, id: StrandedId) -> Result<(Positions, Vec<StrandedRow>), RequestError> {
+        let row = self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
+        Ok(match row.entry.ties.transaction {
+            Some(transaction) => (transaction, self.stranded_at(transaction)?),
+            None => (row.entry.positions(id.into()), vec![(id.into(), row)]),
+        })
     }
 
     /// The collection of a stranded change, if it still exists. The id alone does not tell, because a restored core gives the
@@ -161,7 +205,11 @@ impl Replica {
     pub(super) fn strand(&mut self, slot: OutboxSlot, entry: OutboxEntry, mut reason: Refusal) -> Result<(), Error> {
         let place = entry.place()?;
         self.outbox.remove(&mut self.table, &place, slot);
-        if entry.create_only {
+        if entry.is_placeholder() {
+            return Ok(());
+        }
+        self.broken.extend(entry.ties.transaction);
+        if entry.is_sole_creation() {
             self.mark_lost_creation(&place, slot.position)?;
         }
         // The core can only say that the change builds on one that it lacks.
@@ -169,16 +217,18 @@ impl Replica {
             let Problem { kind, detail, .. } = follows_lost_creation(slot.shard, position);
             reason = refusal(kind.name(), &detail);
         }
-        tracing::warn!(
-            shard = slot.shard.get(),
-            position = slot.position,
-            kind = reason.kind,
-            detail = reason.detail,
-            "a change was refused and is stranded"
-        );
+        if reason.kind != TRANSACTION_REFUSED {
+            tracing::warn!(
+                shard = slot.shard.get(),
+                position = slot.position,
+                kind = reason.kind,
+                detail = reason.detail,
+                "a change was refused and is stranded"
+            );
+        }
         let known = self.known.by_id(place.collection).map(|collection| collection.name.clone());
         let collection = known.or_else(|| self.identity.deleted.get(&place.collection).cloned());
-        let stranded = Stranded { entry, refusal: reason, collection, in_core: None };
+        let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false };
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
         self.stranded += 1;
         Ok(())
@@ -214,14 +264,16 @@ impl Replica {
         Ok(())
     }
 
-    /// Deletes a stranded change.
+    /// Deletes a stranded change, with the other changes of its transaction.
     ///
     /// # Errors
     /// [`RequestError`]; `Refused` when no stranded change has this id.
     pub fn discard_stranded(&mut self, id: StrandedId) -> Result<(), RequestError> {
-        self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
+        let (positions, members) = self.stranded_with(id)?;
         tracing::info!(%id, "a stranded change was discarded");
-        self.unstrand(id);
+        self.unstrand(&members);
+        self.set_size(positions, 0);
+        self.remember_decision(positions, &Remembered::Discarded);
         Ok(())
     }
 
@@ -229,8 +281,8 @@ impl Replica {
         stored_value(&self.table, &keys::stranded::ROWS, OutboxSlot::from(id))
     }
 
-    pub(super) fn unstrand(&mut self, id: StrandedId) {
-        self.table.delete(keys::stranded::ROWS.key(OutboxSlot::from(id)));
+    pub(super) fn unstrand(&mut self, members: &[StrandedRow]) {
+        members.iter().for_each(|(slot, _)| self.table.delete(keys::stranded::ROWS.key(slot)));
         self.stranded = self.stranded.saturating_sub(1);
     }
 }
@@ -245,6 +297,6 @@ pub(super) fn follows_lost_creation(shard: ShardId, position: u64) -> Problem {
     Problem::new(ProblemKind::PreconditionFailed, detail)
 }
 
-pub(super) fn unknown(id: StrandedId) -> Problem {
+fn unknown(id: StrandedId) -> Problem {
     Problem::new(ProblemKind::StrandedNotFound, format!("this edge has no stranded change {id}"))
 }

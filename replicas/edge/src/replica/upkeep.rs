@@ -161,8 +161,9 @@ impl Replica {
             self.vanished.insert(collection, left);
         }
         let (kept, leaving) = (self.delete_old_kept()?, self.delete_unwanted()?);
+        let responses = self.delete_old_responses()?;
         let tombstones = self.forget_old_tombstones()?;
-        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || tombstones)
+        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || responses || tombstones)
     }
 
     /// Deletes some rows of a deleted collection. Returns `None` if there were none left.

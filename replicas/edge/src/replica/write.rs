@@ -17,12 +17,12 @@ use skerry_model::ids::shard_of;
 use skerry_model::policy::{Chooser, EngineKind};
 use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
 use skerry_model::request::{
-    Address, Conflicts, DocumentChange, ETag, Match, OpenConflict, VersionState, WriteRequest, Written,
+    Address, Conflicts, DocumentChange, ETag, Match, OpenConflict, Stamp, VersionState, WriteRequest, Written,
 };
 use skerry_model::{DocumentKey, Epoch, ShardId};
 
 use super::base::PastVersion;
-use super::document::object;
+use super::document::{EvaluatedView, object};
 use super::known::policy_text;
 use super::read::document_not_found;
 use super::rebase::restate::{named_view, whole_seen};
@@ -31,7 +31,8 @@ use super::shown::Shown;
 use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
 use crate::keys::head::Head;
-use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::keys::outbox::{Operation, OutboxEntry, Outdated, Ties};
+use crate::keys::transaction::Positions;
 use crate::keys::{DocumentId, OutboxSlot};
 use crate::limits;
 
@@ -40,7 +41,7 @@ pub(super) struct WriteTarget {
     collection: Arc<Collection>,
     pub(super) engine: Arc<dyn Engine>,
     place: DocumentId,
-    shard: ShardId,
+    pub(super) shard: ShardId,
 }
 
 /// A document after a write.
@@ -81,6 +82,23 @@ struct EvaluatedWrite {
     branch: Option<(Option<View>, Version)>,
 }
 
+/// A write that has passed all checks, so staging it cannot fail.
+pub(super) enum PreparedWrite {
+    Unchanged(DocumentId, Option<Stamp>),
+    Changed(Box<PreparedChange>),
+}
+
+pub(super) struct PreparedChange {
+    pub(super) target: WriteTarget,
+    pub(super) stored: StoredDocument,
+    pub(super) entry: OutboxEntry,
+    pub(super) outcome: EvaluatedView,
+    /// The merge document, if it is worth caching.
+    pub(super) cached: Option<Box<dyn MergeDocument>>,
+    version: Version,
+    was_visible: bool,
+}
+
 impl Replica {
     /// Writes a document. Answer the client only after [`Replica::commit`] has returned. From then on the write
     /// survives crashes, until the core has judged it.
@@ -88,6 +106,17 @@ impl Replica {
     /// # Errors
     /// [`RequestError`].
     pub fn write(&mut self, at: &Address, request: &WriteRequest) -> Result<Written, RequestError> {
+        Ok(match self.prepare_write(at, request)? {
+            PreparedWrite::Unchanged(_, stamp) => Written::new(DocumentChange::Unchanged, stamp),
+            PreparedWrite::Changed(change) => self.stage_change(*change, None),
+        })
+    }
+
+    pub(super) fn prepare_write(
+        &mut self,
+        at: &Address,
+        request: &WriteRequest,
+    ) -> Result<PreparedWrite, RequestError> {
         let target = self.target(at)?;
         let stored = self.stored(&target.place)?;
         let shown = stored.shown();
@@ -111,8 +140,8 @@ impl Replica {
         let version = base.as_ref().map(|base| &base.version);
         let evaluated = self.evaluate(&target, (scratch, is_new), &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
-        self.stage_write(
-            &target,
+        self.prepare_change(
+            target,
             stored,
             shown.as_ref(),
             evaluated,
@@ -199,20 +228,20 @@ impl Replica {
         Ok(EvaluatedWrite { document, delta, operation, seen, time_ms, branch })
     }
 
-    /// Stages an evaluated write: the change in the outbox, and the new view.
-    fn stage_write(
-        &mut self,
-        target: &WriteTarget,
+    /// Computes the change for the outbox, and the new view.
+    fn prepare_change(
+        &self,
+        target: WriteTarget,
         stored: StoredDocument,
         shown: Option<&Shown>,
         evaluated: EvaluatedWrite,
         create_only: bool,
-    ) -> Result<Written, RequestError> {
+    ) -> Result<PreparedWrite, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
         let EvaluatedWrite { document, delta, operation, seen, time_ms, branch } = evaluated;
         let Some(delta) = delta else {
             let stamp = shown.and_then(|shown| shown.stamp(&self.known, &target.collection));
-            return Ok(Written::new(DocumentChange::Unchanged, stamp));
+            return Ok(PreparedWrite::Unchanged(target.place, stamp));
         };
         let present = stored.head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         // A write to a committed view builds on no unsent change.
@@ -244,21 +273,30 @@ impl Replica {
             spliced,
             ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
-        self.enqueue(target.shard, &target.place, &entry);
-        let provisional = self.put_provisional(&target.place, stored, document.version(), outcome);
-        match document {
+        let version = document.version();
+        let cached = match document {
             // Most new documents get no second write soon, and neither do deleted ones.
-            WrittenDocument::Merged(document) if shown.is_some() && provisional.view.is_some() => {
-                self.live.keep(target.place.clone(), document);
-            }
-            WrittenDocument::Merged(_) | WrittenDocument::First(..) => self.live.forget(&target.place),
+            WrittenDocument::Merged(document) if shown.is_some() && outcome.viewed.view.is_some() => Some(document),
+            WrittenDocument::Merged(_) | WrittenDocument::First(..) => None,
+        };
+        let prepared = PreparedChange { target, stored, entry, outcome, cached, version, was_visible };
+        Ok(PreparedWrite::Changed(Box::new(prepared)))
+    }
+
+    pub(super) fn stage_change(&mut self, prepared: PreparedChange, transaction: Option<Positions>) -> Written {
+        let PreparedChange { target, stored, entry, outcome, cached, version, was_visible } = prepared;
+        self.enqueue(target.shard, &target.place, entry, transaction);
+        let provisional = self.put_provisional(&target.place, stored, version, outcome);
+        match cached {
+            Some(document) => self.live.keep(target.place, document),
+            None => self.live.forget(&target.place),
         }
         let change = match (was_visible, provisional.view.is_some()) {
             (false, true) => DocumentChange::Created,
             (true, false) => DocumentChange::Deleted,
             (true, true) | (false, false) => DocumentChange::Updated,
         };
-        Ok(Written::new(change, Shown::from(provisional).stamp(&self.known, &target.collection)))
+        Written::new(change, Shown::from(provisional).stamp(&self.known, &target.collection))
     }
 
     /// The epoch of the last unsent change to a document. A later change builds on it, and belongs to the same epoch, even if
@@ -290,14 +328,24 @@ impl Replica {
         self.shards.get(&shard).map_or(1, |shard| shard.next_sequence)
     }
 
-    /// Adds a change at the end of the outbox.
-    pub(super) fn enqueue(&mut self, shard: ShardId, place: &DocumentId, entry: &OutboxEntry) {
+    pub(super) fn use_sequence(&mut self, shard: ShardId) {
+        self.shards.entry(shard).and_modify(|shard| shard.next_sequence += 1);
+    }
+
+    /// Adds a change at the end of the outbox. A transaction of one change is a single write.
+    pub(super) fn enqueue(
+        &mut self,
+        shard: ShardId,
+        place: &DocumentId,
+        entry: OutboxEntry,
+        transaction: Option<Positions>,
+    ) {
         let slot = OutboxSlot { shard, position: self.tally.next_position };
         self.tally.next_position += 1;
-        if let Some(shard) = self.shards.get_mut(&shard) {
-            shard.next_sequence += 1;
-        }
-        self.put_waiting(place, slot, entry);
+        self.use_sequence(shard);
+        let transaction = transaction.filter(|positions| positions.first != positions.last);
+        let outdated = self.outbox.ends_outdated(place).then_some(Outdated::Dependent);
+        self.put_waiting(place, slot, &OutboxEntry { ties: Ties { transaction, outdated }, ..entry });
     }
 
     /// The open conflicts of a document, with what its view shows for each.

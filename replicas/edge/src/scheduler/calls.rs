@@ -32,9 +32,9 @@ pub(super) struct CallResults {
     bytes: usize,
     /// How often a plugin has really run.
     pub(super) calls: u64,
-    /// The sequence number that the step had in its dry run, and the one that it has now. Other documents have used the
+    /// For each shard, the first sequence number of the step in its dry run, and now. Other documents have used the
     /// numbers between them. A plugin only needs numbers that rise for each document, so the earlier result is valid.
-    pub(super) renumbered: Option<(u64, u64)>,
+    pub(super) renumbered: Vec<(u64, u64)>,
 }
 
 impl CallResults {
@@ -174,10 +174,10 @@ impl MergePolicy for Memoized<dyn MergePolicy> {
         let OperationContext { origin, incarnation, sequence, time_ms } = *context;
         let input =
             |sequence: u64| (self.inner.digest(), "apply", state, operation, origin, incarnation, sequence, time_ms);
-        let renumbered = RESULTS.with_borrow(|known| known.as_ref()?.renumbered);
+        let renumbered = RESULTS.with_borrow(|known| Some(known.as_ref()?.renumbered.clone())).unwrap_or_default();
         renumbered
-            .filter(|(earlier, now)| earlier < now && *now == sequence)
-            .and_then(|(earlier, _)| Self::find(&self.key(&input(earlier))))
+            .into_iter()
+            .find_map(|(earlier, now)| Self::find(&self.key(&input(earlier + sequence.checked_sub(now)?))))
             .unwrap_or_else(|| self.call(&input(sequence), || self.inner.apply(state, operation, context)))
     }
 

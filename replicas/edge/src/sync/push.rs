@@ -6,13 +6,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skerry_channel::limits::SHARDS_MAX;
-use skerry_channel::message::{Answer, Push, Pushed, Request};
+use skerry_channel::message::{Answer, Push, Pushed, Refusal, Request};
 use skerry_model::ShardId;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Error, Exchange};
 use crate::core_client;
+use crate::owner::answer_of;
 use crate::pace::PushSize;
 use crate::replica::{PushOutcome, Replica};
 
@@ -22,9 +24,61 @@ struct Flight {
     answer: AbortOnDropHandle<Result<Pushed, Error>>,
 }
 
+/// Changes that can be sent now.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ReadyPush {
+    Shard(ShardId),
+    Joint,
+}
+
 impl Exchange {
+    pub(crate) async fn ready_pushes(&self) -> Result<Vec<ReadyPush>, Error> {
+        let ready = self.owner.run(|replica| {
+            let joint = replica.ready_transaction()?.map(|_| ReadyPush::Joint);
+            Ok(replica.ready_shards().into_iter().map(ReadyPush::Shard).chain(joint).collect())
+        });
+        Ok(ready.await?)
+    }
+
+    pub(crate) async fn push(&self, ready: ReadyPush) -> Result<(), Error> {
+        match ready {
+            ReadyPush::Shard(shard) => self.push_shard(shard).await,
+            ReadyPush::Joint => Box::pin(self.push_joint()).await,
+        }
+    }
+
+    /// Sends one joint push, and passes the verdicts to the replica.
+    async fn push_joint(&self) -> Result<(), Error> {
+        let mut turns = Vec::new();
+        for shard in &self.activity.pushing {
+            turns.push(shard.acquire().await);
+        }
+        let pace = self.line.up.bytes();
+        let next = self.owner.run(move |replica| {
+            // The task before this one may have been cancelled.
+            replica.connection_lost();
+            answer_of(replica.next_joint_push(pace))
+        });
+        let next =
+            next.await?.map_err(|it| Error::Refused(Refusal { kind: it.kind.name().to_owned(), detail: it.detail }));
+        let Some(push) = next? else { return Ok(()) };
+        let shards: Vec<_> = push.parts.iter().map(|part| part.shard).collect();
+        // Other shards go on meanwhile.
+        let _turns: Vec<_> = (0..).zip(turns).filter(|(id, _)| shards.contains(&ShardId::new(*id))).collect();
+        let size = PushSize::of(&push.parts, pace);
+        let (answers, sent) = match self.carry(Request::JointPush(push), size, self.line.turn(size).await).await {
+            Ok(Answer::JointPushed(answers)) if answers.len() == shards.len() => (answers, Ok(())),
+            Ok(_) => (vec![None; shards.len()], Err(Error::OutOfPlace { question: "joint push" })),
+            Err(error) => (vec![None; shards.len()], Err(error)),
+        };
+        let answers: Vec<_> = shards.into_iter().zip(answers).collect();
+        let outcomes = self.scheduler.sync([].into(), answers, Replica::joint_pushed).await?;
+        tracing::debug!(?outcomes, "pushed transactions");
+        outcomes.into_iter().try_for_each(|outcome| self.check_outcome(outcome)).and(sent)
+    }
+
     /// Sends the next batches of a shard, and passes the verdicts to the replica. Returns when no batch is in flight.
-    pub(crate) async fn push(&self, shard: ShardId) -> Result<(), Error> {
+    async fn push_shard(&self, shard: ShardId) -> Result<(), Error> {
         let _pushing = self.activity.pushing[usize::from(shard.get()) % SHARDS_MAX].acquire().await;
         let pace = self.line.up.bytes();
         let first = move |replica: &mut Replica| {
@@ -64,31 +118,38 @@ impl Exchange {
     }
 
     async fn send(&self, push: Push, pace: usize) -> Flight {
-        let (size, core, line) = (PushSize::of(&push, pace), self.core.clone(), self.line.clone());
-        let turn = line.turn(size).await;
+        let (size, exchange) = (PushSize::of(std::slice::from_ref(&push), pace), self.clone());
+        let turn = self.line.turn(size).await;
         let answer = tokio::spawn(async move {
-            let (_turn, began) = (turn, Instant::now());
-            match core.exchange(&Request::Push(push), Duration::ZERO).await {
-                Ok(Answer::Pushed(answer)) => {
-                    line.pushed(size, began.elapsed());
-                    Ok(answer)
-                }
-                Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
-                Ok(_) => Err(Error::OutOfPlace { question: "push" }),
-                Err(error) => {
-                    if let core_client::Error::Unreachable { .. } = error {
-                        line.push_failed(size);
-                    }
-                    Err(error.into())
-                }
+            match exchange.carry(Request::Push(push), size, turn).await? {
+                Answer::Pushed(answer) => Ok(answer),
+                _ => Err(Error::OutOfPlace { question: "push" }),
             }
         });
         Flight { size, answer: AbortOnDropHandle::new(answer) }
     }
 
+    /// Sends a push, and measures the line with it.
+    async fn carry(&self, request: Request, size: PushSize, _turn: OwnedSemaphorePermit) -> Result<Answer, Error> {
+        let began = Instant::now();
+        match self.core.exchange(&request, Duration::ZERO).await {
+            Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
+            Ok(answer) => {
+                self.line.pushed(size, began.elapsed());
+                self.activity.has_pushed.store(true, Ordering::Relaxed);
+                Ok(answer)
+            }
+            Err(error) => {
+                if let core_client::Error::Unreachable { .. } = error {
+                    self.line.push_failed(size);
+                }
+                Err(error.into())
+            }
+        }
+    }
+
     /// Also cancels the `later` batches, if the replica has given them up.
     async fn take_verdicts(&self, shard: ShardId, answer: Pushed, later: &mut VecDeque<Flight>) -> Result<(), Error> {
-        self.activity.has_pushed.store(true, Ordering::Relaxed);
         let settle =
             move |replica: &mut Replica, answer| Ok((replica.pushed(shard, answer)?, replica.is_pushing(shard)));
         let (settled, is_pushing) = self.scheduler.sync([].into(), answer, settle).await?;
@@ -96,7 +157,11 @@ impl Exchange {
         if !is_pushing {
             later.clear();
         }
-        match settled {
+        self.check_outcome(settled)
+    }
+
+    fn check_outcome(&self, outcome: PushOutcome) -> Result<(), Error> {
+        match outcome {
             PushOutcome::OtherTimeline(timeline) => Err(Error::OtherTimeline { timeline }),
             PushOutcome::WentBack => Err(self.leave_older_core()),
             PushOutcome::Nothing | PushOutcome::Judged { .. } | PushOutcome::Reapplied { .. } => Ok(()),

@@ -93,6 +93,9 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
     let LocalChange { entry, is_by_number, .. } = *local;
     match evidence {
         Evidence::Verdict(Verdict::Accepted | Verdict::Repeated) => Fate::InCore,
+        Evidence::Verdict(Verdict::Refused(refusal)) if entry.ties.transaction.is_some() => {
+            Fate::Refused(refusal.clone())
+        }
         Evidence::Verdict(Verdict::Refused(refusal)) => match refusal.kind == ProblemKind::DocumentNotFound.name() {
             true if entry.recreates => Fate::NumberUsed,
             true if entry.operation == Operation::Delete => Fate::Moot,

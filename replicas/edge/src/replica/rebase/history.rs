@@ -8,7 +8,6 @@ use skerry_model::document::View;
 use skerry_model::engine::{Engine, MergeDocument};
 use skerry_model::problem::ProblemKind;
 use skerry_model::{DocumentKey, ShardId, VersionId};
-use skerry_store::Limit;
 
 use super::restate::needs_whole_document;
 use crate::keys::DocumentId;
@@ -27,6 +26,18 @@ impl Replica {
         purged: &BTreeSet<DocumentId>,
         published: Option<VersionId>,
     ) -> Result<usize, Error> {
+        self.forget_purged(purged, published)?;
+        match self.reapply_unsent(id)? {
+            PushOutcome::Reapplied { stranded, .. } => Ok(stranded),
+            _ => Ok(0),
+        }
+    }
+
+    pub(in crate::replica) fn forget_purged(
+        &mut self,
+        purged: &BTreeSet<DocumentId>,
+        published: Option<VersionId>,
+    ) -> Result<(), Error> {
         for place in purged {
             // A newer document may have arrived since the core has answered. It stays.
             let is_old = |head: &Head| head.view.is_none() || published.is_none_or(|newest| head.version <= newest);
@@ -36,10 +47,7 @@ impl Replica {
                 self.put_document(place, stored);
             }
         }
-        match self.reapply_unsent(id)? {
-            PushOutcome::Reapplied { stranded, .. } => Ok(stranded),
-            _ => Ok(0),
-        }
+        Ok(())
     }
 
     /// Reapplies the unsent changes of a shard, because the first one belongs to an epoch of its document that has ended.
@@ -48,10 +56,19 @@ impl Replica {
         id: ShardId,
         published: Option<VersionId>,
     ) -> Result<PushOutcome, Error> {
-        let Some((_, first)) = self.outbox.waiting(&self.table, id, Limit::rows(1))?.pop() else {
-            return Ok(PushOutcome::Nothing);
-        };
-        let place = first.place()?;
+        let Some(first) = self.outbox.first_waiting(id) else { return Ok(PushOutcome::Nothing) };
+        // The core does not say which member of a transaction it means.
+        let slots = self.outbox.waiting_at(self.positions_of(first)?).into_iter().filter(|slot| slot.shard == id);
+        let places = slots.map(|slot| Ok(self.outbox.entry(&self.table, slot)?.place()?));
+        for place in places.collect::<Result<Vec<_>, Error>>()? {
+            self.await_epoch(place)?;
+        }
+        self.take_incarnation(None);
+        self.reapply_after(id, published)
+    }
+
+    /// Makes sure that the feed brings the next epoch of a document, or else strands its changes.
+    fn await_epoch(&mut self, place: DocumentId) -> Result<(), Error> {
         if self.is_unwanted(&place) {
             let detail = "the document has begun a new history, which this edge does not subscribe to";
             self.strand_unsent(|unsent| *unsent == place, &refusal(ProblemKind::Refused.name(), detail))?;
@@ -63,8 +80,7 @@ impl Replica {
             // The main feed must bring the document before the change can be reapplied.
             self.compare_whole();
         }
-        self.take_incarnation(None);
-        self.reapply_after(id, published)
+        Ok(())
     }
 
     /// Prepares the unsent changes of a document for its next epoch, before the history that they belong to is deleted. `view`

@@ -8,9 +8,10 @@
 //! | move | the edge syncs with a linked cluster | `moving`, then `timeline` |
 //! | ended epoch | the document has begun a new history | `history` |
 //! | purged tombstone | the core has forgotten the deleted document that a new one builds on | `history` |
+//! | stranded transaction | later changes build on its members | `whole` |
 //! | retry | a person retries a stranded change | `retry` |
 //!
-//! Each trigger has a golden script in `scripts`. They share these steps:
+//! Golden scripts are in `scripts`. The triggers share these steps:
 //!
 //! 1. `classify` decides for each change whether the core has it, and [`Replica::settle`] stores the result. The
 //!    verdicts on a push take the same path.
@@ -32,6 +33,7 @@ pub(super) mod restate;
 mod retry;
 mod strategy;
 mod timeline;
+mod whole;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +71,7 @@ impl Replica {
                 entry.lost_creation = self.outbox.entry(&self.table, slot)?.lost_creation;
             }
             match fate {
+                _ if entry.is_placeholder() => self.outbox.remove(&mut self.table, &place, slot),
                 // The document has come in a later epoch, which contains the change.
                 Fate::InCore if self.head(&place)?.is_some_and(|head| head.epoch != epoch) => {
                     self.keep(&place, slot)?;
@@ -124,7 +127,12 @@ impl Replica {
     /// Reapplies the unsent changes of all shards. A shard that waits for content of the core does so when that arrives.
     pub(super) fn reapply_all_unsent(&mut self) -> Result<(), Error> {
         let ready = self.shards.iter().filter(|(_, shard)| shard.may_send());
-        ready.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().try_for_each(|id| self.reapply_unsent(id).map(drop))
+        ready
+            .map(|(id, _)| *id)
+            .collect::<Vec<_>>()
+            .into_iter()
+            .try_for_each(|id| self.reapply_unsent(id).map(drop))?;
+        self.keep_transactions_whole()
     }
 
     /// Reapplies the unsent changes of a shard under the present incarnation, on top of what the core has published and
@@ -155,12 +163,12 @@ impl Replica {
                     again += 1;
                     earlier.add(document, &entry.change()?.delta, &made.change()?.delta);
                     self.put_waiting(&place, slot, &made);
-                    self.shards.entry(id).and_modify(|shard| shard.next_sequence += 1);
+                    self.use_sequence(id);
                 }
                 ReapplyResult::Moot => {}
                 ReapplyResult::Stranded(refusal) => {
                     stranded += 1;
-                    if entry.create_only {
+                    if entry.is_sole_creation() {
                         earlier.lost_creation = Some(slot.position);
                     }
                     self.strand(slot, entry, refusal)?;
@@ -202,9 +210,12 @@ impl Replica {
         entry: &OutboxEntry,
         earlier: &mut EarlierChanges,
     ) -> Result<ReapplyResult, Error> {
-        if entry.withdrawn.is_some() {
+        if entry.withdrawn.is_some() || entry.ties.outdated.is_some() {
             // Later changes to the document contain the effect of this one, so they cannot be renumbered.
             earlier.numbers.end();
+        }
+        if entry.is_placeholder() {
+            return Ok(ReapplyResult::Moot);
         }
         let local = self.local(slot, entry)?;
         let result = match classify(&local, Evidence::Notes) {
@@ -228,6 +239,7 @@ impl Replica {
                 return Ok(ReapplyResult::Stranded(refusal(RESTORED, detail)));
             }
             tracing::info!(shard = slot.shard.get(), key = %place.key, "a reapplied change has no effect");
+            self.leave_transaction(entry)?;
         }
         Ok(result)
     }

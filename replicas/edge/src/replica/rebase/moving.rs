@@ -99,6 +99,7 @@ impl Replica {
             let epoch = entry.change()?.epoch;
             if self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
                 self.forget_kept(kept)?;
+                self.leave_transaction(&entry)?;
             }
         }
         Ok(())

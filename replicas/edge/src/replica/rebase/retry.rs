@@ -1,4 +1,4 @@
-//! A person retries a stranded change.
+//! A person retries a stranded change or transaction.
 //!
 //! The new change does not name its original. The core notes only the last reapplied change of an incarnation, so it
 //! would take the retry of an earlier one for a repeat. The edge itself must find out whether the core has the change.
@@ -8,53 +8,104 @@ use skerry_model::request::Address;
 
 use super::classify::{Evidence, Fate, classify};
 use super::strategy::{ReapplyOn, ReapplyResult};
-use crate::keys::OutboxSlot;
-use crate::replica::stranded::{RESTORED, unknown};
+use crate::keys::outbox::OutboxEntry;
+use crate::keys::response::Remembered;
+use crate::keys::stranded::Stranded;
+use crate::keys::{DocumentId, OutboxSlot};
+use crate::replica::stranded::RESTORED;
 use crate::replica::{Replica, RequestError, Retried, StrandedId};
 
 impl Replica {
     /// Applies the operation of a stranded change to the document as readers see it now, and puts it into the outbox as
     /// a new change. If that fails, the change stays stranded. A change that the core has after all is not applied again.
+    /// The changes of a transaction are retried together, as a new transaction.
     ///
     /// # Errors
     /// [`RequestError`].
     pub fn retry_stranded(&mut self, id: StrandedId) -> Result<Retried, RequestError> {
-        let stranded = self.stranded_row(id)?.ok_or_else(|| unknown(id))?;
-        let (slot, place) = (OutboxSlot::from(id), stranded.entry.place()?);
-        let Some(collection) = self.collection_of(&stranded)? else {
+        let (positions, members) = self.stranded_with(id)?;
+        let is_transaction = positions.first != positions.last;
+        if is_transaction && self.size_of(positions)?.is_none() {
+            return Err(cannot_retry("the edge no longer has all changes of its transaction: export the others"));
+        }
+        let (mut in_core, mut missing) = (Vec::new(), Vec::new());
+        for member in &members {
+            if self.is_in_core(member.0, &member.1)? { in_core.push(member) } else { missing.push(member) }
+        }
+        // Only a restore can leave a part of a transaction in the core.
+        if in_core.iter().any(|(_, row)| row.refusal.kind != RESTORED) {
+            in_core.append(&mut missing);
+        }
+        let made = self.prepare_together(|replica| {
+            let mut made = Vec::new();
+            for (slot, row) in &missing {
+                let place = row.entry.place()?;
+                let entry = replica.prepare_retry(&place, *slot, row);
+                if let Some(entry) =
+                    entry.map_err(|error| if is_transaction { error.about(&place.key) } else { error })?
+                {
+                    replica.use_sequence(slot.shard);
+                    made.push((slot.shard, place, entry));
+                }
+            }
+            Ok(made)
+        })?;
+        let new = self.begin_transaction(made.len())?;
+        for (shard, place, entry) in made {
+            self.enqueue(shard, &place, entry, new);
+            self.rebuild(&place)?;
+        }
+        // A placeholder still needs the row of its slot.
+        in_core.retain(|(slot, _)| !self.outbox.is_outdated(*slot));
+        for (slot, row) in &in_core {
+            self.keep_entry(&row.entry.place()?, *slot, &row.entry)?;
+        }
+        if in_core.len() < members.len() {
+            self.set_size(positions, 0);
+        }
+        self.unstrand(&members);
+        let Some(new) = new else { return Ok(Retried::Moot) };
+        self.remember_decision(positions, &Remembered::Retried(new));
+        Ok(Retried::MadeAgain)
+    }
+
+    /// Fails if the document cannot be written here.
+    fn is_in_core(&self, slot: OutboxSlot, stranded: &Stranded) -> Result<bool, RequestError> {
+        let (id, place) = (StrandedId::from(slot), stranded.entry.place()?);
+        let Some(collection) = self.collection_of(stranded)? else {
             let detail = format!("the collection of change {id} was deleted: export the change and write it elsewhere");
             return Err(Problem::new(ProblemKind::CollectionNotFound, detail).into());
         };
         // The limits for other writes apply too.
         let target = self.target(&Address { collection: collection.name.clone(), key: place.key.clone() })?;
-        let (local, (_, published)) =
-            (self.local(slot, &stranded.entry)?, self.published(&place, target.engine.as_ref())?);
+        let (_, published) = self.published(&place, target.engine.as_ref())?;
         let published = (!self.is_returning(slot.shard)).then_some(published.as_ref());
-        if classify(&local, Evidence::Stranded(&stranded, published)) == Fate::InCore {
-            self.keep_entry(&place, slot, &stranded.entry)?;
-            self.unstrand(id);
-            return Ok(Retried::Moot);
-        }
+        Ok(classify(&self.local(slot, &stranded.entry)?, Evidence::Stranded(stranded, published)) == Fate::InCore)
+    }
+
+    /// The new change; `None` if the operation changes nothing.
+    fn prepare_retry(
+        &self,
+        place: &DocumentId,
+        slot: OutboxSlot,
+        stranded: &Stranded,
+    ) -> Result<Option<OutboxEntry>, RequestError> {
         if let Some(creation) = stranded.entry.lost_creation.map(|position| OutboxSlot { position, ..slot }.into())
             && self.stranded_row(creation)?.is_some()
         {
             return Err(cannot_retry(&format!("first retry or discard {creation}, which created its document")));
         }
-        match self.reapply(&place, &local, ReapplyOn::Present)? {
+        let local = self.local(slot, &stranded.entry)?;
+        match self.reapply(place, &local, ReapplyOn::Present)? {
             ReapplyResult::Made(document, mut made) => {
-                self.outcome(&collection, &place.key, document.as_ref())?;
+                let collection = self.known.by_id(place.collection).expect("the change was reapplied in it");
+                self.outcome(collection, &place.key, document.as_ref())?;
                 if stranded.refusal.kind == RESTORED {
                     made.retry_of.get_or_insert_with(|| local.number());
                 }
-                self.enqueue(slot.shard, &place, &made);
-                self.unstrand(id);
-                self.rebuild(&place)?;
-                Ok(Retried::MadeAgain)
+                Ok(Some(*made))
             }
-            ReapplyResult::Moot => {
-                self.unstrand(id);
-                Ok(Retried::Moot)
-            }
+            ReapplyResult::Moot => Ok(None),
             ReapplyResult::Stranded(refusal) => Err(cannot_retry(&refusal.detail)),
         }
     }

@@ -163,6 +163,7 @@ impl Replica {
         lost.extend(self.reused_ids(&catalog)?);
         let detail = "the core was restored or is another one, and does not have the collection";
         self.strand_unsent(|place| lost.contains(&place.collection), &refusal(COLLECTION_GONE, detail))?;
+        self.keep_transactions_whole()?;
         self.replace_catalog(&catalog)?;
         // The restored core may have collections that were deleted later.
         let known = self.known.clone();
@@ -261,7 +262,9 @@ impl Replica {
             waiting.push((slot, entry, change, fate));
             touched.insert(place);
         }
+        let transactions: BTreeSet<_> = waiting.iter().filter_map(|(_, entry, ..)| entry.ties.transaction).collect();
         self.settle(waiting)?;
+        transactions.into_iter().try_for_each(|transaction| self.reduce_to_missing(transaction))?;
         stranded.into_iter().try_for_each(|(slot, in_core)| self.set_in_core(slot, in_core))?;
         Ok(touched)
     }

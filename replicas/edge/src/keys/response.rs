@@ -1,0 +1,53 @@
+//! The rows with which the edge responds to a repeated request. They expire in the order of [`AGES`].
+
+use serde::{Deserialize, Serialize};
+use skerry_model::Nonce;
+use skerry_model::document::View;
+use skerry_model::problem::Problem;
+use skerry_model::request::{DocumentChange, Stamp};
+
+use super::transaction::Positions;
+use super::{RowKind, Rows};
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Remembered {
+    /// Under an idempotency key. `request` is a hash of the transaction.
+    Response { request: Nonce, result: Result<StoredResponse, Problem> },
+    /// Under the positions of a stranded write or transaction.
+    Discarded,
+    /// Likewise, with its new positions.
+    Retried(Positions),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredResponse {
+    /// In the order of the transaction's addresses.
+    pub(crate) documents: Vec<(Option<Stamp>, Option<DocumentChange>, Option<View>)>,
+    pub(crate) receipt: Vec<Positions>,
+}
+
+/// By a hash of the name.
+pub(crate) const ROWS: Rows<Nonce, Remembered> = Rows::new(RowKind::Response, "response");
+/// Keys begin with how long the edge had run when it stored the row, in milliseconds.
+pub(crate) const AGES: Rows<(u64, Nonce), ()> = Rows::compact(RowKind::ResponseAge, "response age");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::testing::check_golden;
+
+    #[test]
+    fn golden() {
+        let (name, digits) = (Nonce::from_bytes([9; 16]), "09".repeat(16));
+        check_golden(&ROWS.key(name), &format!("48{digits}"));
+        check_golden(&AGES.key((1000, name)), &format!("4900000000000003e8{digits}"));
+        let documents = vec![(None, Some(DocumentChange::Deleted), None)];
+        let result = Ok(StoredResponse { documents, receipt: vec![Positions { first: 1, last: 2 }] });
+        let row = Remembered::Response { request: name, result };
+        check_golden(
+            &ROWS.encode(&row),
+            "01a168526573706f6e7365a26772657175657374500909090909090909090909090909090966726573756c74a1624f6ba269646f63756d656e74738183f66764656c65746564f6677265636569707481a265666972737401646c61737402",
+        );
+        assert_eq!(ROWS.decode(&ROWS.encode(&row)).unwrap(), row);
+    }
+}

@@ -25,6 +25,7 @@ struct Total {
     answered: usize,
     stored: usize,
     transactions: usize,
+    orders: usize,
     elections: u64,
     snapshots: u64,
     sizes: BTreeSet<usize>,
@@ -97,6 +98,7 @@ fn every_seed_holds() {
             total.answered += report.answered;
             total.stored += report.stored;
             total.transactions += report.transactions;
+            total.orders += report.orders;
             total.elections += report.elections;
             total.snapshots += report.snapshots;
             total.sizes.extend(report.sizes);
@@ -116,11 +118,12 @@ fn every_seed_holds() {
             }
         }
     });
-    let Total { held, answered, stored, transactions, elections, snapshots, sizes, apart_ms, faults } =
+    let Total { held, answered, stored, transactions, orders, elections, snapshots, sizes, apart_ms, faults } =
         total.into_inner();
     let said = format!(
         "{held} of {seeds} seeds from {from} passed: {answered} requests answered, {stored} writes to shared data, \
-         {transactions} transactions, {elections} terms with a leader, {snapshots} snapshots installed, \
+         {transactions} transactions, {orders} orders at edges, \
+         {elections} terms with a leader, {snapshots} snapshots installed, \
          {sizes:?} voters, clocks {apart_ms} ms apart; {faults}"
     );
     // The test runner hides the output of tests that pass, except for what they write directly to standard error.
@@ -129,6 +132,7 @@ fn every_seed_holds() {
     if held >= SEEDS_WITH_ALL_FAULTS {
         assert!(faults.missing().is_empty(), "these faults never happened: {:?}", faults.missing());
         assert!(transactions > 0, "no transaction has committed");
+        assert!(orders > 0, "no edge has stored an order");
         assert!(snapshots > 0, "no node installed a snapshot");
         assert!((1..=7).all(|size| sizes.contains(&size)), "clusters had {sizes:?} voters, not each from 1 to 7");
         assert_eq!(apart_ms, 500, "the largest difference between two clocks, in ms");

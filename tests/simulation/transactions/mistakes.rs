@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::sync::atomic::Ordering;
 
 use skerry_host::shard::mistake::Mistake;
+use skerry_tests::simulation::faults::Flaw;
 use skerry_tests::simulation::{self, Setup};
 
 use super::{one_in_each_shard, run, send, setup, wait, world};
@@ -38,6 +39,17 @@ fn the_coordinator_must_keep_the_deadline() {
 #[cfg_attr(debug_assertions, ignore = "it runs up to 200 seeds")]
 fn documents_that_are_only_read_need_intents() {
     find(Mistake::ReadsUnprotected, &["not strictly serializable"]);
+}
+
+#[test]
+fn the_parts_of_an_edges_transaction_must_commit_together() {
+    let live = |mistake| {
+        Mistake::make_on_this_thread(mistake);
+        simulation::run(&Setup { shards: 4, edges: 2, storm_us: 5_000_000, ..Setup::small(1, 1, Flaw::None) })
+    };
+    assert!(live(None).unwrap().orders > 0);
+    let failure = live(Some(Mistake::PartsCommitAlone)).map(drop).unwrap_err();
+    assert!(failure.what.contains("is torn"), "{failure}");
 }
 
 /// Without the order, transactions wait for each other until their deadline. No fault is needed for that.

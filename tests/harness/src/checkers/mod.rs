@@ -22,6 +22,7 @@ mod election_safety;
 mod leader_completeness;
 mod log_matching;
 mod monotonic;
+pub(crate) mod orders;
 mod scn_order;
 mod state_machine_safety;
 mod state_order;

@@ -5,6 +5,7 @@
 //! **What the seed decides.** [`Setup::of`] draws the world from the seed: 1 to 7 nodes, up to 2 spare machines, 1 to 4
 //! shards, up to 3 edges, when logs are purged, how long faults happen, and whether the core is lost and restored.
 //! In half of the worlds clients run transactions ([`transactions`]). [`cities`] links several clusters in one world.
+//! Edges write transactions too (`edges/tills.rs`).
 //! Every random choice of the run follows from the seed too: those of network, disks, faults, clients and edges, and of
 //! the nodes themselves. So one seed gives the same run each time, as long as the code is the same.
 //!
@@ -125,6 +126,8 @@ pub struct Report {
     pub stored: usize,
     /// Transactions that have committed writes to several documents.
     pub transactions: usize,
+    /// Orders that edges have stored. Most of them are transactions.
+    pub orders: usize,
     /// Terms in which a shard had a leader.
     pub elections: u64,
     /// Snapshots that nodes installed.
@@ -570,6 +573,9 @@ impl World {
             self.list_clients.go_on(&self.machines, self.now_us)?;
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| versions.look(&node))?;
         }
+        if !self.edges.is_empty() {
+            self.machines.iter().filter_map(Machine::node).try_for_each(|node| self.edges.tills.look(&node))?;
+        }
         self.count_snapshots();
         // A node may stop because its disk is full or broken, or because it was removed and then restarted. Anything
         // else is a bug.
@@ -758,6 +764,7 @@ impl World {
         }
         let view = View { rest: Some(rest), ..self.view(true)? };
         self.look(&view)?;
+        self.check_orders()?;
         for node in self.voters().into_iter().filter_map(|at| self.machines[at].node()) {
             for shard in node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::CONSOLE) {
                 checkers::conflict_index::check(&shard.state.store())?;
@@ -835,6 +842,7 @@ impl World {
             sizes: self.sizes.clone(),
             apart_ms: self.apart_ms,
             stored: self.edges.stored().len(),
+            orders: self.edges.tills.count(),
             trace: trace.finalize().to_hex()[..16].to_owned(),
             deliveries: self.wires.take_deliveries(),
         }

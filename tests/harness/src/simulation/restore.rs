@@ -99,6 +99,7 @@ impl World {
         if is_one_cut {
             self.check_restored_lists(at)?;
         }
+        self.check_restored_orders(at, is_one_cut)?;
         let node = self.machines[at].node().ok_or("the restored node does not run")?;
         let shown = shown_by_node(&node).ok_or("the restored node does not show what it holds")?;
         if named.is_some_and(|(_, before)| before != shown) {

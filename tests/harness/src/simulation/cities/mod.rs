@@ -296,6 +296,7 @@ impl Cities {
             total.faults.merge(&report.faults);
             total.answered += report.answered;
             total.stored += report.stored;
+            total.orders += report.orders;
             total.elections += report.elections;
             total.snapshots += report.snapshots;
             total.trace += &report.trace;

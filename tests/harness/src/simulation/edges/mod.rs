@@ -3,6 +3,7 @@
 
 mod machine;
 mod storm;
+mod tills;
 mod wire;
 mod writers;
 
@@ -28,6 +29,7 @@ use skerry_model::{Origin, ShardId};
 
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
+use self::tills::Tills;
 use self::wire::Manners;
 pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOAD_BYTES, LOADING, STRICT, TEXT, address};
 use self::writers::{Writers, added, added_letters, documents, is_shelf, sold};
@@ -41,6 +43,7 @@ use crate::checkers::{Added, EdgeView, Shown, StoredWrite};
 pub(super) struct Edges {
     machines: Vec<EdgeMachine>,
     writers: Writers,
+    pub(super) tills: Tills,
     storm: EdgeStorm,
     /// The URL of each node, in the order of the machines.
     cores: Vec<String>,
@@ -58,6 +61,7 @@ impl Edges {
         Self {
             machines: (0..setup.edges).map(machine).collect(),
             writers: Writers::new(seed ^ 0x3217, city.map(|city| u32::try_from(city).expect("there are few clusters"))),
+            tills: Tills::new(seed ^ 0x7111, city, may_be_restored),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
             runs: vec![0; cores.len()],
             cores,
@@ -79,6 +83,7 @@ impl Edges {
             self.writers.forget_author(&put_back);
         }
         self.writers.ask(&self.machines, nodes);
+        self.tills.ask(&self.machines);
         self.writers.try_again(&self.machines);
     }
 
@@ -88,7 +93,8 @@ impl Edges {
     }
 
     /// The core is lost: edges reach no node from now on.
-    pub(super) fn lose_core(&self) {
+    pub(super) fn lose_core(&mut self) {
+        self.tills.lose_core();
         self.machines.iter().for_each(|edge| edge.wire.set_lost(true));
     }
 
@@ -216,6 +222,7 @@ impl Edges {
     /// Whether edges and core have exchanged all changes and no write is under way.
     pub(super) fn are_in_step(&self) -> bool {
         !self.writers.are_busy()
+            && !self.tills.are_busy()
             && self.machines.iter().all(|machine| {
                 let status = machine.edge().map(skerry_edge::Edge::status);
                 status.is_some_and(|status| status.connected && status.unsent == 0 && status.copied)
@@ -286,7 +293,7 @@ fn shown_by_edge(machine: &EdgeMachine) -> Option<Shown> {
     let reader = machine.edge()?.reader();
     let shown =
         |at: Address| Some((name(&at), reader.get(&at).ok().map(|read| (read.view.bytes().clone(), read.conflicts))));
-    documents().chain(lists()).map(shown).collect()
+    documents().chain(lists()).chain(tills::DOCUMENTS.iter().cloned()).map(shown).collect()
 }
 
 /// The documents that edges or transactions write to, as a node shows them; `None` if the node cannot read them.
@@ -305,5 +312,5 @@ pub(super) fn shown_by_node(node: &Node) -> Option<Shown> {
         let view = newest.and_then(|(head, seen)| seen.view.map(|view| (view.bytes().clone(), head.conflicts)));
         Some((name(&at), view))
     };
-    documents().chain(lists()).map(shown).collect()
+    documents().chain(lists()).chain(tills::DOCUMENTS.iter().cloned()).map(shown).collect()
 }

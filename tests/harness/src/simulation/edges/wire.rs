@@ -213,9 +213,13 @@ impl EdgeWire {
 
     fn send(&self, url: &str, request: &Bytes, again_after_us: Option<u64>, told: Told) {
         let state = &mut *self.0.lock();
-        if let Ok(Request::Push(push)) = frame::decode(request) {
-            state.pushes_ahead += usize::from(push.is_ahead);
-            state.pushes.push(push);
+        match frame::decode(request) {
+            Ok(Request::Push(push)) => {
+                state.pushes_ahead += usize::from(push.is_ahead);
+                state.pushes.push(push);
+            }
+            Ok(Request::JointPush(joint)) => state.pushes.extend(joint.parts),
+            _ => {}
         }
         let now_us = state.now_us;
         let mut post = |at_us: u64, told: Option<Told>| {

@@ -17,7 +17,7 @@ use skerry_model::engine::Write;
 use skerry_model::request::{Address, WriteRequest};
 
 pub(super) use self::clients::ListClients;
-pub(super) use self::versions::Versions;
+pub(super) use self::versions::{Versions, versions_after};
 use super::{HEAL_US_MAX, REGISTERS, World};
 
 const LISTS: usize = 8;

@@ -76,7 +76,7 @@ impl Versions {
 }
 
 /// The versions of a document after `known`, the newest first.
-fn versions_after(shard: &Shard, at: &Address, known: VersionId) -> Result<Vec<VersionedView>, String> {
+pub(crate) fn versions_after(shard: &Shard, at: &Address, known: VersionId) -> Result<Vec<VersionedView>, String> {
     let (catalog, rows, mut found) = (shard.state.catalog(), shard.state.store(), Vec::new());
     let Some(collection) = catalog.collection(&at.collection) else { return Ok(found) };
     let head = read::head(&rows, collection.id, &at.key).map_err(|error| error.to_string())?;

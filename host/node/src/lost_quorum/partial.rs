@@ -13,7 +13,7 @@ use crate::consensus::log_store;
 use crate::shard::catalog::Catalog;
 use crate::shard::raft::Entry;
 use crate::shard::record::{Effect, Record};
-use crate::shard::transaction::ShardChange;
+use crate::shard::transaction::{Part, ShardChange};
 
 /// For each such transaction, the documents that the survivor knows of. Only what is still in the logs is found.
 pub(super) fn partial_transactions(log: &dyn LogDb, shards: &[Shard]) -> Result<Vec<BTreeSet<String>>, Error> {
@@ -52,15 +52,11 @@ impl PartialSearch {
     fn look(&mut self, change: &ShardChange, catalog: &Catalog) {
         match change {
             ShardChange::Prepare(attempt, part) if self.lacks(attempt.coordinator, attempt.deadline) => {
-                let names = part.writes.documents.iter().filter_map(|effect| {
-                    let collection = catalog.collection_by_id(effect.collection)?.0.clone();
-                    Some(Address { collection, key: effect.key.clone() }.to_string())
-                });
                 self.prepared
                     .entry(attempt.id)
                     .or_insert_with(|| (attempt.coordinator, BTreeSet::new()))
                     .1
-                    .extend(names);
+                    .extend(names(part, catalog));
             }
             ShardChange::Settle { intents, commit } => {
                 let prepared = self.prepared.get(&intents.attempt);
@@ -73,11 +69,20 @@ impl PartialSearch {
                 if participants.intents.iter().any(|(shard, scn)| self.lacks(*shard, *scn)) {
                     let written =
                         participants.outcomes.iter().chain(&commit.outcomes).filter(|outcome| outcome.change.is_some());
-                    self.partial
-                        .insert(participants.attempt.id, written.map(|outcome| outcome.at.to_string()).collect());
+                    // The transactions of an edge have no outcomes.
+                    let known = written.map(|outcome| outcome.at.to_string()).chain(names(&commit.part, catalog));
+                    self.partial.insert(participants.attempt.id, known.collect());
                 }
             }
             ShardChange::Documents(_) | ShardChange::Prepare(..) | ShardChange::Drop(_) | ShardChange::Refuse(..) => {}
         }
     }
+}
+
+/// The documents that a part writes.
+fn names(part: &Part, catalog: &Catalog) -> impl Iterator<Item = String> {
+    part.writes.documents.iter().filter_map(|effect| {
+        let collection = catalog.collection_by_id(effect.collection)?.0.clone();
+        Some(Address { collection, key: effect.key.clone() }.to_string())
+    })
 }

@@ -1,13 +1,11 @@
 //! Restates an operation whose writer saw other content than the document has now. The new operation keeps what others
 //! have written meanwhile. [`skerry_model::engine::rebase`] merges the two.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Map, Value};
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::texts;
+use skerry_model::engine::json::{splices_between, texts};
 use skerry_model::engine::rebase::{self, LateWrite, named_fields, restated_patch, without_equal_lists};
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::{Chooser, Conflict};
@@ -162,12 +160,13 @@ impl PresentVersion<'_> {
         let fields = shown.object()?;
         Ok(match operation {
             Operation::Put { document, seen: Some(seen) } => {
-                let (seen, document) = (seen.object()?, document.object()?);
-                let splices = spliced.then(|| splices_between(&seen, &document, self.text)).flatten();
-                let (mut merged, has_losers) = merge(seen.clone(), Write::Put(document), &fields)?;
+                let (mut merged, has_losers) = merge(seen.object()?, Write::Put(document.object()?), &fields)?;
                 // A saved text replaces the words in which others have typed too, but a splice must not.
-                if let Some(splices) = splices.filter(|_| has_losers) {
-                    (merged, _) = merge(seen, splices, &fields)?;
+                if *spliced && has_losers {
+                    let seen = seen.object()?;
+                    if let Some(splices) = splices_between(&seen, &document.object()?, self.text) {
+                        (merged, _) = merge(seen, Write::Operation(splices), &fields)?;
+                    }
                 }
                 Operation::Put { document: View::of(&merged)?, seen: Some(shown.clone()) }
             }
@@ -240,22 +239,6 @@ pub(super) fn apply_operation(
         }
     };
     Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
-}
-
-/// One splice for each text field that differs, from its first to its last difference. `None` if a field is no text in one
-/// of the documents, or if none differs.
-fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, text: &[String]) -> Option<Write> {
-    let [seen, wanted] = [seen, wanted].map(|fields| Value::Object(fields.clone()));
-    let mut splices = Vec::new();
-    for path in BTreeSet::from_iter(text).into_iter().filter(|path| seen.pointer(path) != wanted.pointer(path)) {
-        let characters = |document: &Value| Some(Vec::from_iter(document.pointer(path)?.as_str()?.chars()));
-        let (old, new) = (characters(&seen)?, characters(&wanted)?);
-        let at = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-        let kept = old[at..].iter().rev().zip(new[at..].iter().rev()).take_while(|(old, new)| old == new).count();
-        let (remove, insert) = (old.len() - kept - at, String::from_iter(&new[at..new.len() - kept]));
-        splices.push(serde_json::json!({ "path": path, "at": at, "remove": remove, "insert": insert }));
-    }
-    (!splices.is_empty()).then(|| Write::Operation(serde_json::json!({ "splice": splices })))
 }
 
 fn conflict_changed() -> Problem {

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
+use super::difference::text_edits;
 use crate::document;
 use crate::engine::Error;
 use crate::ids::hash_field;
@@ -103,6 +104,30 @@ pub(super) fn read(
     Ok((splices, spliced))
 }
 
+/// The operation that turns the texts of `seen` into those of `wanted`. `text` has the JSON Pointers of the text fields.
+/// `None` if a field is a text in only one of the documents, or if none differs.
+#[must_use]
+pub fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, text: &[String]) -> Option<Value> {
+    let mut splices = Vec::new();
+    for path in BTreeSet::from_iter(text) {
+        let [old, new] = [seen, wanted].map(|fields| text_at(fields, &document::steps(path)));
+        if old == new {
+            continue;
+        }
+        // Neighbouring edits are joined only as far as the limits of an operation require.
+        let most = (TEXT_SPLICES_MAX.min(SPLICED_BYTES_MAX / (old?.len() + new?.len())) / text.len()).max(1);
+        let [old, new] = [old?, new?].map(|text| Vec::from_iter(text.chars()));
+        let edits = text_edits(&old, &new);
+        for joined in edits.chunks(edits.len().div_ceil(most)) {
+            let (first, last) = (joined.first()?, joined.last()?);
+            let (remove, insert) =
+                (last.old.end - first.old.start, String::from_iter(&new[first.new.start..last.new.end]));
+            splices.push(json!({ "path": path, "at": first.new.start, "remove": remove, "insert": insert }));
+        }
+    }
+    (!splices.is_empty()).then(|| json!({ "splice": splices }))
+}
+
 /// The value at a path that leads only through objects. There are no text fields inside arrays.
 fn at<'v>(fields: &'v mut Map<String, Value>, steps: &[String]) -> Option<&'v mut Value> {
     let (first, rest) = steps.split_first()?;
@@ -128,4 +153,30 @@ pub fn texts(operation: &Value, fields: Option<&Map<String, Value>>) -> Option<[
         hash_field(&mut hasher, text_at(fields, &steps).unwrap_or_default().as_bytes());
     }
     Some(*hasher.finalize().as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn splices(old: &str, new: &str) -> Vec<(usize, usize, String)> {
+        let [seen, wanted] = [old, new].map(|text| Map::from_iter([("body".to_owned(), text.into())]));
+        let text = ["/body".to_owned()];
+        let operation = splices_between(&seen, &wanted, &text).unwrap();
+        let (splices, spliced) = read(&operation, &text.into(), Some(&seen)).unwrap();
+        assert_eq!(spliced, wanted);
+        splices.into_iter().map(|splice| (splice.at, splice.remove, splice.insert)).collect()
+    }
+
+    #[test]
+    fn the_text_between_two_edits_is_not_spliced() {
+        assert_eq!(splices("öl and two ropes", "öle and two rope"), [(2, 0, "e".to_owned()), (16, 1, String::new())]);
+    }
+
+    #[test]
+    fn many_edits_fit_into_one_operation() {
+        let text =
+            |end| (0..=TEXT_SPLICES_MAX).map(|line| format!("kept {line}\n{line}{end}\n")).collect::<Vec<_>>().concat();
+        assert!(splices(&text(""), &text("!")).len() > 1);
+    }
 }

@@ -4,10 +4,12 @@
 use std::io;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use skerry_api::bodies::SyncStatus;
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
 use skerry_model::transaction::{IdempotencyKey, Transaction};
 use skerry_model::{CollectionName, DocumentKey};
+use skerry_query::{Count, Explanation, Find, FoundPage, IndexList};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::builder::EdgeBuilder;
@@ -15,7 +17,7 @@ use crate::changes::{ChangeEvent, Changes};
 use crate::edge::{self, EdgeOptions, OpenError};
 use crate::limits::BLOCKING_THREADS;
 use crate::owner::Stopped;
-use crate::replica::{Answer, CoreVerdict, Progress, Receipt, Transacted};
+use crate::replica::{Answer, CoreVerdict, FeedPage, FeedRequest, Progress, Receipt, Transacted};
 use crate::sync;
 
 /// A running edge with blocking calls.
@@ -111,6 +113,59 @@ impl Edge {
     /// A [`skerry_model::problem::Problem`].
     pub fn scan(&self, collection: CollectionName, scan: Scan) -> Answer<Page> {
         self.runtime.block_on(self.edge.scan(collection, scan))
+    }
+
+    /// Like [`edge::Edge::find`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn find(&self, collection: CollectionName, find: Find) -> Answer<FoundPage> {
+        self.runtime.block_on(self.edge.find(collection, find))
+    }
+
+    /// Like [`edge::Edge::count`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn count(&self, collection: CollectionName, find: Find) -> Answer<Count> {
+        self.runtime.block_on(self.edge.count(collection, find))
+    }
+
+    /// Like [`edge::Edge::explain`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn explain(&self, collection: CollectionName, find: Find) -> Answer<Explanation> {
+        self.runtime.block_on(self.edge.explain(collection, find))
+    }
+
+    /// Like [`edge::Edge::indexes`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn indexes(&self, collection: CollectionName) -> Answer<IndexList> {
+        self.runtime.block_on(self.edge.indexes(collection))
+    }
+
+    /// Like [`edge::Edge::watch`]. Each step waits for the next page.
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn watch(&self, collection: CollectionName, find: Find) -> Answer<impl Iterator<Item = Answer<FoundPage>>> {
+        let mut pages = self.runtime.block_on(self.edge.watch(collection, find))?;
+        Ok(std::iter::from_fn(move || self.runtime.block_on(pages.next())))
+    }
+
+    /// Like [`edge::Edge::feed`]. Each step waits for the next page, and the iterator ends after a problem.
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn feed(&self, request: FeedRequest) -> Answer<impl Iterator<Item = Answer<FeedPage>>> {
+        let mut feed = Some(self.runtime.block_on(self.edge.feed(request))?);
+        Ok(std::iter::from_fn(move || {
+            let page = self.runtime.block_on(feed.as_mut()?.next());
+            Some(page.inspect_err(|_| feed = None))
+        }))
     }
 
     /// Like [`edge::Edge::progress`].

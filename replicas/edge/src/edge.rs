@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skerry_api::bodies::{Collection, CollectionSpec, Collections, SyncStatus};
 use skerry_api::documents::Documents;
+use skerry_api::queries::LiveQueries;
 use skerry_channel::message;
 use skerry_channel::subscription::Subscription;
 use skerry_model::env::{SystemClock, SystemRandom};
@@ -37,10 +38,14 @@ use crate::wire::{Http, Wire};
 use crate::{limits, plugins};
 
 mod bulk;
+mod feed;
 mod memory;
+mod queries;
 #[cfg(test)]
 mod tests;
 mod transactions;
+
+pub use feed::Feed;
 
 /// How to open an edge. [`Edge::builder`] has further options.
 #[derive(Debug, Clone)]
@@ -151,6 +156,7 @@ pub struct Edge {
     looking: Arc<Semaphore>,
     disk: Arc<DiskMonitor>,
     memory: MemoryBudget,
+    live_queries: LiveQueries,
 }
 
 impl Edge {
@@ -209,7 +215,19 @@ impl Edge {
         };
         tokio::spawn(sync_loop.run());
         let (looked, looking) = (watch::Sender::default(), Arc::new(Semaphore::new(1)));
-        Ok(Self { owner, reader, exchange, link, online, retry, looked, looking, disk, memory })
+        Ok(Self {
+            owner,
+            reader,
+            exchange,
+            link,
+            online,
+            retry,
+            looked,
+            looking,
+            disk,
+            memory,
+            live_queries: LiveQueries::default(),
+        })
     }
 
     /// Reads a document as this edge shows it: the version that the core has published, or a provisional one if the
@@ -494,9 +512,7 @@ impl Edge {
         let reader = self.reader.clone();
         match self.owner.read(move || read(&reader)).await {
             Some(Ok(read)) => Ok(read),
-            Some(Err(error)) => {
-                Err(error.refusal().unwrap_or_else(|error| Problem::new(ProblemKind::Internal, error.to_string())))
-            }
+            Some(Err(error)) => Err(error.refusal().unwrap_or_else(Problem::from)),
             None => Err(Problem::unavailable(Outcome::NotProposed, "the edge is stopping")),
         }
     }

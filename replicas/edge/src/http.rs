@@ -9,7 +9,7 @@ use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use futures::FutureExt as _;
-use skerry_api::access::{Access, Needed, of_shared_routes, segments};
+use skerry_api::access::{Access, Needed, of_shared_routes, part_in_query, segments};
 use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
 use skerry_api::dispatch::Dispatcher;
 use skerry_api::extract::Named;
@@ -34,6 +34,7 @@ use crate::edge::Edge;
 use crate::limits;
 use crate::sync;
 
+mod changes;
 mod deprecated;
 mod metrics;
 mod stranded;
@@ -75,6 +76,7 @@ fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
     }
     Ok(Needed::Right(match (method.is_safe(), &path[..]) {
         (true, ["v1", "sync", "status" | "subscription"]) => Right::Monitor,
+        (true, ["v1", "changes"]) => Right::Read(part_in_query(uri, None)?),
         _ => Right::Admin,
     }))
 }
@@ -85,7 +87,7 @@ pub fn router(edge: Edge, tokens: TokenStore, access: Access, shared: ServerMetr
 }
 
 fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, shared: ServerMetrics) -> Dispatcher {
-    let of_documents = DocumentRoutes::of_edge(edge.clone());
+    let of_documents = DocumentRoutes::of_edge(edge.clone()).with_queries(Arc::new(edge.clone()));
     let own = Router::new()
         .route("/v1/collections", get(collections))
         .route("/v1/collections/{collection}", get(collection))
@@ -101,6 +103,7 @@ fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, 
         .layer(DefaultBodyLimit::max(limits::SYNC_BODY_BYTES_MAX))
         .with_state(edge.clone());
     let all = own
+        .merge(changes::routes(edge.clone()))
         .merge(tokens::routes(tokens))
         .merge(stranded::routes(edge.clone()))
         .merge(metrics::routes(edge.clone(), shared))
@@ -140,6 +143,7 @@ fn with_description(router: Router, access: &Access) -> Router {
     api.get(SUBSCRIPTION, "Tells which documents this edge holds").answers::<SubscriptionBody>(200);
     let mut subscribe = api.put(SUBSCRIPTION, "Chooses the documents that this edge holds");
     subscribe.takes::<SubscriptionBody>().answers::<SubscriptionBody>(200).problems(&[ProblemKind::NotWritableHere]);
+    changes::describe_routes(&mut api);
     stranded::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     api.get("/metrics", "The metrics of this edge").answers_as(200, OPEN_METRICS);

@@ -68,12 +68,12 @@ pub mod wire;
 pub use builder::{EdgeBuilder, PluginBackend};
 pub use changes::{ChangeEvent, Changes};
 pub use core_client::Error as CoreError;
-pub use edge::{CoreTrust, Edge, EdgeOptions, OpenError, Parts, enrol};
+pub use edge::{CoreTrust, Edge, EdgeOptions, Feed, OpenError, Parts, enrol};
 pub use enrolment::{Enrolment, Error as EnrolmentError};
 pub use keys::Error as RowError;
 pub use keys::outbox::Operation;
 pub use owner::{RunsOn, Stopped};
-pub use replica::{CoreVerdict, Receipt, Transacted};
+pub use replica::{CoreVerdict, FeedDocument, FeedPage, FeedRequest, Receipt, Since, Transacted};
 pub use sync::Error as SyncError;
 
 pub use skerry_api::bodies::SyncStatus;
@@ -88,6 +88,7 @@ pub use skerry_model::request::{
 };
 pub use skerry_model::transaction::{Action, CommittedDocument, IdempotencyKey, Transaction};
 pub use skerry_model::{CollectionName, DocumentKey, Origin};
+pub use skerry_query::{Count, Explanation, Find, Found, FoundPage, IndexList, IndexState, IndexStatus, Query};
 
 /// The earlier name of [`ChangeEvent`].
 #[deprecated(note = "use `ChangeEvent`")]

@@ -42,6 +42,26 @@ pub const SCAN_STEP_ROWS: usize = 512;
 pub const SCAN_STEP_BYTES: usize = 4 << 20;
 /// The most views that one round of upkeep computes again, and the most rows of deleted collections that it removes.
 pub const UPKEEP_STEPS_MAX: usize = 64;
+/// An edge that is never idle does a round of upkeep after this many commits.
+pub(crate) const GROUPS_BETWEEN_UPKEEP_MAX: usize = 16;
+/// The documents that one round of upkeep adds to an index, and the entries that it deletes of a dropped one.
+pub(crate) const INDEX_STEP_ROWS: usize = 1_000;
+/// The bytes that such a round reads.
+pub(crate) const INDEX_STEP_BYTES: usize = 512 << 10;
+/// The bytes that a query without an index reads at once.
+pub(crate) const QUERY_SCAN_BYTES: usize = 256 << 10;
+/// The size of the change log, in bytes. A commit takes about 30 bytes and the keys of its documents.
+pub const CHANGE_LOG_BYTES_MAX: u64 = 8 << 20;
+/// The bytes of the change log that are read or deleted at once.
+pub(crate) const CHANGE_LOG_STEP_BYTES: usize = 32 << 10;
+/// The most documents on a page of the change feed.
+pub const FEED_PAGE_DOCUMENTS_MAX: usize = 1_000;
+/// The most change feeds that are open over HTTP. Beyond that, requests are answered with 429.
+pub const FEEDS_MAX: usize = 1_000;
+/// A change feed over HTTP sends a cursor after this time without changes.
+pub const FEED_SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The shortest time between two reads of such a feed, once it has caught up.
+pub const FEED_PAUSE: Duration = Duration::from_millis(10);
 /// The longest body of a request to the edge's own routes, in bytes. The document routes have their own limit.
 pub const SYNC_BODY_BYTES_MAX: usize = 64 << 10;
 /// The longest plugin component that is fetched from the core, in bytes.

@@ -60,6 +60,7 @@ struct Shared {
     counts: watch::Sender<Counts>,
     verdicts: watch::Sender<u64>,
     changes: broadcast::Sender<Address>,
+    commits: watch::Sender<u64>,
     outdated: Mutex<BTreeSet<Address>>,
     has_outdated: Notify,
     readers: Readers,
@@ -82,6 +83,7 @@ impl Owner {
             counts: watch::Sender::new(replica.counts()),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
             verdicts: watch::Sender::default(),
+            commits: watch::Sender::new(replica.commits()),
             outdated: Mutex::default(),
             has_outdated: Notify::new(),
             readers: Readers::default(),
@@ -197,6 +199,11 @@ impl Owner {
         self.shared.changes.subscribe()
     }
 
+    /// Counts the commits that write rows. It rises after [`Owner::changes`] has got their documents.
+    pub(crate) fn commits(&self) -> watch::Receiver<u64> {
+        self.shared.commits.subscribe()
+    }
+
     /// Cancelled when the edge has stopped.
     pub(crate) fn stopped(&self) -> &CancellationToken {
         &self.shared.stopped
@@ -263,23 +270,19 @@ async fn work(replica: Replica, queued: mpsc::Receiver<Message>, shared: Arc<Sha
 }
 
 async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &Shared) -> Result<(), replica::Error> {
-    let mut upkeep = true;
+    let (mut upkeep, mut groups) = (true, 0);
     loop {
-        let next = match queue.try_recv() {
-            Ok(message) => Some(message),
-            Err(mpsc::error::TryRecvError::Empty) if upkeep => {
-                for at in replica.take_outdated_with_plugins() {
-                    shared.outdated.lock().insert(at);
-                    shared.has_outdated.notify_one();
-                }
-                upkeep = replica.upkeep()?;
-                replica.commit()?;
-                publish(&mut replica, shared);
-                continue;
+        if upkeep && (queue.is_empty() && !queue.is_closed() || groups >= limits::GROUPS_BETWEEN_UPKEEP_MAX) {
+            for at in replica.take_outdated_with_plugins() {
+                shared.outdated.lock().insert(at);
+                shared.has_outdated.notify_one();
             }
-            Err(mpsc::error::TryRecvError::Empty | mpsc::error::TryRecvError::Disconnected) => queue.recv().await,
-        };
-        let closing = match next {
+            (upkeep, groups) = (replica.upkeep()?, 0);
+            replica.commit()?;
+            publish(&mut replica, shared);
+            continue;
+        }
+        let closing = match queue.recv().await {
             Some(Message::Work(work)) => take_group(&mut replica, work, &mut queue, shared)?,
             Some(Message::Close) | None => true,
         };
@@ -287,7 +290,7 @@ async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &
             queue.close();
             return replica.close();
         }
-        upkeep = true;
+        (upkeep, groups) = (true, groups + 1);
     }
 }
 
@@ -321,6 +324,8 @@ fn publish(replica: &mut Replica, shared: &Shared) {
     replica.take_changed().into_iter().for_each(|changed| drop(shared.changes.send(changed)));
     let ended = replica.ended_waits();
     shared.verdicts.send_if_modified(|published| std::mem::replace(published, ended) != ended);
+    let commits = replica.commits();
+    shared.commits.send_if_modified(|published| std::mem::replace(published, commits) != commits);
     let counts = replica.counts();
     shared.counts.send_if_modified(|published| {
         let changed = *published != counts;

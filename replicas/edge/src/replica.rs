@@ -71,7 +71,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_channel::message::Catalog;
@@ -81,7 +81,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::engine::{self, Author, Engine};
 use skerry_model::env::{Clock, Random};
 use skerry_model::policy::{MergePolicy, Resolver};
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{
     CatalogVersion, CollectionId, DocumentKey, Incarnation, Nonce, Origin, PluginDigest, Secret, ShardId, Timeline,
@@ -100,13 +100,17 @@ use crate::table::Table;
 
 mod audit;
 mod base;
+mod change_log;
 mod conversion;
 mod decider;
+mod derived;
 mod document;
 mod dry_run;
 mod echo;
+mod feed;
 mod history;
 mod idempotency;
+mod indexes;
 mod install;
 mod joint;
 mod kept;
@@ -116,6 +120,7 @@ mod migration;
 mod outbox;
 mod progress;
 mod push;
+mod query;
 mod read;
 mod rebase;
 mod schema;
@@ -134,8 +139,11 @@ mod write;
 pub(crate) mod tests;
 
 use audit::Audit;
+use change_log::ChangeLog;
+pub use feed::{FeedDocument, FeedPage, FeedRequest, Since};
 use idempotency::ResponseAges;
 pub(crate) use idempotency::has_writes;
+use indexes::Indexes;
 pub use install::{Installed, Welcomed};
 use kept::RunningTime;
 use known::{ClusterView, SharedClusterView};
@@ -143,6 +151,7 @@ use live::LiveDocuments;
 use outbox::{Outbox, PendingChange, PendingPhase};
 pub use progress::Progress;
 pub use push::PushOutcome;
+pub(crate) use query::QueryStep;
 pub use read::Reader;
 pub use rebase::classify::ChangeId;
 pub(crate) use rebase::classify::Findings;
@@ -189,6 +198,12 @@ pub enum Error {
         /// The folder's replica.
         stored: Origin,
     },
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        Self::new(ProblemKind::Internal, error.to_string())
+    }
 }
 
 /// Why a request to a replica gave no result.
@@ -323,6 +338,11 @@ pub struct Replica {
     withheld: BTreeMap<DocumentId, String>,
     /// Plugins whose components are stored.
     components: BTreeSet<PluginDigest>,
+    indexes: Indexes,
+    /// `None` until the change feed gets its first reader.
+    change_log: Option<ChangeLog>,
+    /// Counts the commits that have written rows, since the start.
+    commits: u64,
     audit: Audit,
     tally: RowCounts,
     /// The tally as it is in the database.
@@ -496,6 +516,8 @@ impl Replica {
         let tally = stored_value(&table, &keys::tally::ROWS, ())?;
         let tally = tally.unwrap_or(RowCounts { next_position: 1, ..RowCounts::default() });
         let known = Arc::new(known);
+        let (mut indexes, change_log) = (Indexes::load(&table)?, ChangeLog::load(&table)?);
+        indexes.follow_catalog(&mut table, &known);
         let mut opened = Self {
             table,
             clock,
@@ -517,6 +539,9 @@ impl Replica {
             vanished: BTreeMap::new(),
             withheld: BTreeMap::new(),
             components: BTreeSet::new(),
+            indexes,
+            change_log,
+            commits: 0,
             audit: Audit::default(),
             tally,
             stored_tally: tally,
@@ -632,13 +657,29 @@ impl Replica {
             self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
         }
         self.store_time(false);
-        // In another cluster, or on another timeline, the ids of collections can have another meaning. So readers must not get
-        // the old ids once they can read the new rows.
-        let has_other_ids = self.shared.read().home != self.known.home;
-        let locked = has_other_ids.then(|| self.shared.write());
-        self.table.commit()?;
+        let copied = self.has_copied_all_shards().then_some(&self.subscribed.held);
+        if self.known.copied.as_ref() != copied {
+            Arc::make_mut(&mut self.known).copied = copied.cloned();
+        }
+        let before = self.shared.read().clone();
+        // In another cluster, or on another timeline, the ids of collections can have another meaning.
+        let has_other_ids = before.home != self.known.home;
+        self.stage_derived_rows(has_other_ids)?;
+        self.commits += u64::from(self.table.staged_bytes() > 0);
+        if has_other_ids {
+            // No reader may use the old ids with the new rows.
+            let mut shared = self.shared.write();
+            self.table.commit()?;
+            *shared = self.known.clone();
+        } else if !Arc::ptr_eq(&before, &self.known) {
+            // Only `Reader::snapshot` waits for this lock.
+            let shared = self.shared.upgradable_read();
+            self.table.commit()?;
+            *RwLockUpgradableReadGuard::upgrade(shared) = self.known.clone();
+        } else {
+            self.table.commit()?;
+        }
         self.committed = std::mem::take(&mut self.changed);
-        *locked.unwrap_or_else(|| self.shared.write()) = self.known.clone();
         Ok(())
     }
 
@@ -676,14 +717,13 @@ impl Replica {
     /// The state of this edge in numbers. Staged changes are included.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let copied = |shard: &Shard| matches!(shard.standing.cursor.position, Position::Feed { .. });
         Counts {
             incarnation: self.identity.incarnation.number,
             documents: self.tally.documents,
             unsent: self.shards.keys().map(|id| self.outbox.waiting_count(*id)).sum(),
             unsent_bytes: self.outbox.waiting_bytes(),
             stranded: self.stranded,
-            copied: !self.shards.is_empty() && self.shards.values().all(copied) && self.subscribed.joining.is_none(),
+            copied: self.has_copied_all_shards() && self.subscribed.joining.is_none(),
             to_copy: self.shards.values().map(|shard| shard.to_copy).sum(),
             joining: self.subscribed.joining.is_some(),
             returning: self.shards.values().any(|shard| !shard.may_send()),
@@ -691,6 +731,15 @@ impl Replica {
             divergences: self.audit.divergences,
             withheld: self.withheld.len() as u64,
         }
+    }
+
+    pub(crate) fn commits(&self) -> u64 {
+        self.commits
+    }
+
+    fn has_copied_all_shards(&self) -> bool {
+        let is_copied = |shard: &Shard| matches!(shard.standing.cursor.position, Position::Feed { .. });
+        !self.shards.is_empty() && self.shards.values().all(is_copied)
     }
 
     fn author(&self, collection: CollectionId) -> Author {

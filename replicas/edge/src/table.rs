@@ -109,6 +109,11 @@ impl Table {
         self.staged.insert(key, None);
     }
 
+    /// The keys in a range that were put or deleted since the last commit.
+    pub(crate) fn staged_keys(&self, range: &KeyRange) -> impl Iterator<Item = &Bytes> {
+        self.staged.range::<[u8], _>(range.bounds()).map(|(key, _)| key)
+    }
+
     /// The size of the keys and values staged since the last commit, in bytes.
     pub(crate) fn staged_bytes(&self) -> usize {
         self.staged_bytes

@@ -8,8 +8,9 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
-use skerry_api::metrics::{MemoryMetrics, ServerMetrics};
+use skerry_api::metrics::{MemoryMetrics, QueryMetrics, ServerMetrics};
 use skerry_api::problem::ProblemResponse;
+use skerry_api::queries::Queries as _;
 use skerry_api::respond::OPEN_METRICS;
 use skerry_model::problem::{Problem, ProblemKind};
 
@@ -34,6 +35,7 @@ async fn show(State((edge, shared)): State<(Edge, ServerMetrics)>) -> Result<Res
     registry.register("plugin_divergence", divergence, ConstCounter::<u64>::new(status.divergences));
     registry.register_collector(Box::new(shared));
     registry.register_collector(Box::new(MemoryMetrics(edge.memory())));
+    registry.register_collector(Box::new(QueryMetrics(edge.live_queries().clone())));
     let mut text = String::new();
     let failed = |_| Problem::new(ProblemKind::Internal, "the metrics cannot be encoded");
     encode(&mut text, &registry).map_err(failed)?;

@@ -4,6 +4,7 @@
 
 pub(crate) mod catalog;
 pub(crate) mod change;
+pub(crate) mod change_log;
 pub(crate) mod cursor;
 pub(crate) mod deltas;
 pub(crate) mod document;
@@ -11,6 +12,7 @@ pub(crate) mod head;
 pub(crate) mod heard;
 pub(crate) mod history;
 pub(crate) mod identity;
+pub(crate) mod index;
 pub(crate) mod kept;
 pub(crate) mod legacy;
 pub(crate) mod outbox;
@@ -75,6 +77,9 @@ enum RowKind {
     Transaction = 0x47,
     Response = 0x48,
     ResponseAge = 0x49,
+    Indexes = 0x50,
+    IndexEntry = 0x51,
+    ChangeLog = 0x52,
 }
 
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, CollectionId, Incarnation, PluginDigest};
 
+use super::indexes::Indexes;
 use super::known::ClusterView;
 use super::{Replica, RequestError};
 use crate::keys::DocumentId;
@@ -49,6 +50,7 @@ impl Replica {
             components: self.components.clone(),
             leaving: None,
             broken: BTreeSet::new(),
+            indexes: Indexes::default(),
             stale: BTreeSet::new(),
             unsettled: BTreeSet::new(),
             vanished: BTreeMap::new(),

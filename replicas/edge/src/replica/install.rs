@@ -12,8 +12,9 @@ use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
 use skerry_model::ids::shard_of;
 use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
 
+use super::echo::PendingDeltas;
 use super::stored::StoredDocument;
-use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica};
+use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica, stored_value};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::head::Head;
 use crate::keys::history::History;
@@ -319,14 +320,11 @@ impl Replica {
         Ok(true)
     }
 
-    /// Stores a catalog if it is newer than the stored one.
+    /// Stores a catalog unless the stored one is newer.
     fn take_catalog(&mut self, catalog: Catalog) -> Result<(), Error> {
-        let first = self.table.get(&keys::catalog::ROWS.key(()))?.is_none();
-        // An earlier release has stored the catalog without its runtime profiles.
-        let mut named = catalog.collections.iter().filter(|new| new.profile.is_some());
-        let adds_profiles = catalog.version == self.known.catalog
-            && named.any(|new| self.known.by_id(new.id).is_some_and(|old| old.profile.is_none()));
-        if catalog.version <= self.known.catalog && !first && !adds_profiles {
+        // An earlier release has stored the same version without the settings that it did not know, such as indexes.
+        let stored = stored_value(&self.table, &keys::catalog::ROWS, ())?;
+        if stored.is_some_and(|stored| catalog.version < stored.version || catalog == stored) {
             return Ok(());
         }
         self.replace_catalog(&catalog)
@@ -491,10 +489,11 @@ impl Replica {
             if !(is_fresh || replaces_equal) {
                 continue;
             }
+            let pending = &mut PendingDeltas::new(self.outbox.of(&place));
             let document = &*match &document.echo {
                 Some(echo) => {
                     let shown = stored.provisional.as_ref().and_then(|provisional| provisional.view.as_ref());
-                    Cow::Owned(self.complete_echo(&place, document, echo, shown)?.ok_or(InstallError::OtherState)?)
+                    Cow::Owned(self.complete_echo(pending, document, echo, shown)?.ok_or(InstallError::OtherState)?)
                 }
                 None => self.with_whole_state(&place, stored.head.as_ref(), document)?,
             };
@@ -503,7 +502,9 @@ impl Replica {
                 (Some(state), Some(engine)) => {
                     let apart = match is_repair {
                         true => None,
-                        false => self.try_unmerged(&place, document, &stored, state, engine.as_ref(), is_copy)?,
+                        false => {
+                            self.try_unmerged(&place, document, (&stored, pending), state, engine.as_ref(), is_copy)?
+                        }
                     };
                     match apart {
                         Some((apart, seen)) => (Content::Apart(Box::new(apart)), Some(seen)),
@@ -589,7 +590,7 @@ impl Replica {
         &self,
         place: &DocumentId,
         document: &Document,
-        stored: &StoredDocument,
+        (stored, pending): (&StoredDocument, &mut PendingDeltas),
         state: &MergeState,
         engine: &dyn Engine,
         copying: bool,
@@ -615,16 +616,15 @@ impl Replica {
             return Ok(None);
         }
         let (mut covered, mut came, mut stays) = (Vec::new(), 0, false);
-        for pending in self.outbox.of(place) {
-            let entry = self.outbox.entry(&self.table, pending.slot)?;
-            if entry.replayed || entry.ties.outdated.is_some() {
+        for at in 0.. {
+            let Some(change) = pending.get(self, at)? else { break };
+            if change.awaits_rebase {
                 return Ok(None);
             }
-            let delta = entry.change()?.delta;
-            came += usize::from(state.deltas.contains(&delta));
+            came += usize::from(state.deltas.contains(&change.delta));
             // The saved state may contain a covered change already, and then its delta is no longer listed.
-            if history.has_unmerged(&delta) || (entry.covered && !copying) {
-                covered.push(pending);
+            if history.has_unmerged(&change.delta) || (change.is_covered && !copying) {
+                covered.push(change.pending);
                 continue;
             }
             stays = true;

@@ -21,6 +21,8 @@ pub(crate) struct ClusterView {
     /// The core's base URL, for messages to people.
     pub(crate) core: String,
     pub(crate) subscription: Subscription,
+    /// The part of the subscription that has been copied. `None` while a shard is being copied.
+    pub(super) copied: Option<Subscription>,
     pub(crate) home: Option<KnownCluster>,
     /// What the core lets this edge do. `None` if that is everything.
     may: Option<Rights>,
@@ -35,7 +37,17 @@ pub(crate) type SharedClusterView = Arc<RwLock<Arc<ClusterView>>>;
 impl ClusterView {
     pub(crate) fn new(replica: Origin, core: String, subscription: Subscription, home: Option<KnownCluster>) -> Self {
         let (by_name, by_id) = (BTreeMap::new(), BTreeMap::new());
-        Self { replica, core, subscription, home, may: None, catalog: CatalogVersion::default(), by_name, by_id }
+        Self {
+            replica,
+            core,
+            subscription,
+            copied: None,
+            home,
+            may: None,
+            catalog: CatalogVersion::default(),
+            by_name,
+            by_id,
+        }
     }
 
     pub(crate) fn with_catalog(self, catalog: &Catalog) -> Self {
@@ -70,6 +82,17 @@ impl ClusterView {
         let Some(may) = self.may.as_ref().filter(|may| !may.include(&needed)) else { return Ok(()) };
         let detail = format!("this needs the right {needed}, but the core lets this edge only: {may}");
         Err(Problem::new(ProblemKind::NotAllowed, detail))
+    }
+
+    /// Whether this edge has copied all documents of a collection whose keys begin with `prefix`.
+    pub(super) fn has_all(&self, collection: &CollectionName, prefix: &str) -> bool {
+        match &self.copied {
+            None => false,
+            Some(Subscription::All) => true,
+            Some(Subscription::Only(entries)) => {
+                entries.iter().any(|entry| entry.collection == *collection && prefix.starts_with(&entry.prefix))
+            }
+        }
     }
 
     pub(crate) fn by_id(&self, id: CollectionId) -> Option<&Arc<Collection>> {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use skerry_channel::message::Collection;
+use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Listed, Page, Read, SCAN_BYTES_TARGET, Scan};
 use skerry_model::{CollectionName, DocumentKey};
-use skerry_store::{Direction, KeyRange, Limit, LogDb};
+use skerry_store::{Direction, KeyRange, Limit, LogDb, OrderedStore};
 
 use super::known::{ClusterView, SharedClusterView};
 use super::shown::Shown;
@@ -28,6 +29,21 @@ impl Reader {
 
     pub(crate) fn known(&self) -> Arc<ClusterView> {
         self.known.read().clone()
+    }
+
+    /// The catalog and the rows of the same commit. Waits while a commit changes the catalog.
+    pub(super) fn snapshot(&self) -> Answer<(Arc<ClusterView>, Box<dyn OrderedStore>)> {
+        let known = self.known.upgradable_read();
+        let lacking = || Problem::new(ProblemKind::Internal, "queries and feeds need a database with snapshots");
+        Ok((Arc::clone(&known), self.database.snapshot().ok_or_else(lacking)?))
+    }
+
+    /// `None` if there is no such document or collection.
+    pub(crate) fn view(&self, at: &Address) -> Result<Option<View>, Error> {
+        self.with_known(|known| {
+            let Ok(collection) = known.collection(&at.collection) else { return Ok(None) };
+            Ok(self.shown(&DocumentId { collection: collection.id, key: at.key.clone() })?.and_then(|shown| shown.view))
+        })
     }
 
     /// Reads again if the ids of the collections have got another meaning meanwhile.

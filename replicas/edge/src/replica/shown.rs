@@ -8,10 +8,12 @@ use skerry_model::ids::hash_field;
 use skerry_model::request::{ETag, Read, Stamp, VersionState};
 use skerry_model::{Origin, PluginDigest, VersionId};
 
+use super::Error;
 use super::known::{ClusterView, policy_text};
-use crate::keys;
+use crate::keys::document::Presence;
 use crate::keys::head::Head;
 use crate::keys::provisional::Provisional;
+use crate::keys::{self, DocumentId};
 use crate::limits::TAG_SEEN_BYTES_MAX;
 
 #[derive(Debug, Clone)]
@@ -65,6 +67,28 @@ impl Shown {
             Some(provisional) => Ok(Some(provisional.into())),
             None => Ok(row.take_head()?.map(Self::from)),
         }
+    }
+
+    /// Reads a document with `get`, also a deleted one.
+    pub(super) fn find(
+        place: &DocumentId,
+        get: impl Fn(&Bytes) -> Result<Option<Bytes>, skerry_store::Error>,
+    ) -> Result<Option<Self>, Error> {
+        for presence in Presence::ALL {
+            if let Some(row) = get(&keys::document::key(place, presence))? {
+                return Ok(Self::decode(&row)?);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether queries and the change feed show both alike. A committed delete looks like no document.
+    pub(super) fn look_alike(one: Option<&Self>, other: Option<&Self>) -> bool {
+        let [one, other] = [one, other].map(|shown| {
+            let content = shown.and_then(|shown| Some((shown.view.as_ref()?, &shown.identity, shown.conflicts)));
+            (content, shown.map_or(VersionState::Committed, |shown| shown.state))
+        });
+        one == other
     }
 
     /// The document's ETag; `None` if there is no document. At one edge, equal content has equal ETags. No core node

@@ -1,5 +1,5 @@
-//! Background work after a change of the catalog: fetching plugins, computing views again, and deleting the rows of
-//! deleted collections. It is done in small steps between other work.
+//! Background work after a change of the catalog: fetching plugins, computing views again, building indexes, and deleting
+//! the rows of deleted collections. It is done in small steps between other work.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -61,6 +61,7 @@ impl Replica {
     /// Notes the work that a new catalog requires.
     pub(super) fn catalog_changed(&mut self, before: &ClusterView) -> Result<(), Error> {
         let known = self.known.clone();
+        self.indexes.follow_catalog(&mut self.table, &known);
         let gone = before.collections().map(|collection| collection.id).filter(|id| known.by_id(*id).is_none());
         self.vanished.extend(gone.map(|id| (id, RowsLeft::all(id))));
         let changed = |id: CollectionId| match (before.by_id(id), known.by_id(id)) {
@@ -163,7 +164,8 @@ impl Replica {
         let (kept, leaving) = (self.delete_old_kept()?, self.delete_unwanted()?);
         let responses = self.delete_old_responses()?;
         let tombstones = self.forget_old_tombstones()?;
-        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || responses || tombstones)
+        let indexes = self.indexes.upkeep(&mut self.table)?;
+        Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || responses || tombstones || indexes)
     }
 
     /// Deletes some rows of a deleted collection. Returns `None` if there were none left.

@@ -45,6 +45,7 @@ impl Replica {
             if stored.head.as_ref().is_some_and(is_old) {
                 self.forget_published(place, &mut stored);
                 self.put_document(place, stored);
+                self.changed.insert(place.clone());
             }
         }
         Ok(())

@@ -10,10 +10,10 @@ use super::core::Core;
 use super::{Machine, enrolled};
 
 /// Random numbers from a seed (SplitMix64; Steele, Lea and Flood 2014).
-struct Walk(u64);
+pub(super) struct Walk(pub(super) u64);
 
 impl Walk {
-    fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

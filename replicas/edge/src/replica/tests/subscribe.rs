@@ -10,13 +10,13 @@ use super::core::Core;
 use super::{Machine, enrolled, put};
 
 impl Machine {
-    fn subscribe(&mut self, entries: &[&str]) {
+    pub(super) fn subscribe(&mut self, entries: &[&str]) {
         let entries = entries.iter().map(|entry| entry.parse().unwrap()).collect();
         self.replica().subscribe(Subscription::only(entries).unwrap()).unwrap();
         self.replica().commit().unwrap();
     }
 
-    fn settle_down(&mut self) {
+    pub(super) fn settle_down(&mut self) {
         while self.replica().upkeep().unwrap() {}
         self.replica().commit().unwrap();
     }

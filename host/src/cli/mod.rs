@@ -25,7 +25,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::bodies::Audit;
 use skerry_api::cli::{
-    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, complete, config, fail, patiently, utc,
+    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, utc,
     without_options,
 };
 use skerry_model::problem::Problem;
@@ -71,6 +71,8 @@ enum Command {
     Scan(Scan),
     #[command(after_help = "Example:\n  skerry find orders '{\"shop\": \"north\"}' --sort=-total --limit 10")]
     Find(Find),
+    #[command(after_help = "Example:\n  skerry watch items --since start")]
+    Watch(Watch),
     #[command(after_help = "Example:\n  skerry history items lantern --values")]
     History(history::History),
     #[command(after_help = "Example:\n  skerry import items items.ndjson")]
@@ -265,6 +267,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Delete(delete) => delete.run(&client()?, output).await?,
         Command::Txn(txn) => txn.run(&client()?, output).await?,
         Command::Scan(scan) => scan.run(&client()?, output).await?,
+        Command::Watch(watch) => watch.run(&client()?, output).await?,
         Command::Find(find) => find.run(&client()?, output).await?,
         Command::Index(command) => command.run(&client()?, output).await?,
         Command::History(history) => history.run(&client()?, output).await?,

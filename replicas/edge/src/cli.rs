@@ -91,6 +91,13 @@ enum Command {
     /// List the documents of a collection, or the collections
     #[command(visible_aliases = ["ls", "list"])]
     Scan(cli::Scan),
+    /// Find, sort or count the documents that match a filter
+    Find(cli::Find),
+    /// Print documents as they change
+    Watch(cli::Watch),
+    /// List the indexes of a collection. `skerry index` creates them at the core
+    #[command(subcommand)]
+    Index(cli::Index),
     /// List, show and settle conflicts between concurrent writes
     #[command(subcommand)]
     Conflicts(cli::Conflicts),
@@ -280,10 +287,11 @@ fn command_line() -> clap::Command {
     };
     let all = Arguments::command().mut_arg("url", |url| url.env(URL_VARIABLE));
     let all = all.mut_subcommand("serve", |serve| serve.mut_arg("http", |http| http.default_value(HTTP_DEFAULT)));
+    let all = all.mut_subcommand("index", |index| index.mut_subcommand("list", with_own_name));
     let mut all = all.mut_subcommand("conflicts", |conflicts| conflicts.mut_subcommands(with_own_name));
     all.build();
     // An edge keeps only the newest versions.
-    let all = ["get", "scan"]
+    let all = ["get", "scan", "find"]
         .into_iter()
         .fold(all, |all, read| all.mut_subcommand(read, |command| cli::without_options(command, &["as_of"])));
     // With `serve`, token and authority are those for the core.
@@ -348,6 +356,9 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
         Command::Txn(txn) => Ok(txn.run(&client()?, output).await?),
         Command::Delete(delete) => Ok(delete.run(&client()?, output).await?),
         Command::Scan(scan) => Ok(scan.run(&client()?, output).await?),
+        Command::Find(find) => Ok(find.run(&client()?, output).await?),
+        Command::Watch(watch) => Ok(watch.run(&client()?, output).await?),
+        Command::Index(index) => Ok(index.run(&client()?, output).await?),
         Command::Status => Ok(output.show(&client()?.sync_status().await?, people)?),
         Command::Conflicts(conflicts) => Ok(conflicts.run(&client()?, output).await?),
         Command::Sync => Ok(output.show(&patiently("syncing", client()?.sync_now()).await?, people)?),

@@ -13,6 +13,7 @@ pub mod memory;
 mod output;
 mod tokens;
 mod txn;
+mod watch;
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,6 +33,7 @@ pub use self::index::Index;
 pub use self::output::{Output, Table, fail, patiently, plain, remark, short, utc};
 pub use self::tokens::list_tokens;
 pub use self::txn::{Error as TxnError, Txn};
+pub use self::watch::Watch;
 use crate::client::{self, Client};
 
 /// The node that a command talks to, and the format of its output.

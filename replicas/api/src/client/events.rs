@@ -22,8 +22,8 @@ impl Events {
         Self { node, response, unread: BytesMut::new(), name: Vec::new() }
     }
 
-    /// The data of the next event with this name. An event `problem` becomes an error.
-    pub(super) async fn next<T: DeserializeOwned>(&mut self, wanted: &str) -> Result<T, Error> {
+    /// The data of the next event with one of these names. An event `problem` becomes an error.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self, wanted: &[&str]) -> Result<T, Error> {
         loop {
             let line = self.line().await?;
             if let Some(name) = line.strip_prefix(b"event:") {
@@ -31,7 +31,7 @@ impl Events {
             }
             let Some(data) = line.strip_prefix(b"data:") else { continue };
             let name = std::mem::take(&mut self.name);
-            if name == wanted.as_bytes() {
+            if wanted.iter().any(|wanted| name == wanted.as_bytes()) {
                 return serde_json::from_slice(data).map_err(|error| self.not_understood(error));
             }
             if name == b"problem" {

@@ -3,6 +3,7 @@
 //! they cannot take effect twice: commits, and transactions with a key.
 
 mod bulk;
+mod changes;
 mod error;
 mod events;
 mod exchange;
@@ -36,6 +37,7 @@ use skerry_tls::{ClientConfig, Trust};
 use tokio::time::{Instant, timeout};
 
 pub use self::bulk::BulkWritten;
+pub use self::changes::ChangeLines;
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
 pub use self::queries::Watch;

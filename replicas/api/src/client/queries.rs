@@ -106,7 +106,7 @@ impl Watch {
                 closed.insert(self.client.send(request).await?.into_events()?)
             }
         };
-        let update: LiveUpdate = events.next("result").await?;
+        let update: LiveUpdate = events.next(&["result"]).await?;
         self.result.apply(update.clone()).map_err(|problem| events.not_understood(problem))?;
         Ok(update)
     }

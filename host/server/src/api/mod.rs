@@ -11,6 +11,7 @@ mod conflicts;
 mod console;
 mod events;
 mod history;
+mod indexes;
 pub mod limits;
 mod links;
 mod metrics;
@@ -140,10 +141,11 @@ pub(crate) fn dispatcher(
     allowed: Allowed,
     access: Access,
 ) -> Dispatcher {
-    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links, .. } =
+    let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links, queries } =
         services.clone();
     let administration = Router::new()
         .merge(collections::routes(node.clone(), documents.clone(), links.clone()))
+        .merge(indexes::routes(queries.clone()))
         .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
         .merge(restores::routes(transactions.clone()))
@@ -154,7 +156,7 @@ pub(crate) fn dispatcher(
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
-    let of_documents = DocumentRoutes::of_core(documents.clone(), transactions, links);
+    let of_documents = DocumentRoutes::of_core(documents.clone(), transactions, links).with_queries(Arc::new(queries));
     let router = Router::new()
         .merge(of_documents.router())
         .merge(links::routes(services.clone()))

@@ -7,8 +7,8 @@ use skerry_api::routes;
 use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
-    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, links, metrics,
-    plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
+    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, links,
+    metrics, plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -22,6 +22,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     conflicts::describe_routes(&mut api);
     console::describe_routes(&mut api);
     collections::describe_routes(&mut api);
+    indexes::describe_routes(&mut api);
     plugins::describe_routes(&mut api);
     cluster::describe_routes(&mut api);
     backups::describe_routes(&mut api);

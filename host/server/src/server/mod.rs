@@ -19,8 +19,9 @@ use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
 use skerry_api::listen::{Exposure, HttpOptions, ListenError, Listener};
 use skerry_api::memory::ANSWERS;
-use skerry_api::metrics::{MemoryMetrics, ServerMetrics};
+use skerry_api::metrics::{MemoryMetrics, QueryMetrics, ServerMetrics};
 use skerry_api::open_files;
+use skerry_api::queries::Queries as _;
 use skerry_api::serve::serve;
 use skerry_console::CoreOptions;
 use skerry_model::NodeId;
@@ -191,6 +192,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     let services = running.services.clone();
     running.metrics.include(ServerMetrics { certificates });
     running.metrics.include(MemoryMetrics(MemoryBudget::of_process()));
+    running.metrics.include(QueryMetrics(services.queries.live_queries().clone()));
     let router = |access| {
         crate::api::dispatcher(
             &services,

@@ -5,6 +5,8 @@
 const SILENCE_MS = 8_000;
 /** Every page is refreshed this often, because a node that is cut off from its cluster sees no changes. */
 const REFRESH_MS = 10_000;
+/** A page whose queries can read many documents rests this many times as long as it took to load. */
+const REST_FACTOR = 4;
 const PAGE_TIMEOUT_MS = 60_000;
 const ACTION_TIMEOUT_MS = 300_000;
 const RECONNECT_MS = 1_000;
@@ -127,6 +129,8 @@ function updateChildren(old, fresh) {
 let loading = null;
 /** Whether something has changed since the last request for the page began. */
 let isBehind = false;
+/** The page is not refreshed before this time. */
+let restsUntil = 0;
 /** Whether the address names another page than the one that is shown. */
 let isNewPage = true;
 /** The last page that was left with unsent input. The same visitor finds it again at its URL. */
@@ -147,7 +151,9 @@ async function load() {
   isBehind = false;
   try {
     const signal = AbortSignal.any([own.signal, AbortSignal.timeout(PAGE_TIMEOUT_MS)]);
+    const began = performance.now();
     const fresh = await fragment(`console/page${search}`, { signal });
+    restsUntil = fresh.querySelector("[data-costly]") ? began + (1 + REST_FACTOR) * (performance.now() - began) : 0;
     if (search === location.search) show(fresh);
     else load();
   } catch (error) {
@@ -246,7 +252,7 @@ async function readEvents(stopped) {
     const lines = (rest + value).split("\n");
     rest = lines.pop();
     isBehind ||= lines.includes("data: changed") || page.hasAttribute("data-polls");
-    if (isBehind && !loading) load();
+    if (isBehind && !loading && performance.now() >= restsUntil) load();
   }
 }
 
@@ -382,6 +388,7 @@ addEventListener("input", ({ target }) => {
 
 addEventListener("reset", ({ target: form }) => {
   form.removeAttribute("data-edited");
+  form.querySelector(".result > :not([data-kept])")?.remove();
   isBehind = true;
 });
 

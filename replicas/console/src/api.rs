@@ -48,6 +48,11 @@ impl Api {
         path.parse().is_ok_and(|uri| self.authorize(&method, &uri).is_ok())
     }
 
+    /// Whether the visitor can change collections, indexes and schemas at this server.
+    pub(crate) fn may_change_catalog(&self) -> bool {
+        self.core().is_some() && self.visitor.rights.are_all()
+    }
+
     /// Whether both the visitor and this server have the rights to write a document.
     pub(crate) fn may_write(&self, at: &Address) -> bool {
         let is_allowed_here = match &self.console.server {
@@ -82,7 +87,7 @@ impl Api {
     }
 
     /// Like [`Self::send`], but only if the document is still at the version `seen`. `None` means that there was no
-    /// document. Every write of the console has this condition.
+    /// document. Every write of the console that can overwrite another has this condition.
     pub(crate) fn send_if(
         &self,
         seen: Option<&ETag>,

@@ -13,7 +13,7 @@ use skerry_model::request::Address;
 use skerry_model::{PluginDigest, document};
 
 use crate::api::malformed;
-use crate::limits::TEXT_CHARS_MAX;
+use crate::limits::{INDENTED_BYTES_MAX, TEXT_CHARS_MAX};
 use crate::links::{Action, Page};
 
 /// Text that a client wrote. It cannot change the direction of the text around it.
@@ -29,6 +29,21 @@ pub(crate) fn shortened(untrusted: &str, chars: usize) -> Markup {
         if is_invisible(next) { shown.extend(next.escape_default()) } else { shown.push(next) }
     }
     html! { bdi dir="ltr" { (shown) @if rest.next().is_some() { "…" } } }
+}
+
+/// JSON for a text area: indented unless it is long, and with escapes for invisible characters.
+pub(crate) fn editable(value: &Value) -> String {
+    let compact = value.to_string();
+    let indented = (compact.len() <= INDENTED_BYTES_MAX).then(|| format!("{value:#}"));
+    let mut shown = String::new();
+    for next in indented.filter(|indented| indented.len() <= INDENTED_BYTES_MAX).unwrap_or(compact).chars() {
+        if next != '\n' && is_invisible(next) {
+            shown += &format!("\\u{:04x}", u32::from(next))
+        } else {
+            shown.push(next)
+        }
+    }
+    shown
 }
 
 /// Control characters, spaces without width, and the marks that reverse text (Unicode Standard Annex 9).
@@ -156,9 +171,14 @@ impl Form {
 
     /// A field with JSON. `what` names the field for the visitor.
     pub(crate) fn json(&self, name: &str, what: &str) -> Result<Value, Problem> {
-        document::parse_value(self.text(name).as_bytes()).map_err(|error| match error {
-            document::Error::Syntax(error) => malformed(format!("{what} is not JSON at {}", document::syntax(&error))),
-            error => error.into(),
-        })
+        parse_json(self.text(name), what)
     }
+}
+
+/// `what` names the text for the visitor.
+pub(crate) fn parse_json(text: &str, what: &str) -> Result<Value, Problem> {
+    document::parse_value(text.as_bytes()).map_err(|error| match error {
+        document::Error::Syntax(error) => malformed(format!("{what} is not JSON at {}", document::syntax(&error))),
+        error => error.into(),
+    })
 }

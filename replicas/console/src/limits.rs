@@ -23,6 +23,14 @@ pub(crate) const UPLOAD_BYTES_MAX: usize = FORM_BYTES_MAX + PLUGIN_BYTES_MAX.div
 
 /// Documents, edges or stranded changes on one page.
 pub(crate) const LISTED_MAX: usize = 50;
+/// Fields in the table of a collection.
+pub(crate) const COLUMNS_MAX: usize = 16;
+/// Characters in a cell of that table.
+pub(crate) const CELL_CHARS_MAX: usize = 48;
+/// The longest indented JSON in an editor, in bytes.
+pub(crate) const INDENTED_BYTES_MAX: usize = 256 << 10;
+/// Documents that one click checks against a schema.
+pub(crate) const TRIED_DOCUMENTS_TARGET: u64 = 100_000;
 /// Versions on one page.
 pub(crate) const VERSIONS_MAX: usize = 20;
 /// Conflicts on one page. The next ones appear when these are settled.

@@ -4,7 +4,7 @@
 use maud::Render;
 use serde::{Deserialize, Serialize};
 use skerry_model::request::{Address, ETag};
-use skerry_model::{CollectionName, Origin, PluginName};
+use skerry_model::{CollectionName, DocumentKey, IndexName, Origin, PluginName};
 
 /// A view of the console. In a template it stands for its URL.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -15,10 +15,19 @@ pub(crate) enum Page {
         cursor: Option<String>,
     },
     Collections,
-    Collection {
+    Collection(TableLink),
+    Indexes {
         collection: CollectionName,
-        prefix: Option<String>,
-        cursor: Option<String>,
+    },
+    Schema {
+        collection: CollectionName,
+    },
+    Settings {
+        collection: CollectionName,
+    },
+    Editor {
+        collection: CollectionName,
+        key: Option<DocumentKey>,
     },
     Document(DocumentLink),
     Value(ValueLink),
@@ -52,6 +61,25 @@ pub(crate) struct DocumentLink {
     pub(crate) version: Option<ETag>,
     /// The version with which it is compared. `None` for the version before it.
     pub(crate) against: Option<ETag>,
+}
+
+/// The table of a collection. `field`, `operator` and `value` are a condition to add to the filter.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct TableLink {
+    pub(crate) collection: CollectionName,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) prefix: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) filter: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) sort: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) field: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) operator: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) value: String,
+    pub(crate) cursor: Option<String>,
 }
 
 /// A value that is too large for the page of its document.
@@ -88,6 +116,16 @@ pub(crate) enum Action {
     Restore(SeenDocument),
     Replace(SeenDocument),
     Undo(SeenDocument),
+    Create { collection: CollectionName },
+    Save(SeenDocument),
+    Operate { collection: CollectionName, key: Option<DocumentKey> },
+    Delete(SeenDocument),
+    CreateCollection,
+    DeleteCollection { collection: CollectionName, etag: ETag },
+    CreateIndex { collection: CollectionName },
+    DropIndex { collection: CollectionName, index: IndexName },
+    SetSchema { collection: CollectionName },
+    TrySchema { collection: CollectionName, cursor: Option<String> },
     Drain,
     Transfer,
     Block { edge: Origin },
@@ -116,7 +154,14 @@ impl Page {
     }
 
     pub(crate) fn collection(name: &CollectionName) -> Self {
-        Self::Collection { collection: name.clone(), prefix: None, cursor: None }
+        Self::Collection(TableLink::new(name))
+    }
+}
+
+impl TableLink {
+    pub(crate) fn new(name: &CollectionName) -> Self {
+        let [prefix, filter, sort, field, operator, value] = <[String; 6]>::default();
+        Self { collection: name.clone(), prefix, filter, sort, field, operator, value, cursor: None }
     }
 }
 

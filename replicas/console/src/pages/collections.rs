@@ -1,24 +1,32 @@
-//! The list of collections, and the documents of one.
+//! Lists, creates and deletes collections, and has the heading that all pages of a collection share.
 
+use axum::http::Method;
+use bytes::Bytes;
 use maud::{Markup, html};
-use skerry_api::bodies::{Collection, Collections};
-use skerry_api::wire::PageBody;
+use skerry_api::bodies::{Collection, Collections, Plugins};
 use skerry_model::CollectionName;
 use skerry_model::policy::{Policy, World};
-use skerry_model::problem::Problem;
-use skerry_model::request::Address;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::ETag;
 
-use crate::api::{Api, encoded, parameter};
-use crate::html::{count, digest, joined, table, text};
-use crate::limits::LISTED_MAX;
-use crate::links::Page;
-use crate::values;
+use super::indexes;
+use crate::api::{Api, json, malformed};
+use crate::html::{Form, digest, done, joined, table, text};
+use crate::links::{Action, Page, TableLink};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tab {
+    Documents,
+    Indexes,
+    Schema,
+    Settings,
+}
 
 pub(super) fn list(api: &Api) -> Result<Markup, Problem> {
     let content = match api.readable_parts() {
         None => match api.get::<Collections>("/v1/collections")?.collections {
             all if all.is_empty() => {
-                html! { p { "There are none yet. " code { "skerry collection create" } " makes one." } }
+                html! { p { "There are none yet." } }
             }
             all => table(
                 &["Collection", "Concurrent writes"],
@@ -36,80 +44,127 @@ pub(super) fn list(api: &Api) -> Result<Markup, Problem> {
             &["You may read"],
             html! {
                 @for part in parts {
-                    @let (collection, prefix) = (part.collection.clone(), Some(part.prefix.clone()));
+                    @let link = TableLink { prefix: part.prefix.clone(), ..TableLink::new(&part.collection) };
                     tr {
                         th scope="row" {
-                            a href=(Page::Collection { collection, prefix, cursor: None }) { (text(&part.to_string())) }
+                            a href=(Page::Collection(link)) { (text(&part.to_string())) }
                         }
                     }
                 }
             },
         ),
     };
-    Ok(html! { h1 { "Collections" } section class="card" { (content) } })
+    Ok(html! {
+        h1 { "Collections" }
+        section class="card" { (content) }
+        @if api.may_change_catalog() { (creation_form(&api.get("/v1/plugins")?)) }
+    })
 }
 
-pub(super) fn page(
-    api: &Api,
-    name: CollectionName,
-    prefix: Option<String>,
-    cursor: Option<&str>,
-) -> Result<Markup, Problem> {
-    let collection = read(api, &name)?;
-    let prefix = readable_prefix(api, &name, prefix.unwrap_or_default());
-    let query = format!("limit={LISTED_MAX}&prefix={}{}", encoded(&prefix), parameter("cursor", cursor));
-    let PageBody { documents, cursor } = api.get(&format!("/v1/collections/{name}/documents?{query}"))?;
-    Ok(html! {
-        h1 { (name) }
-        p class="quiet" {
-            (policy(&collection))
-            @if collection.spec.settle { " The core settles conflicts by itself." }
-            @if !collection.spec.text.is_empty() {
-                " Text that merges by character: " code { (text(&joined(&collection.spec.text))) } "."
+fn creation_form(deployed: &Plugins) -> Markup {
+    html! {
+        section class="card" data-key="new-collection" {
+            h2 { "New collection" }
+            form class="row" action=(Action::CreateCollection) method="post" {
+                label { "Name" input name="name" required autocomplete="off"; }
+                label {
+                    "Policy"
+                    select name="policy" {
+                        option value="strict" { "strict: only the core writes" }
+                        option value="lww" { "lww: fields merge, the latest write wins" }
+                        option value="json" { "json: fields merge as in Automerge" }
+                        option value="counter" { "counter: increments add up" }
+                        option value="set" { "set: additions win over removals" }
+                        @for plugin in &deployed.plugins { option { "plugin:" (plugin.name) } }
+                    }
+                }
+                button class="primary" { "Create collection" }
             }
         }
-        section class="card" {
-            form class="row" role="search" {
-                input type="hidden" name="page" value="collection";
-                input type="hidden" name="collection" value=(name);
-                label { "Keys that begin with" input name="prefix" type="search" value=(prefix); }
-                button { "Show" }
+    }
+}
+
+pub(super) fn create(api: &Api, form: &Form) -> Result<Markup, Problem> {
+    let (name, policy): (CollectionName, Policy) = (form.parsed("name")?, form.parsed("policy")?);
+    let created = api.send_if(None, Method::PUT, &path(&name), json(&serde_json::json!({ "policy": policy })));
+    created.map_err(|problem| match problem.kind {
+        ProblemKind::PreconditionFailed => malformed(format!("the collection {name} exists already")),
+        _ => problem,
+    })?;
+    Ok(done(html! { strong data-next=(Page::collection(&name)) { "Created the collection " (name) "." } }))
+}
+
+pub(super) fn settings(api: &Api, name: &CollectionName) -> Result<Markup, Problem> {
+    let found = api.send(Method::GET, &path(name), Bytes::new())?;
+    let collection: Collection = found.json()?;
+    let spec = &collection.spec;
+    Ok(html! {
+        (heading(api, &collection, Tab::Settings, html! {}))
+        section class="card" data-key="settings" {
+            dl {
+                dt { "Policy" } dd { code { (spec.policy) } }
+                @if let Some(home) = &collection.home { dt { "Home cluster" } dd { (home) } }
+                @if spec.settle { dt { "Conflicts" } dd { "The core settles them by itself." } }
+                @if !spec.text.is_empty() { dt { "Text fields" } dd { code { (text(&joined(&spec.text))) } } }
+                @if let Some(template) = &spec.template {
+                    dt { "Template" } dd { code { (text(&serde_json::json!(template).to_string())) } }
+                }
             }
-            @if documents.is_empty() {
-                p class="quiet" { "No documents." }
-            } @else {
-                (table(&["Key", "Content"], html! {
-                    @for listed in documents {
-                        @let at = Address { collection: name.clone(), key: listed.key };
-                        tr data-key=(at.key) {
-                            th scope="row" {
-                                a href=(Page::document(&at)) { (text(at.key.as_str())) }
-                                @if listed.conflicts > 0 {
-                                    " " span class="badge warning" { (count(listed.conflicts, "conflict")) }
-                                }
-                            }
-                            td { (values::inline(&listed.value.into())) }
-                        }
-                    }
-                }))
-            }
-            @if cursor.is_some() {
-                @let next = Page::Collection { collection: name, prefix: Some(prefix), cursor };
-                p { a href=(next) { "Next page" } }
+        }
+        @if let Some(etag) = found.etag().filter(|_| api.may_change_catalog()) {
+            section class="card" data-key="delete" {
+                h2 { "Delete this collection" }
+                p { "This deletes all its documents, also at edges and linked clusters. There is no undo." }
+                form class="row" action=(Action::DeleteCollection { collection: name.clone(), etag }) method="post" {
+                    label { "Type its name" input name="name" required autocomplete="off"; }
+                    button class="danger" { "Delete collection" }
+                }
             }
         }
     })
 }
 
-pub(super) fn read(api: &Api, name: &CollectionName) -> Result<Collection, Problem> {
-    api.get(&format!("/v1/collections/{name}"))
+pub(super) fn delete(api: &Api, name: &CollectionName, seen: &ETag, form: &Form) -> Result<Markup, Problem> {
+    if form.text("name") != name.as_str() {
+        return Err(malformed(format!("type `{name}` to delete this collection")));
+    }
+    api.send_if(Some(seen), Method::DELETE, &path(name), Bytes::new()).map_err(|problem| match problem.kind {
+        ProblemKind::PreconditionFailed => malformed("somebody else has changed the collection: reload the page"),
+        _ => problem,
+    })?;
+    Ok(done(html! { strong data-next=(Page::Collections) { "Deleted the collection " (name) "." } }))
 }
 
-/// Lengthens a prefix that is shorter than the visitor's rights allow.
-fn readable_prefix(api: &Api, name: &CollectionName, wanted: String) -> String {
-    let Some(parts) = api.readable_parts() else { return wanted };
-    let inside = parts.iter().find(|part| part.collection == *name && part.prefix.starts_with(&wanted));
-    inside.map_or(wanted, |part| part.prefix.clone())
+/// `action` stands beside the name.
+pub(super) fn heading(api: &Api, collection: &Collection, current: Tab, action: Markup) -> Markup {
+    let name = &collection.name;
+    let tabs = [
+        (Tab::Documents, "Documents", Page::collection(name)),
+        (Tab::Indexes, "Indexes", Page::Indexes { collection: name.clone() }),
+        (Tab::Schema, "Schema", Page::Schema { collection: name.clone() }),
+        (Tab::Settings, "Settings", Page::Settings { collection: name.clone() }),
+    ];
+    html! {
+        div class="row spread" data-key="heading" {
+            div { h1 { (name) } p class="quiet" { (policy(collection)) } }
+            (action)
+        }
+        div class="tabs" data-key="tabs" role="navigation" aria-label="Collection" {
+            @for (tab, label, page) in tabs {
+                @if tab != Tab::Indexes || api.may(Method::GET, &indexes::path(name)) {
+                    a href=(page) aria-current=[(tab == current).then_some("page")] { (label) }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn read(api: &Api, name: &CollectionName) -> Result<Collection, Problem> {
+    api.get(&path(name))
+}
+
+fn path(name: &CollectionName) -> String {
+    format!("/v1/collections/{name}")
 }
 
 /// What a collection does with concurrent writes, in one sentence.

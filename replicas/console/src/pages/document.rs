@@ -11,7 +11,7 @@ use skerry_model::request::Address;
 
 use super::conflicts::Explanation;
 use super::versions::Writable;
-use super::{collections, conflicts, edit, versions};
+use super::{collections, conflicts, edit, editor, versions};
 use crate::api::{Answer, Api, document_path, if_found};
 use crate::html::{document_link, sentence, text};
 use crate::links::{DocumentLink, Page, SeenDocument, ValueLink, ValueSource};
@@ -28,16 +28,15 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
     let open = listed.as_ref().and_then(|listed| listed.as_ref().ok()).filter(|open| !open.conflicts.is_empty());
     let seen = SeenDocument { at: at.clone(), etag: read.as_ref().and_then(Answer::etag) };
     let engine = collection.spec.policy.engine(collection.world);
-    let may_write = api.may_write(at)
-        && match engine {
-            EngineKind::Json => true,
-            EngineKind::Strict => api.core().is_some(),
-            EngineKind::State => false,
-        };
+    let may_change = editor::is_allowed(api, &collection, at);
+    let may_write = may_change && engine != EngineKind::State;
     let writable = may_write.then_some(Writable { seen: &seen, has_conflicts: listed.is_some() });
     let versions = api.core().map(|_| versions::section(api, link, writable)).transpose()?;
     Ok(html! {
-        (heading(at))
+        div class="row spread" data-key="title" {
+            (heading(at))
+            @if may_change && content.is_some() { (editor::controls(&collection, &seen)) }
+        }
         div class="document" data-etag=(seen.etag.as_ref().map_or("", |etag| &etag.0)) {
             section class="card content" data-key="content" {
                 h2 { "What readers see" }

@@ -23,7 +23,7 @@ pub(super) const CLOSES_CONFLICTS: &str =
 pub(super) fn form(at: &Address) -> Markup {
     html! {
         details class="edit" data-key="edit" {
-            summary { "Edit" }
+            summary { "Edit single fields" }
             form class="stack" action=(Action::Preview(at.clone())) method="post" {
                 label {
                     "The fields to change, as JSON. A null removes a field."

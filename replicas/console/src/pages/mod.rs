@@ -5,9 +5,14 @@ mod conflicts;
 mod document;
 mod edges;
 mod edit;
+mod editor;
+mod filter;
+mod indexes;
 mod on_edge;
 mod overview;
 mod playground;
+mod schema;
+mod table;
 mod versions;
 mod waiting;
 
@@ -32,7 +37,8 @@ pub(crate) fn show(api: &Api, query: &str) -> Markup {
     let is_temporary = |problem: &&Problem| matches!(problem.kind, ProblemKind::Unavailable | ProblemKind::Overloaded);
     let outage = content.as_ref().err().filter(is_temporary).map(|problem| &problem.detail);
     // The other pages show state that changes without any write.
-    let is_content = matches!(page, Some(Page::Collection { .. } | Page::Document(_) | Page::Value(_)));
+    let is_content =
+        matches!(page, Some(Page::Collection(_) | Page::Editor { .. } | Page::Document(_) | Page::Value(_)));
     let current = page.as_ref().map(section);
     html! {
         div id="page" data-url=[&page] data-title=[current] data-outage=[outage]
@@ -70,9 +76,11 @@ fn content(api: &Api, page: Page) -> Result<Markup, Problem> {
         Page::Overview => overview::page(api),
         Page::Waiting { cursor } => waiting::page(api, cursor.as_deref()),
         Page::Collections => collections::list(api),
-        Page::Collection { collection, prefix, cursor } => {
-            collections::page(api, collection, prefix, cursor.as_deref())
-        }
+        Page::Collection(link) => table::page(api, link),
+        Page::Indexes { collection } => indexes::page(api, &collection),
+        Page::Schema { collection } => schema::page(api, &collection),
+        Page::Settings { collection } => collections::settings(api, &collection),
+        Page::Editor { collection, key } => editor::page(api, &collection, key),
         Page::Document(link) => document::page(api, &link),
         Page::Value(link) => document::value(api, link),
         Page::Playground { plugin, input, at } => playground::page(api, plugin, input, at.as_ref()),
@@ -89,6 +97,16 @@ pub(crate) fn carry_out(api: &Api, action: Action, form: &[u8]) -> Markup {
         Action::Restore(seen) => versions::restore(api, &seen, &form),
         Action::Replace(seen) => edit::replace(api, &seen, &form),
         Action::Undo(seen) => edit::undo(api, &seen, &form),
+        Action::Create { collection } => editor::create(api, collection, &form),
+        Action::Save(seen) => editor::save(api, seen, &form),
+        Action::Operate { collection, key } => editor::operate(api, collection, key, &form),
+        Action::Delete(seen) => editor::delete(api, &seen),
+        Action::CreateCollection => collections::create(api, &form),
+        Action::DeleteCollection { collection, etag } => collections::delete(api, &collection, &etag, &form),
+        Action::CreateIndex { collection } => indexes::create(api, &collection, &form),
+        Action::DropIndex { collection, index } => indexes::remove(api, collection, &index, &form),
+        Action::SetSchema { collection } => schema::set(api, collection, &form),
+        Action::TrySchema { collection, cursor } => schema::dry_run(api, collection, cursor, &form),
         Action::Drain => overview::drain(api, &form),
         Action::Transfer => overview::transfer(api, &form),
         Action::Block { edge } => edges::block(api, edge),
@@ -131,7 +149,14 @@ fn section(page: &Page) -> &'static str {
     match page {
         Page::Overview => "Overview",
         Page::Waiting { .. } => "Waiting",
-        Page::Collections | Page::Collection { .. } | Page::Document(_) | Page::Value(_) => "Collections",
+        Page::Collections
+        | Page::Collection(_)
+        | Page::Indexes { .. }
+        | Page::Schema { .. }
+        | Page::Settings { .. }
+        | Page::Editor { .. }
+        | Page::Document(_)
+        | Page::Value(_) => "Collections",
         Page::Playground { .. } => "Playground",
         Page::Edges { .. } => "Edges",
     }

@@ -10,6 +10,7 @@ pub mod credentials;
 pub mod frames;
 pub mod ingress;
 pub mod links;
+pub mod schemas;
 
 use std::alloc::System;
 

@@ -43,6 +43,11 @@ fn deltas_hold() {
 }
 
 #[test]
+fn schemas_hold() {
+    check("schemas", skerry_fuzz::schemas::check);
+}
+
+#[test]
 fn frames_hold() {
     check("frames", frames::check);
 }

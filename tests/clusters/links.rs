@@ -58,7 +58,7 @@ fn versions(url: &str, name: &str) -> usize {
     history["versions"].as_array().unwrap().len()
 }
 
-fn automerge_url(url: &str, name: &str) -> String {
+pub(super) fn automerge_url(url: &str, name: &str) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let client = skerry_tests::processes::http_client().build().unwrap();
     let answer = runtime.block_on(async { client.get(document(url, name)).send().await }).unwrap();

@@ -73,6 +73,8 @@ mod restore;
 #[cfg(test)]
 mod restore_fence;
 #[cfg(test)]
+mod schemas;
+#[cfg(test)]
 mod shares;
 #[cfg(test)]
 mod slow;

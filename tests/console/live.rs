@@ -19,7 +19,7 @@ pub(crate) fn changes_move_nothing_and_cost_one_refresh_a_second(browser: &Brows
     for number in 1..=300 {
         put(&url, &format!("a{}", number % 5), &json!({ "n": number }));
     }
-    browser.sees(r#"{"n":300}"#);
+    browser.sees("a0 300");
     assert_eq!(browser.evaluate(&format!("Math.abs({row}.getBoundingClientRect().top) < 3")), true);
     assert_eq!(browser.evaluate("document.activeElement.value"), "half a thou");
     let loads = browser.evaluate("performance.getEntries().filter(sent => sent.name.includes('console/page')).length");

@@ -6,6 +6,7 @@
 mod access;
 mod bad_input;
 mod browser;
+mod collections;
 mod documents;
 mod event_source;
 #[path = "../../plugins/runtime/tests/runtime/guest.rs"]
@@ -43,6 +44,9 @@ fn main() -> ExitCode {
         story::a_delete_against_an_edit_is_explained_tried_and_settled,
         story::a_plugin_is_tried_deployed_and_rolled_back,
         story::stranded_work_is_found_at_the_core_and_decided_at_the_edge,
+        collections::a_table_is_counted_filtered_sorted_and_paged,
+        collections::the_editor_loses_neither_text_nor_the_writes_of_others,
+        collections::a_collection_gets_an_index_and_a_schema_and_is_deleted,
         documents::each_choice_leaves_exactly_that_document_everywhere,
         documents::the_second_of_two_people_sees_what_the_first_did,
         documents::a_patch_is_previewed_saved_and_undone,

@@ -60,7 +60,7 @@ pub(super) fn page(api: &Api, name: &CollectionName, key: Option<DocumentKey>) -
     };
     let example = match collection.spec.policy {
         Policy::Counter => r#"{"inc": 1}"#,
-        Policy::Set => r#"{"add": ["rope"]}"#,
+        Policy::Set => r#"{"add": "rope"}"#,
         _ if takes_operations(&collection) => "",
         _ => r#"{"name": "Rope", "price": 12.5}"#,
     };

@@ -1,0 +1,92 @@
+//! The columns of a table: their names, and the values of their cells.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skerry_model::document;
+
+use super::escape::{GUARD, unescape};
+use super::types::boolean;
+use crate::error::{listed, shown};
+use crate::number::Numeral;
+use crate::{ColumnType, DecimalMark, Error, RecordError};
+
+pub(super) struct Column {
+    /// The name in the header, which may be empty or repeated.
+    pub(super) heading: String,
+    /// The name of the field.
+    pub(super) name: String,
+    /// `None` until it is given or chosen.
+    pub(super) kind: Option<ColumnType>,
+    /// `None` if it is uncertain.
+    pub(super) mark: Option<DecimalMark>,
+}
+
+/// Gives each column from `first_field` on a name of its own.
+pub(super) fn named(headings: &[String], is_export: bool, first_field: usize) -> Vec<Column> {
+    let column = |heading: &String| {
+        let typed = heading.rsplit_once(':').and_then(|(name, kind)| Some((name, kind.parse().ok()?)));
+        let (heading, kind) = match typed {
+            _ if !is_export => (heading.trim().to_owned(), None),
+            Some((name, kind)) => (unescape(name), Some(kind)),
+            None => (unescape(heading), None),
+        };
+        Column { name: heading.clone(), heading, kind, mark: None }
+    };
+    let mut columns: Vec<_> = headings.iter().map(column).collect();
+    let mut taken: BTreeSet<_> = columns.iter().map(|column| column.name.clone()).collect();
+    let mut uses = BTreeMap::<_, usize>::new();
+    for (at, column) in columns.iter_mut().enumerate().skip(first_field) {
+        let count = uses.entry(column.heading.clone()).or_default();
+        *count += 1;
+        column.name = match *count {
+            _ if headings[at].trim().is_empty() => format!("column_{}", at + 1),
+            1 => continue,
+            count => format!("{}_{count}", column.heading),
+        };
+        while !taken.insert(column.name.clone()) {
+            column.name.push('_');
+        }
+    }
+    columns
+}
+
+/// The index of the column that an option names, perhaps in another case.
+pub(super) fn find(columns: &[Column], name: &str, option: &'static str) -> Result<usize, Error> {
+    let exact = columns.iter().position(|column| column.name == name);
+    let found = exact.or_else(|| columns.iter().position(|column| column.name.eq_ignore_ascii_case(name)));
+    found.ok_or_else(|| Error::NoColumn { name: name.to_owned(), option, columns: names(columns) })
+}
+
+pub(super) fn names(columns: &[Column]) -> String {
+    listed(columns.iter().map(|column| &column.name))
+}
+
+/// Whether a cell in a column of the type `json` is more than a text without quotes.
+pub(super) fn is_json(cell: &str) -> bool {
+    cell.starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(cell).is_ok()
+}
+
+impl Column {
+    pub(super) fn value(&self, cell: String, is_export: bool) -> Result<Value, RecordError> {
+        let is_guarded = is_export && cell.starts_with(GUARD);
+        let cell = if is_export { unescape(&cell) } else { cell };
+        let kind = self.kind.unwrap_or(ColumnType::Text);
+        let number = |mark| Numeral::parse(cell.trim(), mark).map(|number| number.to_json());
+        let mut expected = kind.name();
+        let value = match (kind, self.mark) {
+            (ColumnType::Json, _) if !is_guarded && is_json(&cell) => document::parse_value(cell.as_bytes()).ok(),
+            (ColumnType::Text | ColumnType::Json, _) => return Ok(cell.into()),
+            (ColumnType::Boolean, _) => boolean(cell.trim()).map(Value::Bool),
+            (ColumnType::Number, Some(mark)) => number(mark),
+            (ColumnType::Number, None) => match (number(DecimalMark::Point), number(DecimalMark::Comma)) {
+                (Some(one), Some(other)) if one != other => {
+                    expected = "number, unless --decimal gives its decimal mark";
+                    None
+                }
+                (one, other) => one.or(other),
+            },
+        };
+        value.ok_or_else(|| RecordError::Cell { column: shown(&self.name), cell: shown(&cell), expected })
+    }
+}

@@ -26,6 +26,9 @@ mod membership;
 #[cfg(test)]
 mod older_folders;
 #[cfg(test)]
+#[cfg(debug_assertions)]
+mod queries;
+#[cfg(test)]
 mod rebuilds;
 #[cfg(test)]
 mod seeds;

@@ -19,6 +19,7 @@ mod edge_chain;
 mod edge_convergence;
 pub(crate) mod edge_writes_kept;
 mod election_safety;
+pub(crate) mod index_rows;
 mod leader_completeness;
 mod log_matching;
 mod monotonic;

@@ -28,6 +28,7 @@
 //! - after every tick: what running nodes report of themselves, such as terms, leaders and applied records
 //!   ([`checkers`]); a node may stop only because of its disk or because it was removed;
 //! - every 500 ms, in addition: the logs and votes on all disks, and the documents that edges show;
+//! - at random moments: queries, live results and the rows of indexes (`queries/mod.rs`);
 //! - after the last fault, with everything repaired: every shard serves requests, membership changes finish, all voters
 //!   hold the same rows, the answers to clients are linearizable, transactions are strictly serializable and leave no
 //!   intents, and nodes and edges show the same documents, with every stored write in them or listed by its edge as
@@ -44,6 +45,7 @@ pub mod history;
 mod lines;
 pub mod machine;
 pub mod network;
+mod queries;
 mod restore;
 mod setup;
 mod stock;
@@ -86,6 +88,7 @@ use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, STRIC
 use self::faults::{Counts, FaultKind};
 use self::machine::{Machine, Plan};
 use self::network::{Weather, Wires};
+use self::queries::QueryClients;
 pub use self::setup::{Archived, Setup};
 use self::store::SimulatedStore;
 use self::storm::Storm;
@@ -185,6 +188,7 @@ pub struct World {
     runs: Vec<u64>,
     clients: Clients,
     list_clients: ListClients,
+    query_clients: QueryClients,
     /// `None` while no transactions run.
     versions: Option<Versions>,
     edges: Edges,
@@ -252,6 +256,7 @@ impl World {
             plan,
             clients: Clients::new(random.random(), REGISTERS.map(|(name, _)| name).as_slice()),
             list_clients: ListClients::new(!setup.seed),
+            query_clients: QueryClients::new(setup.seed),
             versions: setup.transactions.then(Versions::default),
             edges: Edges::new(random.random(), setup, cores),
             checkers_of_core: checkers::of_core(),
@@ -319,6 +324,7 @@ impl World {
         if self.versions.is_some() {
             self.list_clients.begin_some();
         }
+        self.query_clients.ask(&self.machines, &self.edges);
         self.edges.live(self.now_us, &self.machines, &mut self.faults);
     }
 
@@ -569,6 +575,7 @@ impl World {
         }
         self.edges.tick(self.now_us, TICK, &self.machines, &self.runs);
         self.clients.hear();
+        self.query_clients.check()?;
         if let Some(versions) = &mut self.versions {
             self.list_clients.go_on(&self.machines, self.now_us)?;
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| versions.look(&node))?;
@@ -770,7 +777,7 @@ impl World {
                 checkers::conflict_index::check(&shard.state.store())?;
             }
         }
-        Ok(())
+        self.check_queries()
     }
 
     fn show_the_same(&self) -> bool {

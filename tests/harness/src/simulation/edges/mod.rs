@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skerry_api::access::Principal;
 use skerry_channel::frame;
@@ -71,6 +72,17 @@ impl Edges {
 
     pub(super) fn is_empty(&self) -> bool {
         self.machines.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// Begins a task on the machine of an edge, if that edge runs.
+    pub(super) fn spawn(&self, at: usize, task: impl FnOnce(skerry_edge::Edge) -> BoxFuture<'static, ()>) {
+        if let Some(edge) = self.machines[at].edge() {
+            self.machines[at].spawn(task(edge.clone()));
+        }
     }
 
     pub(super) fn start_all(&mut self) {

@@ -48,10 +48,9 @@ fn refused(url: &str, method: &str, name: &str, body: Value, field: &str) {
 }
 
 fn offline_edge(cluster: &Cluster, name: &str) -> Edge {
-    let mut edge = Edge::start(cluster, name);
+    let edge = Edge::start(cluster, name);
     edge.synced();
-    edge.process().stop();
-    edge.restart_offline();
+    send(&edge.url(), "POST", "sync/offline", &Value::Null);
     edge
 }
 
@@ -83,11 +82,11 @@ fn every_way_to_write_is_checked_at_the_core_and_at_an_offline_edge() {
         put(url, &name, &json!({"n": 1}));
         refused(url, "PUT", &name, bad.clone(), "/n");
         refused(url, "PATCH", &name, bad.clone(), "/n");
-        let bulk = json!({"write": [{"key": "rope", "put": bad}]});
+        let bulk = json!({"write": [{"put": "rope", "value": bad}]});
         let (_, answer) = send(url, "POST", &format!("collections/{collection}/documents"), &bulk);
         assert_below_minimum(&answer["results"][0]["problem"], "/n");
         let other = format!("{collection}/other");
-        let both = json!({"write": [{"key": other, "put": {}}, {"key": name, "put": bad}]});
+        let both = json!({"write": [{"put": other, "value": {}}, {"put": name, "value": bad}]});
         assert_below_minimum(&send(url, "POST", "transactions", &both).1, "/n");
         until_read(url, &other, &Value::Null);
         until_read(url, &name, &json!({"n": 1}));
@@ -134,7 +133,7 @@ fn the_core_strands_what_an_edge_wrote_before_it_knew_the_schema() {
 #[test]
 fn valid_writes_always_merge_and_the_result_stays_writable() {
     let (cluster, core) = shop();
-    deploy(&cluster, STOCK, &[]).unwrap();
+    deploy(&cluster, STOCK.component, &[]).unwrap();
     create(&core, "stock", "plugin:shop");
     ["items", "visitors", "stock"].iter().for_each(|name| set(&cluster, name));
     put(&core, "items/rope", &json!({"n": 1}));
@@ -207,7 +206,7 @@ fn linked_clusters_share_the_schema_and_refuse_no_document() {
 fn a_dry_run_lists_the_invalid_documents_of_all_pages() {
     let (cluster, core) = shop();
     for half in [0..600, 600..1_200] {
-        let writes: Vec<_> = half.map(|at| json!({"key": format!("{at:04}"), "put": {"n": at % 550 - 1}})).collect();
+        let writes: Vec<_> = half.map(|at| json!({"put": format!("{at:04}"), "value": {"n": at % 550 - 1}})).collect();
         assert_eq!(send(&core, "POST", "collections/accounts/documents", &json!({"write": writes})).0, 200);
     }
     let arguments = ["--url", &core, "schema", "set", "accounts", SCHEMA, "--dry-run"];

@@ -7,6 +7,7 @@ pub mod component;
 pub mod conflicts;
 mod contract;
 pub mod credentials;
+pub mod files;
 pub mod frames;
 pub mod ingress;
 pub mod links;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use skerry_fuzz::{answers, clients, component, conflicts, credentials, frames, ingress, links};
+use skerry_fuzz::{answers, clients, component, conflicts, credentials, files, frames, ingress, links};
 
 /// Memory is counted for the whole process, so only one target may run at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -45,6 +45,11 @@ fn deltas_hold() {
 #[test]
 fn schemas_hold() {
     check("schemas", skerry_fuzz::schemas::check);
+}
+
+#[test]
+fn files_hold() {
+    check("files", files::check);
 }
 
 #[test]

@@ -55,6 +55,24 @@ fn a_wrong_configuration_is_named_with_its_line() {
     check_refused("http-cert = \"cert.pem\"\nhttp-key = \"key.pem\"", "cannot read cert.pem");
 }
 
+#[test]
+fn usual_mistakes_in_a_configuration_get_advice() {
+    check_refused(
+        "\u{feff}bootstrap = true\rlog_json = true",
+        "line 2: there is no option \"log_json\": did you mean log-json?",
+    );
+    check_refused("[server]\nnode-id = 1", "the file has no sections");
+    check_refused("node-id: 1", "must be TOML");
+    check_refused("node-id\u{a0}= 1", "no-break");
+    check_refused("node-id = [1, 2]", "takes one value");
+    check_refused("rejoin-window = \"2h\"", "a whole number of seconds, not \"2h\": write 7200");
+    check_refused("data = \"$HOME/db\"", "line 1: $HOME in $HOME/db is not expanded");
+    for program in [BINARIES.skerry, BINARIES.edge] {
+        let said = checked(program, "data = \"~/db\"", ("SKERRY_HISTORY", "90"), &[]).unwrap_err();
+        assert!(said.contains("line 1: ~ in ~/db is not expanded"), "{said}");
+    }
+}
+
 /// `systemctl reload` sends SIGHUP.
 #[test]
 fn a_reload_does_not_end_a_server_without_certificates() {

@@ -1,4 +1,4 @@
-//! `skerry import` at the core, at an edge, and at servers that need single writes.
+//! Import and export at the core, at an edge, and at servers that need single writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ fn import(url: &str, collection: &str) -> Documents {
     for part in ["line 7: the document has no field", "line 250: ", "2 of 400 lines were not imported"] {
         assert!(said.contains(part), "{said}");
     }
+    assert!(said.contains("line 100: repeats the key \"k/0\" of line 1,"), "{said}");
+    assert!(said.contains(&format!("; {} documents were imported", expected.len())), "{said}");
     expected
 }
 
@@ -70,6 +72,38 @@ fn the_last_line_of_a_key_wins_at_core_and_edge() {
     std::fs::write(&file, (0..100).map(|id| format!("\n{{\"id\":{id}}}\n")).collect::<String>()).unwrap();
     let said = cluster.cli(&["import", "counts", file.to_str().unwrap(), "--key-field", "id"]).unwrap_err();
     assert!(said.contains("stopped at line 40 after 20 invalid lines; 0 documents"), "{said}");
+}
+
+#[test]
+fn a_table_goes_through_an_offline_edge_and_back() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    for name in ["sales", "copy"] {
+        cluster.cli(&["collection", "create", name, "--policy", "lww"]).unwrap();
+    }
+    let mut edge = Edge::start(&cluster, "shop");
+    edge.synced();
+    edge.restart_offline();
+    let at_edge = |arguments: &[&str]| run(BINARIES.edge, &edge.url(), arguments).unwrap();
+    let [sheet, export] = ["sheet.csv", "export.csv"].map(|name| cluster.folder().join(name).display().to_string());
+    std::fs::write(&sheet, "Sales;\r\n;\r\nitem;price\r\n=tea;2,50\r\n=tea;2,50\r\n007;10\r\nTotal;15\r\n").unwrap();
+
+    assert!(at_edge(&["import", "sales", &sheet, "--generate-keys", "--dry-run"]).contains("would import 3 documents"));
+    assert!(listed(&edge.url(), "sales").is_empty());
+    for _ in 0..2 {
+        assert!(at_edge(&["import", "sales", &sheet, "--generate-keys"]).contains("imported 3 documents"));
+    }
+    let (sales, tea) = (listed(&edge.url(), "sales"), json!({"item": "=tea", "price": 2.5}));
+    assert_eq!(sales.values().collect::<Vec<_>>(), [&tea, &tea, &json!({"item": "007", "price": 10})]);
+
+    at_edge(&["export", "sales", &export]);
+    assert!(std::fs::read_to_string(&export).unwrap().contains(",'=tea,2.5\r\n"));
+    cluster.cli(&["import", "copy", &export]).unwrap();
+    assert_eq!(listed(&cluster.url(0), "copy"), sales);
+
+    let schema = json!({"properties": {"price": {"maximum": 5}}});
+    http(&format!("{}/v1/collections/copy/schema", cluster.url(0)), "PUT", Some(&schema)).unwrap();
+    let said = cluster.cli(&["import", "copy", &export, "--dry-run"]).unwrap_err();
+    assert!(said.contains("line 4: ") && said.contains("2 documents would be imported"), "{said}");
 }
 
 #[test]

@@ -154,7 +154,7 @@ impl Create {
     /// Looks for the collection first, because a PUT would change the settings of an existing one.
     async fn run(&self, client: &Client) -> Result<bodies::Collection, Error> {
         let template = match &self.template {
-            Some(template) => Some(document::parse(&template.read(TEMPLATE_BYTES_MAX)?)?),
+            Some(template) => Some(document::parse(&template.read_json(TEMPLATE_BYTES_MAX)?)?),
             None => None,
         };
         let (policy, text) = (self.policy.resolve(client).await?, self.text.clone());

@@ -17,7 +17,6 @@ mod restore;
 mod schema;
 mod serve;
 mod token;
-mod transfer;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -25,8 +24,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::bodies::Audit;
 use skerry_api::cli::{
-    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, utc,
-    without_options,
+    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, transfer,
+    utc, without_options,
 };
 use skerry_model::problem::Problem;
 
@@ -75,7 +74,7 @@ enum Command {
     Watch(Watch),
     #[command(after_help = "Example:\n  skerry history items lantern --values")]
     History(history::History),
-    #[command(after_help = "Example:\n  skerry import items items.ndjson")]
+    #[command(after_help = "Example:\n  skerry import items items.csv --key-field sku")]
     Import(transfer::Import),
     #[command(after_help = "Example:\n  skerry export items items.ndjson")]
     Export(transfer::Export),

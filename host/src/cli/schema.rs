@@ -61,7 +61,7 @@ impl Schema {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::Set { collection, schema, dry_run } => {
-                let schema = document::parse(&schema.read(SCHEMA_BODY_BYTES_MAX)?)?;
+                let schema = document::parse(&schema.read_json(SCHEMA_BODY_BYTES_MAX)?)?;
                 if *dry_run {
                     return list_invalid(client, collection, &schema, output).await;
                 }

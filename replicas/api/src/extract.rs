@@ -285,11 +285,13 @@ impl Body {
             let detail = format!("the Content-Type is {named:?}, this route accepts {taken} and {}", media::CBOR);
             return Err(Problem::new(ProblemKind::UnsupportedMediaType, detail));
         }
-        let value = document::parse_value(&self.bytes).map_err(|error| match error {
+        // A file from Windows may begin with a byte order mark, which RFC 8259 lets a parser ignore.
+        let text = self.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.bytes);
+        let value = document::parse_value(text).map_err(|error| match error {
             document::Error::Syntax(error) => malformed_json(&error),
             error => error.into(),
         })?;
-        (self.check_json)(&self.bytes)?;
+        (self.check_json)(text)?;
         Ok(value)
     }
 }

@@ -91,6 +91,8 @@ enum Command {
     /// List the documents of a collection, or the collections
     #[command(visible_aliases = ["ls", "list"])]
     Scan(cli::Scan),
+    Import(cli::transfer::Import),
+    Export(cli::transfer::Export),
     /// Find, sort or count the documents that match a filter
     Find(cli::Find),
     /// Print documents as they change
@@ -241,6 +243,8 @@ enum Error {
     #[error(transparent)]
     Documents(#[from] cli::Error),
     #[error(transparent)]
+    Transfer(#[from] cli::transfer::Error),
+    #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
     Txn(#[from] cli::TxnError),
@@ -291,7 +295,7 @@ fn command_line() -> clap::Command {
     let mut all = all.mut_subcommand("conflicts", |conflicts| conflicts.mut_subcommands(with_own_name));
     all.build();
     // An edge keeps only the newest versions.
-    let all = ["get", "scan", "find"]
+    let all = ["get", "scan", "export", "find"]
         .into_iter()
         .fold(all, |all, read| all.mut_subcommand(read, |command| cli::without_options(command, &["as_of"])));
     // With `serve`, token and authority are those for the core.
@@ -359,6 +363,8 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
         Command::Find(find) => Ok(find.run(&client()?, output).await?),
         Command::Watch(watch) => Ok(watch.run(&client()?, output).await?),
         Command::Index(index) => Ok(index.run(&client()?, output).await?),
+        Command::Import(import) => Ok(import.run(&client()?, output).await?),
+        Command::Export(export) => Ok(export.run(&client()?, output).await?),
         Command::Status => Ok(output.show(&client()?.sync_status().await?, people)?),
         Command::Conflicts(conflicts) => Ok(conflicts.run(&client()?, output).await?),
         Command::Sync => Ok(output.show(&patiently("syncing", client()?.sync_now()).await?, people)?),

@@ -24,6 +24,7 @@ mod tests;
 pub use self::encoding::{Encoding, unicode_text};
 pub use self::error::{Error, RecordError};
 pub use self::input::Input;
+pub use self::json::json_text;
 pub use self::options::{ColumnType, DecimalMark, Format, Keys, Options, Separator, TableOptions};
 pub use self::read::{Document, Event, Record, Sink, read};
 pub use self::repeats::{Repeat, RepeatFinder, Repeats};

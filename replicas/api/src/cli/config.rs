@@ -1,6 +1,8 @@
 //! The configuration file of `serve`. It can have every option under its long name. Options on the command line override
 //! environment variables, these override the file, and the file overrides the defaults.
 
+mod mistakes;
+
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -64,7 +66,11 @@ pub fn parse(command: Command, prefix: &str) -> Parsed {
     let layers = layers.unwrap_or_else(|error| fail(&error));
     let all = arguments.into_iter().chain(layers.arguments.iter().cloned());
     match command.clone().try_get_matches_from(all) {
-        Ok(matches) => Parsed { matches, command, layers },
+        Ok(matches) => {
+            let parsed = Parsed { matches, command, layers };
+            parsed.check_paths().unwrap_or_else(|error| fail(&error));
+            parsed
+        }
         Err(error) => match layers.source_of(&error) {
             Some(from) => {
                 let text = error.render().to_string();
@@ -118,19 +124,23 @@ fn layers(
         }
     }
     let Some(path) = given.try_get_one::<PathBuf>(CONFIG).ok().flatten() else { return Ok(layers) };
-    let text = std::fs::read_to_string(path).map_err(|source| Error::Read { path: path.clone(), source })?;
-    let line = |offset: usize| {
-        let line = text[..offset.min(text.len())].matches('\n').count() + 1;
-        format!("{}, line {line}", path.display())
-    };
-    let table = DeTable::parse(&text).map_err(|error| Error::Value {
-        from: line(error.span().map_or(0, |span| span.start)),
-        reason: error.message().to_owned(),
+    let text = std::fs::read(path).and_then(|bytes| skerry_files::unicode_text(&bytes));
+    let text = text.map(|text| text.replace("\r\n", "\n").replace('\r', "\n"));
+    let text = text.map_err(|source| Error::Read { path: path.clone(), source })?;
+    let lines_before = |offset: usize| text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+    let line = |offset: usize| format!("{}, line {}", path.display(), lines_before(offset) + 1);
+    let table = DeTable::parse(&text).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        let advice = text.lines().nth(lines_before(offset)).and_then(mistakes::of_syntax);
+        let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
+        Error::Value { from: line(offset), reason: format!("{}{advice}", error.message()) }
     })?;
     for (name, value) in table.get_ref() {
         let (from, name) = (line(name.span().start), name.get_ref().as_ref());
         let Some(option) = options.get(name) else {
-            return Err(Error::Value { from, reason: format!("there is no option {name:?}") });
+            let known: Vec<_> = options.keys().copied().collect();
+            let reason = mistakes::of_name(name, value.get_ref(), command.find_subcommand(SERVE), &known, prefix);
+            return Err(Error::Value { from, reason });
         };
         let Some(values) = texts(value.get_ref()) else {
             let reason = format!("{name} must be a text, a number, true, false, or a list of texts");
@@ -145,6 +155,9 @@ fn layers(
 
 impl Layers {
     fn add(&mut self, long: &str, option: &Arg, values: &[String], from: String) -> Result<(), Error> {
+        if let Some(reason) = mistakes::of_values(long, option, values) {
+            return Err(Error::Value { from, reason });
+        }
         match (option.get_action(), values) {
             (ArgAction::SetTrue, [value]) if matches!(&**value, "true" | "1") => {
                 self.arguments.push(format!("--{long}").into());
@@ -182,6 +195,21 @@ fn texts(value: &DeValue<'_>) -> Option<Vec<String>> {
 }
 
 impl Parsed {
+    /// Checks the paths in the options of a command. A shell does not expand `--data=~/shop` either.
+    fn check_paths(&self) -> Result<(), Error> {
+        let Some((name, given)) = self.matches.subcommand() else { return Ok(()) };
+        for option in self.command.find_subcommand(name).into_iter().flat_map(Command::get_arguments) {
+            if let (Some(long), Ok(Some(path))) =
+                (option.get_long(), given.try_get_one::<PathBuf>(option.get_id().as_str()))
+                && let Some(reason) = mistakes::of_path(path)
+            {
+                let from = self.layers.from.get(long).cloned().unwrap_or_else(|| format!("--{long}"));
+                return Err(Error::Value { from, reason });
+            }
+        }
+        Ok(())
+    }
+
     /// The options of `serve`, each with its value and where it came from.
     #[must_use]
     pub fn settings(&self) -> String {
@@ -250,7 +278,12 @@ mod tests {
 
     #[test]
     fn errors_name_the_source() {
-        check("\nnode-ids = 3", "skerry serve", &[], Err("skerry.toml, line 2: there is no option \"node-ids\""));
+        check(
+            "\nnode-ids = 3",
+            "skerry serve",
+            &[],
+            Err("skerry.toml, line 2: there is no option \"node-ids\": did you mean node-id?"),
+        );
         check("bootstrap = 7", "skerry serve", &[], Err("skerry.toml, line 1: bootstrap must be true or false"));
         check(
             "",

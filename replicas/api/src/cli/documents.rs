@@ -178,7 +178,7 @@ impl Put {
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let file = self.file.clone().map(Source::File);
         let source = self.document.clone().or(file).expect("the command line requires one of the two");
-        let document = document::parse(&source.read(DOCUMENT_BODY_BYTES_MAX)?)?;
+        let document = document::parse(&source.read_json(DOCUMENT_BODY_BYTES_MAX)?)?;
         let conditions = Conditions {
             if_match: self.if_match.as_deref().map(versions),
             if_none_match: self.if_none_match.as_deref().map(versions),

@@ -110,10 +110,12 @@ impl Find {
 
     fn request(&self) -> Result<skerry_query::Find, Error> {
         let filter = match &self.filter {
-            Some(source) => document::parse_value(&source.read(REQUEST_BYTES_MAX)?).map_err(|error| match error {
-                document::Error::Syntax(error) => Error::Filter { reason: document::syntax(&error).to_string() },
-                error => Error::Filter { reason: error.to_string() },
-            })?,
+            Some(source) => {
+                document::parse_value(&source.read_json(REQUEST_BYTES_MAX)?).map_err(|error| match error {
+                    document::Error::Syntax(error) => Error::Filter { reason: document::syntax(&error).to_string() },
+                    error => Error::Filter { reason: error.to_string() },
+                })?
+            }
             None => Value::Null,
         };
         let mut find = skerry_query::Find::matching(filter);

@@ -12,6 +12,7 @@ pub mod logs;
 pub mod memory;
 mod output;
 mod tokens;
+pub mod transfer;
 mod txn;
 mod watch;
 
@@ -285,17 +286,37 @@ impl Source {
     /// # Errors
     /// [`Error::Read`] and [`Error::TooLarge`].
     pub fn read(&self, max: usize) -> Result<Vec<u8>, Error> {
-        let (what, bytes) = match self {
-            Self::Text(text) => ("the argument".to_owned(), Ok(text.clone().into_bytes())),
-            Self::File(path) => {
-                (path.display().to_string(), std::fs::File::open(path).and_then(|file| read_up_to(file, max)))
-            }
-            Self::Stdin => ("standard input".to_owned(), read_up_to(io::stdin().lock(), max)),
+        let bytes = match self {
+            Self::Text(text) => Ok(text.clone().into_bytes()),
+            Self::File(path) => std::fs::File::open(path).and_then(|file| read_up_to(file, max)),
+            Self::Stdin => read_up_to(io::stdin().lock(), max),
         };
+        let what = self.name();
         match bytes {
             Ok(bytes) if bytes.len() > max => Err(Error::TooLarge { what, max }),
             Ok(bytes) => Ok(bytes),
             Err(source) => Err(Error::Read { what, source }),
+        }
+    }
+
+    /// Like [`Self::read`], for JSON as editors save it: in UTF-8 or UTF-16, perhaps with a byte order mark. Returns UTF-8.
+    ///
+    /// # Errors
+    /// [`Error::Read`] also for another encoding, and for a file that is not JSON.
+    pub fn read_json(&self, max: usize) -> Result<Vec<u8>, Error> {
+        let bytes = self.read(max)?;
+        if matches!(self, Self::Text(_)) {
+            return Ok(bytes);
+        }
+        let text = skerry_files::json_text(&bytes);
+        text.map(String::into_bytes).map_err(|source| Error::Read { what: self.name(), source })
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Self::Text(_) => "the argument".to_owned(),
+            Self::File(path) => path.display().to_string(),
+            Self::Stdin => "standard input".to_owned(),
         }
     }
 }

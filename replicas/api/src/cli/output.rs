@@ -18,7 +18,7 @@ use crate::wire::ProblemBody;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How many digits of a plugin's digest people see.
 const DIGITS_SHOWN: usize = 12;
-const SPINNER_TICK: Duration = Duration::from_millis(100);
+pub(super) const SPINNER_TICK: Duration = Duration::from_millis(100);
 
 /// Prints the results of a command as JSON or as text.
 #[derive(Debug, Clone, Copy)]

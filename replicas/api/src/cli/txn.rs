@@ -88,7 +88,7 @@ impl Txn {
             Some("-") => (Source::Stdin, "standard input".to_owned()),
             _ => (Source::File(self.file.clone()), self.file.display().to_string()),
         };
-        let parsed = TransactionBody::from_json(&source.read(TRANSACTION_BYTES_MAX)?);
+        let parsed = TransactionBody::from_json(&source.read_json(TRANSACTION_BYTES_MAX)?);
         parsed.map_err(|problem| Error::Malformed { file, reason: problem.detail })
     }
 }

@@ -9,8 +9,8 @@ use crate::number::Numeral;
 use crate::read::Content;
 use crate::{DecimalMark, Format, Keys, Options, RecordError};
 
-/// The fields of a document in the output of `export` and `scan --json`.
-const SKERRY_FIELDS: [&str; 4] = ["key", "value", "etag", "conflicts"];
+/// The fields of a document in the output of `export`, `scan --json` and `find --json`.
+const SKERRY_FIELDS: [&str; 5] = ["key", "value", "etag", "conflicts", "state"];
 /// The fields of a row of CouchDB's `_all_docs`, `_changes` or views.
 const COUCH_FIELDS: [&str; 7] = ["id", "key", "value", "doc", "seq", "changes", "deleted"];
 

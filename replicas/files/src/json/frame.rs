@@ -8,7 +8,7 @@ use skerry_model::document;
 
 use crate::limits::RECORD_BYTES_MAX;
 use crate::scanner::{Scanner, is_line_end};
-use crate::{Error, RecordError};
+use crate::{Error, RecordError, unicode_text};
 
 /// Reads the value at the position of the scanner.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(&mut Scanner<'_>) -> Result<(), Error>;
@@ -112,6 +112,22 @@ impl Frame {
         }
         let Parsed { line, value, .. } = frame.parse(text);
         Err(Error::Broken { line, source: value.err().unwrap_or_else(|| unexpected(text, "a value")) })
+    }
+}
+
+/// The text of a small file with one JSON value, in UTF-8 or UTF-16.
+///
+/// # Errors
+/// Names the line and the cause if it has another encoding or is not JSON.
+pub fn json_text(bytes: &[u8]) -> io::Result<String> {
+    let whole = unicode_text(bytes)?;
+    let mut text = Scanner::new(Box::new(whole.as_bytes()), "UTF-8");
+    text.peek(whole.len())?;
+    let parsed = Frame { line: 1, length: whole.len(), is_complete: true, is_too_long: false }.parse(&text);
+    drop(text);
+    match parsed.value {
+        Err(source @ RecordError::Syntax { .. }) => Err(io::Error::other(Error::Broken { line: parsed.line, source })),
+        _ => Ok(whole),
     }
 }
 

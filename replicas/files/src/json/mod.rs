@@ -6,6 +6,7 @@ mod exports;
 mod frame;
 mod wrapper;
 
+pub use self::frame::json_text;
 use self::frame::{Frame, Parsed, each_item, unexpected};
 use crate::input::{Pass, Source};
 use crate::read::{Emitter, Reader};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Bytes that are read from the input at once.
+/// Bytes of the records that the reading thread passes on at once.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks of lines that are read before they are needed.
-pub(super) const CHUNKS_AHEAD: usize = 8;
+/// Chunks that are parsed before they are needed.
+pub(super) const CHUNKS_AHEAD: usize = 2;
 /// Lines in the first batches. Later ones grow as long as the server responds within [`BATCH_TIME_TARGET`].
 pub(super) const BATCH_LINES_MIN: usize = 16;
 /// Keeps batches far below the timeout of a request, also with a slow plugin or on a slow line.
@@ -19,5 +19,9 @@ pub(super) const BATCHES_IN_FLIGHT_MAX: usize = 3;
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 2 << 20;
 /// Requests in flight for a batch whose documents are written one by one.
 pub(super) const SINGLE_WRITES_IN_FLIGHT_MAX: usize = 24;
+/// Documents that a dry run shows.
+pub(super) const PREVIEW_DOCUMENTS: u64 = 3;
+/// Characters of each of them.
+pub(super) const PREVIEW_CHARS_MAX: usize = 400;
 /// Number of invalid lines at which the import stops.
 pub(super) const REFUSED_MAX: u64 = 20;

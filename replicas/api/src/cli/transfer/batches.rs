@@ -6,32 +6,28 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
-use skerry_api::limits::BULK_WRITES_MAX;
-use skerry_api::transactions::WriteBody;
+use skerry_files::{Record, RecordError};
 use skerry_model::DocumentKey;
 
-use super::input::Line;
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_LINES_MIN, BATCH_TIME_TARGET, BATCHES_IN_FLIGHT_MAX, IN_FLIGHT_BYTES_MAX, REFUSED_MAX,
 };
-use super::line;
+use crate::limits::BULK_WRITES_MAX;
+use crate::transactions::WriteBody;
 
 /// Consecutive lines of the input.
 #[derive(Default)]
 pub(super) struct Batch {
-    /// The number of each line, and whether it is valid.
-    pub(super) lines: Vec<(u64, Result<(), line::Error>)>,
+    /// The number of each line, and its key if it is valid.
+    pub(super) lines: Vec<(u64, Result<DocumentKey, RecordError>)>,
     /// A put for each valid line.
     pub(super) writes: Vec<WriteBody>,
 }
 
 #[derive(Default)]
 pub(super) struct Batcher {
-    key_field: Option<String>,
-    waiting: VecDeque<Line>,
+    waiting: VecDeque<Record>,
     waiting_bytes: usize,
-    /// The content of the first waiting line, if its key was in flight.
-    blocked: Option<(DocumentKey, Map<String, Value>)>,
     /// The size and the keys of each batch in flight, the oldest first.
     in_flight: VecDeque<(usize, BTreeSet<DocumentKey>)>,
     lines_max: usize,
@@ -39,8 +35,8 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
-    pub(super) fn new(key_field: Option<String>) -> Self {
-        Self { key_field, lines_max: BATCH_LINES_MIN, ..Self::default() }
+    pub(super) fn new() -> Self {
+        Self { lines_max: BATCH_LINES_MIN, ..Self::default() }
     }
 
     /// Whether the waiting lines do not fill a batch.
@@ -48,8 +44,8 @@ impl Batcher {
         self.waiting.len() < self.lines_max && self.waiting_bytes < BATCH_BYTES_MAX
     }
 
-    pub(super) fn add(&mut self, lines: Vec<Line>) {
-        self.waiting_bytes += lines.iter().map(|line| line.bytes.len()).sum::<usize>();
+    pub(super) fn add(&mut self, lines: Vec<Record>) {
+        self.waiting_bytes += lines.iter().map(|line| line.bytes).sum::<usize>();
         self.waiting.extend(lines);
     }
 
@@ -61,25 +57,23 @@ impl Batcher {
         }
         let (mut batch, mut keys, mut bytes) = (Batch::default(), BTreeSet::new(), 0);
         while let Some(line) = self.waiting.front() {
-            let is_full = batch.lines.len() == self.lines_max || bytes + line.bytes.len() > BATCH_BYTES_MAX;
+            let is_full = batch.lines.len() == self.lines_max || bytes + line.bytes > BATCH_BYTES_MAX;
             if (is_full && !batch.lines.is_empty()) || self.invalid == REFUSED_MAX {
                 break;
             }
-            let parsed = match self.blocked.take() {
-                Some(parsed) => Ok(parsed),
-                None if line.is_damaged => Err(line::Error::Utf16),
-                None => line::parse(&line.bytes, self.key_field.as_deref()),
-            };
-            if let Ok((key, _)) = &parsed
+            if let Ok((key, _)) = &line.content
                 && (self.in_flight.iter().any(|(_, keys)| keys.contains(key)) || !keys.insert(key.clone()))
             {
-                self.blocked = parsed.ok();
                 break;
             }
-            self.invalid += u64::from(parsed.is_err());
-            batch.lines.push((line.number, parsed.map(|(key, document)| batch.writes.push(put(&key, document)))));
-            bytes += line.bytes.len();
-            self.waiting.pop_front();
+            bytes += line.bytes;
+            let Record { line, content, .. } = self.waiting.pop_front().expect("it is the front");
+            self.invalid += u64::from(content.is_err());
+            let key = content.map(|(key, document)| {
+                batch.writes.push(put(&key, document));
+                key
+            });
+            batch.lines.push((line, key));
         }
         if batch.lines.is_empty() {
             return None;
@@ -106,15 +100,14 @@ fn put(key: &DocumentKey, document: Map<String, Value>) -> WriteBody {
 mod tests {
     use super::*;
 
-    fn batcher(lines: impl IntoIterator<Item = String>) -> Batcher {
-        let mut batcher = Batcher::new(Some("id".to_owned()));
-        let line = |(number, text): (u64, String)| Line { number, bytes: text.into(), is_damaged: false };
-        batcher.add((1..).zip(lines).map(line).collect());
+    fn batcher(records: impl IntoIterator<Item = Record>) -> Batcher {
+        let mut batcher = Batcher::new();
+        batcher.add(records.into_iter().collect());
         batcher
     }
 
-    fn document(id: usize, bytes: usize) -> String {
-        format!(r#"{{"id":{id},"text":"{}"}}"#, "x".repeat(bytes))
+    fn document(id: usize, bytes: usize) -> Record {
+        Record { line: 1, bytes, content: Ok((id.to_string().parse().unwrap(), Map::new())) }
     }
 
     /// The numbers of lines in all batches that may be sent now.
@@ -154,7 +147,8 @@ mod tests {
 
     #[test]
     fn no_line_is_sent_after_too_many_invalid_ones() {
-        let mut batcher = batcher((0..30).map(|id| if id < 20 { "{".to_owned() } else { document(id, 0) }));
+        let invalid = || Record { line: 1, bytes: 0, content: Err(RecordError::TooLong) };
+        let mut batcher = batcher((0..30).map(|id| if id < 20 { invalid() } else { document(id, 0) }));
         assert_eq!(sizes(&mut batcher), [16, 4]);
     }
 }

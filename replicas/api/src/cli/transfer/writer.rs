@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt, stream};
 use serde_json::Value;
-use skerry_api::client::{Client, Error};
-use skerry_api::transactions::WriteBody;
 use skerry_model::CollectionName;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Conditions};
 
 use super::limits::SINGLE_WRITES_IN_FLIGHT_MAX;
+use crate::client::{Client, Error};
+use crate::transactions::WriteBody;
 
 /// `None` if another write of the batch has an error that stops the import.
 pub(super) type WriteResult = Option<Result<(), Error>>;

@@ -1,29 +1,29 @@
-//! `skerry export`.
+//! The command `export`.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::time::Duration;
 
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
-use skerry_api::cli::{Output, Past};
-use skerry_api::client::Client;
+use skerry_files::CsvWriter;
 use skerry_model::CollectionName;
 use skerry_model::request::Listed;
 
 use super::Error;
+use crate::cli::output::SPINNER_TICK;
+use crate::cli::{Output, Past};
+use crate::client::Client;
 
 /// Documents that are written to the file at once.
 const CHUNK: usize = 256;
-const SPINNER_TICK: Duration = Duration::from_millis(100);
 
-/// Export a collection as one line of JSON per document: {"key":…,"value":{…}}
+/// Export a collection as JSON lines or as CSV
 #[derive(Debug, Clone, Args)]
-pub(in crate::cli) struct Export {
+pub struct Export {
     /// Name of the collection
     collection: CollectionName,
     /// File to write, or - for standard output [default: standard output]
@@ -31,20 +31,44 @@ pub(in crate::cli) struct Export {
     /// Export only documents whose key begins with this
     #[arg(long, default_value = "")]
     prefix: String,
+    /// Format of the file [default: csv if its name ends with .csv, else ndjson]
+    #[arg(long)]
+    format: Option<ExportFormat>,
     #[command(flatten)]
     past: Past,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum ExportFormat {
+    /// One line of JSON per document: {"key":…,"value":{…}}
+    #[value(aliases = ["json", "jsonl"])]
+    Ndjson,
+    /// A table for spreadsheets, in which no cell is a formula
+    Csv,
+}
+
 impl Export {
-    pub(in crate::cli) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} {pos} documents, {elapsed}").expect("it parses"));
         bar.enable_steady_tick(SPINNER_TICK);
         let exported = match self.file.as_deref().filter(|file| *file != "-" && *file != "/dev/stdout") {
             Some(file) => self.to_file(client, file, &bar).await,
             None => {
-                let print = |lines: &[u8]| output.text(&String::from_utf8_lossy(lines)).map_err(Error::Output);
-                self.stream(client, &bar, print).await
+                let mut print = |lines: &[u8]| {
+                    let text = String::from_utf8_lossy(lines);
+                    // A terminal would show the CR as an escape.
+                    if io::stdout().is_terminal() {
+                        output.text(&text.replace("\r\n", "\n"))
+                    } else {
+                        output.text(&text)
+                    }
+                };
+                self.stream(client, &bar, &mut print, &Error::Output).await
             }
         };
         bar.finish_and_clear();
@@ -67,14 +91,14 @@ impl Export {
         // /dev/fd may lead to a file that the shell has opened for appending.
         if path.starts_with("/dev/fd") || existing.as_ref().is_some_and(|existing| !existing.is_file()) {
             let mut pipe = File::options().append(true).open(path).map_err(failed)?;
-            return self.stream(client, bar, |lines| pipe.write_all(lines).map_err(failed)).await;
+            return self.stream(client, bar, &mut |lines| pipe.write_all(lines), &failed).await;
         }
         // The file behind a link is replaced. A link that appears after the check above is not followed.
         let follows_link = link_owner.is_some() && existing.is_some();
         let target = if follows_link { fs::canonicalize(path).map_err(failed)? } else { path.to_owned() };
         let unfinished = target.with_added_extension("unfinished");
         let mut file = create_anew(&unfinished, existing.as_ref()).map_err(failed)?;
-        let exported = self.stream(client, bar, |lines| file.write_all(lines).map_err(failed)).await?;
+        let exported = self.stream(client, bar, &mut |lines| file.write_all(lines), &failed).await?;
         file.sync_all().and_then(|()| fs::rename(&unfinished, &target)).map_err(failed)?;
         Ok(exported)
     }
@@ -83,18 +107,31 @@ impl Export {
         &self,
         client: &Client,
         bar: &ProgressBar,
-        mut write: impl FnMut(&[u8]) -> Result<(), Error>,
+        write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
+        failed: &dyn Fn(io::Error) -> Error,
     ) -> Result<u64, Error> {
         let all = client.scan_all(&self.collection, &self.prefix, self.past.consistency());
         let mut chunks = pin!(all.try_chunks(CHUNK));
-        let mut exported = 0;
+        let (mut exported, mut table) = (0, self.is_csv().then(CsvWriter::default));
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| error.1)?;
-            write(&lines(&chunk))?;
+            let written = match &mut table {
+                Some(table) => chunk.iter().try_for_each(|Listed { key, view, .. }| {
+                    table.add(key.as_str(), &view.object().map_err(io::Error::other)?)
+                }),
+                None => write(&lines(&chunk)),
+            };
+            written.map_err(failed)?;
             exported += chunk.len() as u64;
             bar.set_position(exported);
         }
+        table.map_or(Ok(()), |table| table.finish(write)).map_err(failed)?;
         Ok(exported)
+    }
+
+    fn is_csv(&self) -> bool {
+        let extension = self.file.as_deref().and_then(Path::extension).unwrap_or_default();
+        self.format.map_or(extension.eq_ignore_ascii_case("csv"), |format| format == ExportFormat::Csv)
     }
 }
 

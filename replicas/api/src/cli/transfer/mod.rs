@@ -1,0 +1,42 @@
+//! The commands `import` and `export`, the same for core and edge. The crate `skerry_files` knows the formats.
+
+mod arguments;
+mod batches;
+mod export;
+mod import;
+mod input;
+mod limits;
+mod tally;
+mod writer;
+
+use std::io;
+use std::path::PathBuf;
+
+pub use self::export::Export;
+pub use self::import::Import;
+use crate::client;
+
+/// Why an import or an export has failed.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the message of each variant explains it and its fields")]
+#[non_exhaustive]
+pub enum Error {
+    #[error(transparent)]
+    Client(#[from] client::Error),
+    #[error("cannot read {from}: {source}")]
+    Read { from: String, source: io::Error },
+    #[error("{outcome} from {from}: {source}")]
+    File { from: String, outcome: String, source: skerry_files::Error },
+    #[error("cannot write {}: {source}", .path.display())]
+    Write { path: PathBuf, source: io::Error },
+    #[error("{} is a symbolic link of another user: remove it, or export to another file", .path.display())]
+    ForeignLink { path: PathBuf },
+    #[error("{refused} of {lines} lines were not imported: see the messages above; {outcome}")]
+    Refused { refused: u64, lines: u64, outcome: String },
+    #[error("stopped at line {line} after {refused} invalid lines; {outcome}")]
+    TooManyRefused { line: u64, refused: u64, outcome: String },
+    #[error("stopped near line {line}, {outcome}, perhaps also from later lines: {source}")]
+    Stopped { line: u64, outcome: String, source: client::Error },
+    #[error("cannot write the output: {0}")]
+    Output(#[source] io::Error),
+}

@@ -6,6 +6,7 @@ mod locks;
 // Release builds have no switches for mistakes.
 #[cfg(debug_assertions)]
 mod mistakes;
+mod of_edges;
 mod recover;
 mod steps;
 

@@ -125,6 +125,12 @@ impl Tills {
 }
 
 impl World {
+    /// Begins a transaction at the first edge, if that runs.
+    pub fn transact_at_edge(&self, transaction: Transaction) {
+        let Some(edge) = self.edges.machines[0].edge().cloned() else { return };
+        self.edges.machines[0].spawn(async move { drop(edge.transact(transaction, None).await) });
+    }
+
     /// Checks the orders of a restored node, and follows their versions from there. The logs in the copy of a folder end at
     /// different moments, unlike those of one cut.
     pub(in crate::simulation) fn check_restored_orders(&mut self, at: usize, is_one_cut: bool) -> Result<(), String> {

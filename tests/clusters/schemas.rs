@@ -220,3 +220,15 @@ fn a_dry_run_lists_the_invalid_documents_of_all_pages() {
     taken(&core, "DELETE", "accounts/0550", Value::Null);
     refused(&core, "PUT", "accounts/0550", json!({"n": -1}), "/n");
 }
+
+#[test]
+fn a_deleted_collection_returns_with_its_schema_and_its_invalid_documents() {
+    let (cluster, core) = shop();
+    put(&core, "items/old", &json!({"n": -1}));
+    set(&cluster, "items");
+    cluster.cli(&["restore-point", "create", "before"]).unwrap();
+    cluster.cli(&["collection", "delete", "items", "--yes"]).unwrap();
+    cluster.cli(&["restore", "--collection", "items", "--at", "before"]).unwrap();
+    until_read(&core, "items/old", &json!({"n": -1}));
+    refused(&core, "PUT", "items/new", json!({"n": -1}), "/n");
+}

@@ -37,10 +37,11 @@ pub fn check_conditions(
 /// A digest of the collection's id and of all settings that can change. Its documents do not count.
 #[must_use]
 pub fn collection_etag(timeline: Timeline, catalog: &Catalog, collection: &Collection) -> ETag {
-    let Collection { id, policy, settle, sharing, template: _, text: _, inbox: _, indexes: _ } = collection;
+    let Collection { id, policy, settle, sharing, schema, template: _, text: _, inbox: _, indexes: _ } = collection;
     let home = collection.shared().map(|shared| catalog.links.name_of(shared.home));
     let settings = (timeline, id, policy, catalog.digest(policy), settle, *sharing == Sharing::Local, home);
     let mut hasher = blake3::Hasher::new();
     ciborium::into_writer(&settings, &mut hasher).expect("a hasher takes every byte");
+    hasher.update(schema.text.as_ref().map_or(&[][..], |text| &text.bytes()[..]));
     ETag(hex::encode(&hasher.finalize().as_bytes()[..ETAG_BYTES]))
 }

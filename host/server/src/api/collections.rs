@@ -68,8 +68,8 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct ShowParameters {
-    as_of: Option<String>,
+pub(super) struct ShowParameters {
+    pub(super) as_of: Option<String>,
 }
 
 async fn list(State(node): State<Node>) -> Result<Json<Collections>, ProblemResponse> {

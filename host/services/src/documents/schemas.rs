@@ -9,7 +9,7 @@ use skerry_model::CollectionName;
 use skerry_model::document::View;
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Consistency, Page, SCAN_LIMIT_MAX, Scan};
+use skerry_model::request::{Conditions, Consistency, Page, SCAN_LIMIT_MAX, Scan};
 use skerry_schema::Schema;
 
 use super::DocumentService;
@@ -17,16 +17,21 @@ use crate::shard::catalog::CatalogStep;
 use crate::shard::format::Format;
 
 impl DocumentService {
-    /// Sets or removes a schema. Existing documents are not checked.
+    /// Sets or removes a schema, if the collection meets the conditions. Existing documents are not checked.
     ///
     /// # Errors
     /// A problem if the schema cannot be used, or the catalog refuses the step.
-    pub async fn set_schema(&self, name: CollectionName, schema: Option<View>) -> Result<(), Problem> {
+    pub async fn set_schema(
+        &self,
+        name: CollectionName,
+        schema: Option<View>,
+        conditions: &Conditions,
+    ) -> Result<(), Problem> {
         if let Some(text) = &schema {
             self.check_page(text.clone(), Page { documents: Vec::new(), cursor: None }).await?;
         }
         self.node().await_format(Format::QUERIES, "schemas").await?;
-        self.node().change_catalog(CatalogStep::SetSchema { name, schema }).await
+        self.node().change_catalog_if(CatalogStep::SetSchema { name, schema }, conditions).await
     }
 
     /// Checks one page of a collection against a schema.

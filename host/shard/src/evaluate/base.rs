@@ -75,7 +75,7 @@ pub(super) fn find<'a>(
     let object = |view: &Option<View>| view.as_ref().map(View::object).transpose().map(Option::unwrap_or_default);
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
-    if let Some(schema) = schema::of(context, collection)? {
+    if let Some(schema) = schema::of(collection)? {
         schema.check_write(past.view.as_ref(), late.forced_on(late.seen, &*engine)?.view.as_ref())?;
     }
     let resolver = context.resolver(&collection.policy)?;

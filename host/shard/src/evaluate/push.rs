@@ -278,7 +278,7 @@ impl DocumentPush<'_> {
         // After a panic or a refusal, the merge gives the verdict.
         let first = catch_unwind(AssertUnwindSafe(|| {
             let first = self.engine.first_version(&change.delta, self.author, now_ms);
-            first.filter(|first| schema::check(self.context, self.collection, None, Some(&first.view)).is_ok())
+            first.filter(|first| schema::check(self.collection, None, Some(&first.view)).is_ok())
         }));
         let Ok(Some(first)) = first else { return false };
         let plugin = self.context.catalog.digest(&self.collection.policy);

@@ -16,18 +16,13 @@ use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser};
 use crate::shard::catalog::Collection;
 
-pub(super) fn of(context: &Context, collection: &Collection) -> Result<Option<Arc<Schema>>, Problem> {
-    Ok(context.catalog.schema(collection.id).map(Schema::compiled).transpose()?)
+pub(super) fn of(collection: &Collection) -> Result<Option<Arc<Schema>>, Problem> {
+    Ok(collection.schema.text.as_ref().map(Schema::compiled).transpose()?)
 }
 
 /// Checks a write whose writer saw `before`.
-pub(super) fn check(
-    context: &Context,
-    collection: &Collection,
-    before: Option<&View>,
-    after: Option<&View>,
-) -> Result<(), Problem> {
-    of(context, collection)?.map_or(Ok(()), |schema| schema.check_write(before, after))
+pub(super) fn check(collection: &Collection, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
+    of(collection)?.map_or(Ok(()), |schema| schema.check_write(before, after))
 }
 
 /// A version that a merge document is about to get.
@@ -41,13 +36,13 @@ pub(super) struct NextVersion<'a> {
 impl NextVersion<'_> {
     /// Checks a write to the present version.
     pub(super) fn check(&self) -> Result<(), Problem> {
-        check(self.context, self.collection, self.working.view.as_ref(), self.new.view.as_ref())
+        check(self.collection, self.working.view.as_ref(), self.new.view.as_ref())
     }
 
     /// Checks changes to past versions. Their writer may have seen conflicts in the order `built_in`.
     pub(super) fn check_merged(&self, deltas: &[&Delta], built_in: Chooser<'static>) -> Result<(), Problem> {
         let Self { context, collection, working, new } = self;
-        let Some(schema) = of(context, collection)? else { return Ok(()) };
+        let Some(schema) = of(collection)? else { return Ok(()) };
         let resolver = context.resolver(&collection.policy)?;
         schema.check_merged(&MergedWrite {
             document: working.document().expect("a collection that merges has a merge document"),
@@ -62,7 +57,7 @@ impl NextVersion<'_> {
     /// Checks changes of an edge. The core cannot compute what the writer of a reapplied change saw, nor a past state
     /// with several writers. There it relies on the edge, if that has checked the write against the present schema.
     pub(super) fn check_pushed(&self, push: &Push, changes: &[(usize, Change)]) -> Result<(), Problem> {
-        let Some(text) = self.context.catalog.schema(self.collection.id) else { return Ok(()) };
+        let Some(text) = &self.collection.schema.text else { return Ok(()) };
         let has_other_writers = self.working.document().is_some_and(|document| document.writers().len() > 1);
         let is_trusted = |(at, change): &&(usize, Change)| {
             (has_other_writers || change.original.is_some())

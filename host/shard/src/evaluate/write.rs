@@ -105,7 +105,7 @@ fn first_version(
     let (author, time_ms) = (&context.core_in(collection), context.time_ms());
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
     let first = engine.first_write(&request.write, &circumstances, Basis::without_resolver(true));
-    first.filter(|first| schema::check(context, collection, None, Some(&first.view)).is_ok())
+    first.filter(|first| schema::check(collection, None, Some(&first.view)).is_ok())
 }
 
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
@@ -174,7 +174,7 @@ fn strict(
             return Err(Problem::new(ProblemKind::Refused, "documents of policy strict are not Automerge documents"));
         }
     };
-    if let Some(schema) = schema::of(context, collection)? {
+    if let Some(schema) = schema::of(collection)? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
     if collection.shared().is_some() {

@@ -25,6 +25,7 @@ use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin,
 use self::indexes::{IndexId, IndexStep, Indexes};
 use self::links::{LinkStep, Links};
 use self::restores::{RestoreStep, Restores};
+use self::schemas::SchemaEntry;
 use self::shared::{End, Sharing};
 use super::format::{Format, is_default};
 use super::raft::NodeAddress;
@@ -59,8 +60,6 @@ pub struct Catalog {
     pub restores: Restores,
     collections: BTreeMap<CollectionName, Collection>,
     plugins: BTreeMap<PluginName, Plugin>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    schemas: BTreeMap<CollectionId, schemas::SchemaEntry>,
     /// The version that created the last collection of release 0.1.0.
     #[serde(default, skip_serializing_if = "is_default")]
     migrated: CatalogVersion,
@@ -136,6 +135,8 @@ pub struct Collection {
     pub sharing: Sharing,
     #[serde(default, skip_serializing_if = "is_default")]
     pub indexes: Indexes,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub schema: SchemaEntry,
 }
 
 /// About how many bytes a collection takes in the catalog that each edge stores.
@@ -259,6 +260,8 @@ impl CatalogStep {
         match self {
             Self::CreateCollection { name, .. }
             | Self::SetPolicy { name, .. }
+            | Self::SetSchema { name, .. }
+            | Self::Links(LinkStep::Schema { name, .. })
             | Self::DeleteCollection { name }
             | Self::Links(LinkStep::Collection { name, .. } | LinkStep::Delete { name, .. }) => Some(name),
             Self::ActivatePlugin { .. }
@@ -269,7 +272,6 @@ impl CatalogStep {
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)
-            | Self::SetSchema { .. }
             | Self::SetWhenFull(_)
             | Self::RaiseFormat(_) => None,
             Self::Migrated(creation) => Self::collection(creation),
@@ -506,8 +508,10 @@ impl Catalog {
 
     /// About how many bytes the catalog takes at an edge.
     fn bytes(&self) -> usize {
-        let bytes = |known: &Collection| settings_bytes(known.template.as_ref(), &known.text) + known.indexes.bytes();
-        self.collections.values().map(bytes).sum::<usize>() + self.schema_bytes()
+        let bytes = |known: &Collection| {
+            settings_bytes(known.template.as_ref(), &known.text) + known.indexes.bytes() + known.schema.bytes()
+        };
+        self.collections.values().map(bytes).sum()
     }
 
     /// Checks that there is room for one more collection, and that its form fits its policy.
@@ -590,8 +594,9 @@ impl Catalog {
             CatalogStep::CreateCollection { name, policy, template, text, settle, inbox, local } => {
                 let (policy, template, text, inbox) = (policy.clone(), template.clone(), text.clone(), inbox.clone());
                 let sharing = if *local { Sharing::Local } else { Sharing::Unlinked };
-                let (id, indexes) = (next.new_id(), Indexes::default());
-                let mut new = Collection { id, policy, template, text, settle: *settle, inbox, sharing, indexes };
+                let (id, indexes, schema) = (next.new_id(), Indexes::default(), SchemaEntry::default());
+                let mut new =
+                    Collection { id, policy, template, text, settle: *settle, inbox, sharing, indexes, schema };
                 new.sharing = next.links.sharing_of_new(&new);
                 next.collections.entry(name.clone()).or_insert(new);
             }
@@ -629,9 +634,6 @@ impl Catalog {
 
     fn delete_collection(&mut self, name: &CollectionName) {
         self.restores.take(name, RestoreStep::Abandon);
-        if let Some(known) = self.collections.get(name) {
-            self.schemas.remove(&known.id);
-        }
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }
@@ -704,7 +706,7 @@ impl Catalog {
             world: self.world(&collection.policy),
             template: collection.template.clone(),
             text: collection.text.clone(),
-            schema: self.schema(collection.id).cloned(),
+            schema: collection.schema.text.clone(),
             settle: collection.settle,
             inbox: collection.inbox.clone(),
             birth: collection.shared().map(|shared| shared.birth.digest()),

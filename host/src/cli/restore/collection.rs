@@ -65,6 +65,18 @@ impl Past<'_> {
         Ok(found?.spec)
     }
 
+    async fn schema(&self, name: &CollectionName) -> Result<Option<Map<String, Value>>, Error> {
+        let found = match &self.moment {
+            Some(moment) => self.client.schema_as_of(name, moment).await,
+            None => self.client.schema(name).await,
+        };
+        match found {
+            // An older server has no schemas.
+            Err(error) if has_kind(&error, ProblemKind::RouteNotFound) => Ok(None),
+            found => Ok(found?),
+        }
+    }
+
     fn documents(&self, name: &CollectionName) -> impl Stream<Item = Result<Listed, client::Error>> + use<> {
         let consistency = self.moment.clone().map_or(Consistency::Linearizable, Consistency::AsOf);
         self.client.scan_all(name, "", consistency)
@@ -172,6 +184,13 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
     let report = report.map_err(|error| if fence.is_some() { unfinished(error) } else { error })?;
     if fence.is_some() {
         client.end_restore(name, fence).await.map_err(|error| unfinished(error.into()))?;
+    }
+    // The schema comes last, because old documents may break it.
+    if is_missing
+        && !is_preview
+        && let Some(schema) = past.schema(name).await?
+    {
+        client.set_schema(target, &schema).await?;
     }
     // Versions do not name their transactions, so the cluster cannot tell which other collections belong to this one.
     let undoes = into.is_none() && report.changed.count + report.returned.count + report.deleted.count > 0;

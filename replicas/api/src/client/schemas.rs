@@ -3,6 +3,7 @@
 use axum::http::Method;
 use serde_json::{Map, Value};
 use skerry_model::CollectionName;
+use skerry_model::request::Moment;
 
 use super::exchange::Request;
 use super::{Client, Error, collection_path, escaped};
@@ -16,6 +17,19 @@ impl Client {
     pub async fn schema(&self, collection: &CollectionName) -> Result<Option<Map<String, Value>>, Error> {
         let CollectionSchema { schema } = self.send(Request::get(path(collection))).await?.json()?;
         Ok(schema)
+    }
+
+    /// The schema that a collection had at a moment, also if the collection was deleted since.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn schema_as_of(
+        &self,
+        collection: &CollectionName,
+        Moment(moment): &Moment,
+    ) -> Result<Option<Map<String, Value>>, Error> {
+        let request = Request::get(format!("{}?as_of={}", path(collection), escaped(moment)));
+        Ok(self.send(request).await?.json::<CollectionSchema>()?.schema)
     }
 
     /// Sets the schema for later writes. Existing documents are not checked.

@@ -163,7 +163,7 @@ pub(super) fn read(api: &Api, name: &CollectionName) -> Result<Collection, Probl
     api.get(&path(name))
 }
 
-fn path(name: &CollectionName) -> String {
+pub(super) fn path(name: &CollectionName) -> String {
     format!("/v1/collections/{name}")
 }
 

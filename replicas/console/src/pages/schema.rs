@@ -59,6 +59,7 @@ pub(super) fn page(api: &Api, name: &CollectionName) -> Result<Markup, Problem> 
 
 pub(super) fn set(api: &Api, collection: CollectionName, form: &Form) -> Result<Markup, Problem> {
     let wanted = if form.text("schema").is_empty() { Value::Null } else { form.json("schema", "the schema")? };
+    let version = api.send(Method::GET, &collections::path(&collection), Bytes::new())?.etag();
     let present = read(api, &collection)?;
     if present != form.json("seen", "the earlier schema")? {
         if !form.text("undo").is_empty() {
@@ -78,7 +79,7 @@ pub(super) fn set(api: &Api, collection: CollectionName, form: &Form) -> Result<
         Value::Null => (Method::DELETE, Bytes::new(), "Removed the schema."),
         _ => (Method::PUT, json(&wanted), "Saved the schema."),
     };
-    api.send(method, &path(&collection), body)?;
+    api.send_if(version.as_ref(), method, &path(&collection), body)?;
     let saved = read(api, &collection).unwrap_or(wanted);
     let undo =
         button(&Action::SetSchema { collection }, "Undo", &[("schema", &present), ("seen", &saved), ("undo", &true)]);

@@ -625,7 +625,7 @@ impl Catalog {
         let (links, version) = (&mut self.links, self.version);
         match step.clone() {
             LinkStep::Name(name) => links.name = Some(name),
-            LinkStep::Schema { name, schema } => self.take_shared_schema(&name, &schema),
+            LinkStep::Schema { name, schema } => self.take_shared_schema(&name, schema),
             LinkStep::Begin(own) => {
                 links.own.get_or_insert(own);
                 self.collections.values_mut().for_each(|known| known.sharing = links.sharing_of_new(known));
@@ -699,9 +699,10 @@ impl Catalog {
             plugin.versions.insert(0, version);
         }
         let id = self.collections.get(&name).map_or_else(|| self.new_id(), |known| known.id);
+        let schema = self.collections.get(&name).map(|known| known.schema.clone()).unwrap_or_default();
         let indexes = self.collections.get(&name).map(|known| known.indexes_under(shared.birth)).unwrap_or_default();
         let collection =
-            Collection { id, policy, template, text, settle, inbox, sharing: Sharing::Shared(shared), indexes };
+            Collection { id, policy, template, text, settle, inbox, sharing: Sharing::Shared(shared), indexes, schema };
         self.collections.insert(name.clone(), collection);
         self.take_over(&name);
     }

@@ -279,7 +279,7 @@ impl Catalog {
                 continue;
             }
             joined.check_alike(name, known, settings)?;
-            if self.loses_schema(known.id, theirs.catalog.schemas.get(name)) {
+            if theirs.catalog.schemas.get(name).is_some_and(|theirs| known.schema.clashes_with(&theirs.entry)) {
                 return Err(Error::OtherCollection { name: name.clone(), differing: "different schemas" });
             }
             let Some(birth) = births.0 else { continue };

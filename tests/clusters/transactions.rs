@@ -1,5 +1,7 @@
 //! Transactions over HTTP, with the command line and with the Rust client, on real processes.
 
+mod at_edges;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Map, Value, json};
@@ -180,7 +182,7 @@ fn bad_input_gets_one_sentence_and_changes_nothing() {
     read_after(format!("{timeline}.{tomorrow}")).is(400, "malformed", "future");
 
     let edge = Edge::start(&cluster, "shop-1");
-    run(&edge.url(), &json!({ "write": [put] })).is(409, "not-writable-here", "core node");
+    ask("POST", &format!("{}/v1/transactions/begin", edge.url()), &[], &none).is(409, "not-writable-here", "core node");
 }
 
 #[test]

@@ -46,6 +46,7 @@ async fn answer(State(core): State<SharedCore>, body: Bytes) -> Bytes {
             Answer::Refused(Refusal { kind: "unavailable".to_owned(), detail: "the disk is full".to_owned() })
         }
         Request::Push(push) => Answer::Pushed(core.lock().push(&push)),
+        Request::JointPush(joint) => Answer::JointPushed(core.lock().joint_push(&joint)),
         Request::Pull(pull) => {
             let mut waited = 0;
             loop {

@@ -7,6 +7,7 @@ pub(crate) mod core;
 mod durability;
 mod feed;
 mod forks;
+mod idempotency;
 mod plugins;
 mod queries;
 mod random;
@@ -17,6 +18,7 @@ mod subscribe;
 mod sync;
 mod time;
 mod timeline;
+mod transactions;
 mod typing;
 
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use skerry_model::policy::{
     Choice, Conflict, ConflictSet, MergePolicy, OperationContext, PluginError, Policy, Resolution, Resolver, Wants,
     World as PluginWorld,
 };
+use skerry_model::transaction::{Action, Transaction};
 
 use super::*;
 use crate::replica::Resolvers;
@@ -280,4 +281,20 @@ async fn closing_stores_a_write_that_waits_for_its_plugin() {
     };
     tokio::join!(shop.append("lists/a", 1), close);
     assert_eq!(shop.edge.status().unsent, 1);
+}
+
+#[tokio::test]
+async fn others_write_while_a_transaction_waits_for_its_plugins() {
+    let shop = Shop::open().await;
+    shop.write_on_both_sides().await;
+    shop.pull().await;
+    let appends = (0..100).map(|number| (format!("lists/{number}").parse().unwrap(), Write::Operation(json!(number))));
+    let writes = appends.chain([(at("rope"), Write::Patch(json!({"z": 1})))]);
+    let transaction = Transaction::new(writes.map(|(at, write)| (at, Action::Write(write.into()))).collect()).unwrap();
+    let slow =
+        async { tokio::join!(biased; shop.edge.transact(transaction, None), shop.append("lists/7", 100)).0.unwrap() };
+    shop.write_beside(&[&shop.lists.calls], slow).await;
+    assert_eq!(shop.view("items/rope").await, json!({"n": 320, "z": 1}));
+    let [first, second]: [[u64; 3]; 2] = serde_json::from_value(shop.view("lists/7").await["list"].take()).unwrap();
+    assert!((first[0], second[0]) == (7, 100) && first[1] < second[1], "{first:?} {second:?}");
 }

@@ -9,6 +9,7 @@ use skerry_channel::message::{
     Refusal, Restored, SequenceRuns, Verdict, Welcome,
 };
 use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::push::joint::{self, Findings, JointPush, NextStep, Plan, RefusedChange};
 use skerry_channel::push::reapplied::{self, Reapplied};
 use skerry_channel::push::receiver::{Judgement, Watermark, judge};
 use skerry_channel::push::sender::Confirmed;
@@ -63,6 +64,17 @@ struct CoreDocument {
 
 fn author() -> Author {
     Author::new(Origin::core().into(), &Incarnation { number: 1, nonce: Nonce::from_bytes([0; 16]) })
+}
+
+/// The verdicts end before the first change of an ended epoch.
+fn found(part: &Push, verdicts: &[Verdict]) -> Findings {
+    let keys: Vec<_> = part.changes.iter().map(|change| Change::decode(change).unwrap().key).collect();
+    let refused = verdicts.iter().enumerate().filter_map(|(position, verdict)| {
+        let Verdict::Refused(refusal) = verdict.clone() else { return None };
+        let builds_on = keys[..position].iter().rposition(|key| *key == keys[position]);
+        Some(RefusedChange { position, document: keys[position].to_string(), builds_on, refusal })
+    });
+    Findings { ended: Some(verdicts.len()).filter(|judged| *judged < keys.len()), refused: refused.collect() }
 }
 
 impl Core {
@@ -242,6 +254,48 @@ impl Core {
     }
 
     pub(crate) fn push(&mut self, push: &Push) -> Pushed {
+        self.judge(push, None)
+    }
+
+    /// Tries each plan on a copy of this core.
+    pub(crate) fn joint_push(&mut self, joint: &JointPush) -> Vec<Option<Pushed>> {
+        joint.check().unwrap();
+        let mut plan = joint.first_plan();
+        loop {
+            let mut copy = Self { timeline: self.timeline, ..self.restored(0, self.replay) };
+            let (mut taken, mut others, mut findings) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+            for part in joint.prefix(plan.count()) {
+                let refusals =
+                    if let Plan::Refuse(causes) = &plan { Some(joint.refusals(part.shard, causes)) } else { None };
+                let (before, answer) = (copy.judged, copy.judge(&part, refusals));
+                match &answer {
+                    Pushed::Judged { verdicts, .. } if copy.judged > before => {
+                        findings.push((part.shard, found(&part, verdicts)))
+                    }
+                    Pushed::EpochEnded { .. } => findings.push((part.shard, found(&part, &[]))),
+                    _ => drop(others.insert(part.shard, answer.clone())),
+                }
+                taken.insert(part.shard, answer);
+            }
+            let mut answers = match joint::decide(joint, plan.count(), &findings) {
+                _ if !others.is_empty() => others,
+                NextStep::Rebase(shards) => {
+                    shards.into_iter().map(|id| (id, Pushed::EpochEnded { published: self.newest(id) })).collect()
+                }
+                NextStep::Commit(next) if next != plan && matches!(plan, Plan::Accept(_)) => {
+                    plan = next;
+                    continue;
+                }
+                NextStep::Commit(_) => {
+                    *self = copy;
+                    taken
+                }
+            };
+            return joint.parts.iter().map(|part| answers.remove(&part.shard)).collect();
+        }
+    }
+
+    fn judge(&mut self, push: &Push, refusals: Option<Vec<Refusal>>) -> Pushed {
         if push.timeline != self.timeline {
             return Pushed::OtherTimeline { timeline: self.timeline };
         }
@@ -255,7 +309,7 @@ impl Core {
             }
             Judgement::Take(mark) => {
                 let changes: Vec<_> = push.changes.iter().map(|change| Change::decode(change).unwrap()).collect();
-                match changes.iter().position(|change| self.has_ended(change)) {
+                match changes.iter().position(|change| refusals.is_none() && self.has_ended(change)) {
                     Some(0) => return Pushed::EpochEnded { published: self.newest(push.shard) },
                     Some(ended) => return self.push(&Push { changes: push.changes[..ended].to_vec(), ..push.clone() }),
                     None => {}
@@ -273,7 +327,10 @@ impl Core {
                     *known = reapplied::after(known.clone(), &span);
                 }
                 self.judged += 1;
-                let verdicts: Vec<_> = push.changes.iter().map(|change| self.verdict(push, change)).collect();
+                let verdicts: Vec<_> = match refusals {
+                    Some(refusals) => refusals.into_iter().map(Verdict::Refused).collect(),
+                    None => push.changes.iter().map(|change| self.verdict(push, change)).collect(),
+                };
                 let watermark = Watermark::after(self.watermarks.get(&who), push, mark, verdicts.clone());
                 self.watermarks.insert(who, watermark);
                 Pushed::Judged { mark, verdicts, published: self.newest(push.shard), takes_ahead: false }

@@ -126,7 +126,7 @@ impl World {
 }
 
 /// Sends a hello, and the questions that follow it after a restore.
-fn connect(edge: &mut Machine, core: &mut Core) -> Result<(), Box<dyn Error>> {
+pub(super) fn connect(edge: &mut Machine, core: &mut Core) -> Result<(), Box<dyn Error>> {
     let (sent_ms, replica) = (edge.clock.counted_ms(), edge.replica());
     let welcome = core.welcome(&replica.hello());
     let doubtful = if welcome.is_move() { replica.doubtful_changes(&welcome)? } else { Vec::new() };

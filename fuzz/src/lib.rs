@@ -11,6 +11,7 @@ pub mod files;
 pub mod frames;
 pub mod ingress;
 pub mod links;
+pub mod queries;
 pub mod schemas;
 
 use std::alloc::System;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use skerry_fuzz::{answers, clients, component, conflicts, credentials, files, frames, ingress, links};
+use skerry_fuzz::{answers, clients, component, conflicts, credentials, files, frames, ingress, links, queries};
 
 /// Memory is counted for the whole process, so only one target may run at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -60,6 +60,11 @@ fn frames_hold() {
 #[test]
 fn credentials_hold() {
     check("credentials", credentials::check);
+}
+
+#[test]
+fn queries_hold() {
+    check("queries", queries::check);
 }
 
 #[test]

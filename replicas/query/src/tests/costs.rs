@@ -1,0 +1,103 @@
+//! The rows that queries examine, the limits, and the live queries that a change wakes.
+
+use serde_json::{Value, json};
+use skerry_model::problem::ProblemKind;
+
+use super::{collection, key, page, query, view};
+use crate::limits::EXAMINED_ROWS_MAX;
+use crate::{Find, Registry};
+
+fn orders(count: usize) -> impl Iterator<Item = Value> {
+    (0..count).map(|n| json!({"shop": n % 2, "total": n, "name": format!("n{n}"), "lines": [{"sku": n / 2}]}))
+}
+
+#[test]
+fn a_fitting_plan_reads_little_more_than_each_page() {
+    #[track_caller]
+    fn check(indexes: &[&str], filter: Value, sort: &[&str], rows_max: usize) {
+        let (mut indexed, mut plain) = (collection(indexes, orders(3_000)), collection(&[], orders(3_000)));
+        let mut find = Find::matching(filter).sort(sort.iter().copied()).limit(50);
+        for _ in 0..3 {
+            let (answer, examined) = indexed.find(&find).unwrap();
+            assert!(examined <= rows_max, "{examined} rows");
+            assert_eq!(answer, plain.find(&find).unwrap().0);
+            find.cursor = answer.into_page().unwrap().cursor;
+        }
+        let count = Find::matching(find.filter).count();
+        assert_eq!(indexed.find(&count).unwrap().0, plain.find(&count).unwrap().0);
+    }
+    check(&[], json!({}), &["-$key"], 51);
+    check(&["shop"], json!({"shop": 1, "$key": {"$in": ["000007", "002000"]}}), &[], 2);
+    check(&["total"], json!({"$or": [{"total": 7}, {"total": 2_000}]}), &[], 2);
+    check(&["-name"], json!({"name": {"$regex": "^n299"}}), &[], 11);
+    check(&["lines.sku[]"], json!({"lines": {"$elemMatch": {"sku": 9}}}), &[], 2);
+    check(&["shop,-total"], json!({"shop": 1}), &["-total"], 51);
+    check(&["shop,-total"], json!({"shop": {"$in": [0, 1]}, "total": {"$gt": 900}}), &["total"], 51);
+    check(&["total,name"], json!({}), &["total"], 52);
+    // The first plan is a bad choice, and the second one ends in its first turn.
+    check(&["shop", "total"], json!({"shop": 1, "total": 2_999}), &[], 310);
+    check(&["shop", "total"], json!({"shop": 1}), &["-total"], 410);
+    check(&["total"], json!({"total": {"$gt": 0}}), &[], 360);
+    check(&["lines.sku"], json!({"lines.sku": {"$in": Vec::from_iter(0..100)}}), &[], 360);
+}
+
+#[test]
+fn a_large_collection_is_counted_and_listed_but_needs_an_index_for_a_search() {
+    let mut large = collection(&[], orders(EXAMINED_ROWS_MAX + 1));
+    assert_eq!(large.find(&Find::all().count()).unwrap().0.into_count().unwrap().count, 100_001);
+    assert_eq!(large.find(&Find::all()).unwrap().1, 101);
+    let search = Find::matching(json!({"lines.sku": 4})).sort(["-total"]);
+    let problem = large.find(&search).unwrap_err();
+    assert_eq!(problem.kind, ProblemKind::QueryTooCostly);
+    assert!(
+        problem.detail.ends_with("`skerry index create orders by-lines-sku-total --fields 'lines.sku[],-total'`"),
+        "{problem}"
+    );
+    large.set(&key("000000"), None);
+    assert_eq!(page(&mut large, &search).documents.len(), 2);
+}
+
+#[test]
+fn an_expensive_regular_expression_is_refused_before_it_runs() {
+    let mut texts = collection(&[], [json!({"a": "a".repeat(1_000_000)})]);
+    let problem = texts.find(&Find::matching(json!({"a": {"$regex": "a{300}b"}}))).unwrap_err();
+    assert_eq!(problem.kind, ProblemKind::QueryTooCostly);
+}
+
+#[test]
+fn a_page_ends_with_the_document_that_fills_it() {
+    let mut texts = collection(&[], (0..7).map(|n| json!({"n": n, "a": "a".repeat(200_000)})));
+    let mut sizes = |find| Vec::from_iter(texts.pages(&find).unwrap().iter().map(|page| page.documents.len()));
+    assert_eq!(sizes(Find::all().sort(["-n"])), [3, 3, 1]);
+    assert_eq!(sizes(Find::all().fields(["n"])), [7]);
+}
+
+#[test]
+fn explain_suggests_an_index_until_one_fits() {
+    let find = Find::matching(json!({"shop": 1, "total": {"$gt": 5}})).sort(["-total"]).explain();
+    let explain = |indexes: &[&str]| json!(collection(indexes, []).find(&find).unwrap().0);
+    assert_eq!(explain(&[]), json!({"index": null, "sorts_in_memory": true, "suggested_index": ["shop", "-total"]}));
+    assert_eq!(
+        explain(&["shop"]),
+        json!({"index": "i", "sorts_in_memory": true, "suggested_index": ["shop", "-total"]})
+    );
+    assert_eq!(explain(&["shop,total"]), json!({"index": "i", "sorts_in_memory": false, "suggested_index": null}));
+}
+
+#[test]
+fn a_change_is_not_matched_against_live_queries_for_other_values() {
+    let (mut registry, name) = (Registry::default(), "orders".parse().unwrap());
+    let ids = Vec::from_iter((0..1_000).map(|n| {
+        let total = if n < 500 { json!(n) } else { json!({"$gte": n, "$lt": n + 1}) };
+        registry.add(&query(&Find::matching(json!({"kind": "order", "total": total}))).unwrap(), n).unwrap()
+    }));
+    assert_eq!(registry.add(&query(&Find::all()).unwrap(), 0).unwrap_err().kind, ProblemKind::Overloaded);
+    for total in [7, 700] {
+        let order = |bytes| view(&json!({"kind": "order", "total": total, "note": "x".repeat(bytes)}));
+        assert_eq!(registry.changed(&name, &key("k"), Some(&order(0))), [&total]);
+        // This one is too large to match, so it wakes every candidate. Only the first query is filed under `kind`.
+        assert_eq!(registry.changed(&name, &key("k"), Some(&order(300_000))), [&0, &total]);
+    }
+    assert!(ids.into_iter().all(|id| registry.remove(id).is_some()));
+    assert!(registry.is_empty() && !registry.watches(&name));
+}

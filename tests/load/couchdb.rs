@@ -19,7 +19,7 @@ fn script() -> PathBuf {
 pub(super) struct CouchDb {
     pub(super) process: Process,
     /// With the name and the password of the administrator.
-    url: String,
+    pub(super) url: String,
     folder: tempfile::TempDir,
 }
 

@@ -1,5 +1,5 @@
 //! Compares Skerry's edges with automerge-repo, in one run on this machine, and tries them with real data. The tests
-//! check no times.
+//! check no times. Queries are compared with MongoDB.
 
 #[cfg(test)]
 mod automerge_repo;
@@ -13,3 +13,5 @@ mod flood;
 mod friends;
 #[cfg(test)]
 mod long_lived;
+#[cfg(test)]
+mod mongodb;

@@ -12,6 +12,8 @@ pub mod counted;
 pub mod crowd;
 pub mod edge;
 pub mod liar;
+pub mod load;
+pub mod mongodb;
 pub mod processes;
 pub mod simulation;
 pub mod tills;

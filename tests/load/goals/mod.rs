@@ -1,9 +1,11 @@
 //! The table of goals in docs/reference/performance.md. Skerry and its peer take turns, and each figure is the median
 //! of three rounds.
 //!
-//! SKERRY_PART names the only part to run: `edge`, `requests` or `size`. SKERRY_DOCUMENTS replaces 100,000.
+//! SKERRY_PART names the only part to run: `edge`, `requests`, `size`, `queries` or `indexes`.
+//! SKERRY_DOCUMENTS replaces 100,000.
 
 mod edge;
+mod queries;
 mod requests;
 mod size;
 
@@ -93,19 +95,21 @@ impl Table {
 }
 
 #[test]
-#[ignore = "needs CouchDB, etcd, wrk, h2load, 10 GB of disk and an idle machine: cargo xtask load"]
+#[ignore = "needs CouchDB, MongoDB, etcd, wrk, h2load, 10 GB of disk and an idle machine: cargo xtask load"]
 fn measure_goals() {
     let documents = std::env::var("SKERRY_DOCUMENTS").map_or(DOCUMENTS, |count| count.parse().expect("it is a number"));
     let (mut table, began) = (Table::default(), Instant::now());
     println!("\n{documents} documents of 200 bytes");
     table.print(["", "peer", "peer's", "Skerry", "ratio", "goal"]);
     let only = std::env::var("SKERRY_PART").ok();
-    for part in only.as_deref().map_or(vec!["edge", "requests", "size"], |part| vec![part]) {
+    for part in only.as_deref().map_or(vec!["edge", "requests", "size", "queries", "indexes"], |part| vec![part]) {
         match part {
             "edge" => edge::measure(&mut table, documents),
             "requests" => requests::measure(&mut table),
             "size" => size::measure(&mut table, documents),
-            _ => panic!("there is no part {part}: choose edge, requests or size"),
+            "queries" => queries::measure_reads(&mut table, documents),
+            "indexes" => queries::measure_writes(&mut table, documents),
+            _ => panic!("there is no part {part}: choose edge, requests, size, queries or indexes"),
         }
     }
     println!("\n{}\nmeasured in {:.0?}", table.0, began.elapsed());

@@ -12,16 +12,20 @@ pub(crate) struct Arguments {
     /// The start script of CouchDB [default: couchdb on the PATH]
     #[arg(long, value_name = "FILE")]
     couchdb: Option<PathBuf>,
+    /// The server of MongoDB [default: mongod on the PATH]
+    #[arg(long, value_name = "FILE")]
+    mongod: Option<PathBuf>,
     /// An earlier build of skerry, with its skerry-edge in the same folder. `speed` measures it too
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
     /// The profile that Skerry is built with
     #[arg(long, default_value = "dist")]
     profile: String,
-    /// Measure only this part of the table of goals: beside CouchDB, beside etcd, or with many documents
-    #[arg(long, value_parser = ["edge", "requests", "size"])]
+    /// Measure only this part of the table of goals: beside CouchDB, beside etcd, with many documents, queries beside
+    /// MongoDB and CouchDB, or puts with indexes and live queries
+    #[arg(long, value_parser = ["edge", "requests", "size", "queries", "indexes"])]
     part: Option<String>,
-    /// The documents for the table of goals. Its last row has a hundred times as many [default: 100000]
+    /// The documents for the table of goals. `queries` also uses ten times as many, `size` a hundred times [default: 100000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     documents: Option<u32>,
     /// Run the measurements whose names contain this: clusters, failover, fusion, goals, growth, idle, life, speed, tills,
@@ -41,7 +45,7 @@ pub(crate) enum Error {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
-    let Arguments { etcd, couchdb, before, profile, part, documents, only } = arguments;
+    let Arguments { etcd, couchdb, mongod, before, profile, part, documents, only } = arguments;
     let cargo = |arguments: &[&str], variables: &[(&str, OsString)]| {
         let mut cargo = crate::cargo();
         cargo.args(arguments).envs(variables.iter().cloned()).status().map_err(Error::Cargo)
@@ -56,7 +60,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
     variables.extend(etcd.as_ref().map(|etcd| ("SKERRY_ETCD", OsString::from(etcd))));
     variables.extend(part.as_ref().map(|part| ("SKERRY_PART", OsString::from(part))));
     variables.extend(documents.map(|count| ("SKERRY_DOCUMENTS", OsString::from(count.to_string()))));
-    for (name, path) in [("SKERRY_BEFORE", before), ("SKERRY_COUCHDB", couchdb)] {
+    for (name, path) in [("SKERRY_BEFORE", before), ("SKERRY_COUCHDB", couchdb), ("SKERRY_MONGOD", mongod)] {
         // Tests run in another working directory.
         let path = path.as_deref().map(std::path::absolute).transpose().map_err(Error::Cargo)?;
         variables.extend(path.map(|path| (name, path.into_os_string())));

@@ -17,7 +17,7 @@ const SKIPPED: [(&str, &str, Runner); 8] = [
     ("deploy", "TLS, rights, upgrades and old folders", CI),
     ("docs", "the commands and links of the manual", CI),
     ("load", "measurements", LOAD),
-    ("peers", "Automerge clients from npm", LONG),
+    ("peers", "Automerge clients from npm, MongoDB", LONG),
 ];
 
 #[test]

@@ -32,6 +32,7 @@ pub mod limits;
 mod log_writer;
 #[cfg(test)]
 mod measure;
+mod member_cache;
 mod overlay;
 mod range;
 mod readers;
@@ -85,6 +86,15 @@ pub trait OrderedStore: Send + Sync {
     /// # Errors
     /// [`Error::Read`] if the store cannot be read.
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error>;
+
+    /// The first `limit` keys of a range that has only [members](Batch::add_member). A member that is added or removed during
+    /// the call may be among them or not.
+    ///
+    /// # Errors
+    /// [`Error::Read`] if the store cannot be read.
+    fn scan_members(&self, range: Range<Bytes>, limit: usize, direction: Direction) -> Result<Vec<Bytes>, Error> {
+        Ok(self.scan(&KeyRange::new(range), Limit::rows(limit), direction)?.into_iter().map(|(key, _)| key).collect())
+    }
 
     /// The row with the highest key in `range`.
     ///

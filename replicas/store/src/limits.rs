@@ -42,6 +42,8 @@ pub const LOG_BUFFERED_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes that all shards of one [`crate::StateWriter`] have installed and that are not written yet, unless its user gives
 /// another size. Above this, installs wait.
 pub const OVERLAY_BYTES_MAX: usize = 64 << 20;
+/// The cache of members of one shard is this many times smaller than the overlay of all shards.
+pub const MEMBER_CACHES_IN_OVERLAY: usize = 64;
 /// The memory that a row takes besides its key and value: two handles of four words, their reference counts, and its
 /// share of a tree node.
 pub const ROW_OVERHEAD_BYTES: usize = 128;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::member_cache::MemberCache;
 use crate::{Batch, Direction, KeyRange, Limit, Row};
 
 /// `None` is a delete.
@@ -23,6 +24,7 @@ pub(crate) struct Overlay {
     active_room: usize,
     /// Being written. Rows in `active` are newer.
     writing: Option<Arc<Rows>>,
+    pub(crate) members: MemberCache,
 }
 
 /// Rows to write.
@@ -38,6 +40,9 @@ impl Overlay {
         let mut members = std::mem::take(&mut batch.members).into_iter().peekable();
         for (at, (key, value)) in batch.into_rows().into_iter().enumerate() {
             let is_member = members.next_if_eq(&at).is_some();
+            if is_member {
+                self.members.note(&key, value.is_some());
+            }
             match self.active.entry(key) {
                 Entry::Occupied(undone) if is_member && undone.get().is_some() != value.is_some() => {
                     drop(undone.remove())

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -26,6 +27,7 @@ use crate::overlay::{Captured, Handover, Overlay, Rows};
 use crate::readers::{Readers, blocking};
 use crate::{Batch, Direction, Error, KeyRange, Keyspace, Limit, Mode, OrderedStore, Row, StateDb};
 
+mod members;
 #[cfg(test)]
 mod tests;
 
@@ -278,6 +280,7 @@ impl ShardStore {
                 return Err(closed(&self.shard.name));
             }
             overlay.install(batch, bytes);
+            overlay.members.limit_to(self.member_bytes_max());
         }
         self.shared.note_dirty(bytes);
         Ok(())
@@ -401,6 +404,10 @@ impl OrderedStore for ShardStore {
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
         Self::scan(self, range, limit, direction)
+    }
+
+    fn scan_members(&self, range: Range<Bytes>, limit: usize, direction: Direction) -> Result<Vec<Bytes>, Error> {
+        self.cached_members(range, limit, direction)
     }
 }
 

@@ -131,7 +131,7 @@ pub(super) fn advance(
             if !limit.is_reached_by(&found) {
                 states.remove(&id);
             }
-            found.into_iter().for_each(|(key, _)| batch.delete(key));
+            found.into_iter().for_each(|(key, _)| batch.remove_member(key));
         }
         (IndexPhase::Ready | IndexPhase::Building(_), _) => return Ok(false),
     }

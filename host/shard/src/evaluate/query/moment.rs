@@ -81,9 +81,9 @@ impl ShardMoment {
         range: &skerry_query::KeyRange,
         limit: usize,
     ) -> Result<Vec<Vec<u8>>, Error> {
-        let keys = KeyRange::new(index::entry_key(id, &range.start)..index::entry_key(id, &range.end));
-        let found = self.rows.scan(&keys, Limit::rows(limit), direction(range))?;
-        Ok(found.iter().map(|(key, _)| key[index::PREFIX_BYTES..].to_vec()).collect())
+        let keys = index::entry_key(id, &range.start)..index::entry_key(id, &range.end);
+        let found = self.rows.scan_members(keys, limit, direction(range))?;
+        Ok(found.iter().map(|key| key[index::PREFIX_BYTES..].to_vec()).collect())
     }
 
     /// A document, unless it is one for [`Self::next_changes`].

@@ -41,6 +41,8 @@ mod heavy;
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]
+mod indexes;
+#[cfg(test)]
 mod keys;
 #[cfg(test)]
 mod lines;

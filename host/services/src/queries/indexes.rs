@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::Problem;
+use skerry_model::request::Moment;
 use skerry_model::{CollectionName, IndexName};
 use skerry_query::{IndexList, IndexState, IndexStatus};
 
@@ -42,6 +43,11 @@ impl QueryService {
             shards.push(states.map_err(|error| storage_problem(&error))?);
         }
         Ok(IndexList { indexes: catalog.indexes(id).iter().map(|declared| status(declared, &shards)).collect() })
+    }
+
+    pub(super) async fn list_past_indexes(&self, name: CollectionName, moment: Moment) -> Result<IndexList, Problem> {
+        let past = self.documents.collection_as_of(&name, &moment).await?;
+        Ok(IndexList { indexes: past.indexes.all().iter().map(|declared| status(declared, &[])).collect() })
     }
 
     /// Builds and removes the indexes of a shard while this node leads it. Runs until the node stops.

@@ -40,6 +40,10 @@ impl Queries for QueryService {
         Box::pin(self.list_indexes(collection))
     }
 
+    fn indexes_as_of(&self, collection: CollectionName, moment: Moment) -> BoxFuture<'_, Result<IndexList, Problem>> {
+        if moment.0 == NOW { self.indexes(collection) } else { Box::pin(self.list_past_indexes(collection, moment)) }
+    }
+
     fn live_queries(&self) -> &LiveQueries {
         &self.live
     }

@@ -263,12 +263,13 @@ impl CatalogStep {
             | Self::SetSchema { name, .. }
             | Self::Links(LinkStep::Schema { name, .. })
             | Self::DeleteCollection { name }
+            | Self::Index { name, .. }
+            | Self::Links(LinkStep::Indexes(name, _))
             | Self::Links(LinkStep::Collection { name, .. } | LinkStep::Delete { name, .. }) => Some(name),
             Self::ActivatePlugin { .. }
             | Self::Links(_)
             | Self::Edge { .. }
             | Self::Restore { .. }
-            | Self::Index { .. }
             | Self::RollBackPlugin { .. }
             | Self::Members(_)
             | Self::SetArchive(_)

@@ -16,6 +16,7 @@ use skerry_api::cli::{Output, patiently, plain};
 use skerry_api::client::{self, Client};
 use skerry_model::document::{self, View};
 use skerry_model::env::{Random as _, SystemRandom};
+use skerry_model::index::IndexDefinition;
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Conditions, Consistency, ETag, Listed, Match, Moment};
@@ -74,6 +75,20 @@ impl Past<'_> {
             // An older server has no schemas.
             Err(error) if has_kind(&error, ProblemKind::RouteNotFound) => Ok(None),
             found => Ok(found?),
+        }
+    }
+
+    /// A cluster of an older release has none.
+    async fn indexes(&self, name: &CollectionName) -> Result<Vec<IndexDefinition>, Error> {
+        let found = match &self.moment {
+            Some(moment) => self.client.indexes_as_of(name, moment).await,
+            None => self.client.indexes(name).await,
+        };
+        match found {
+            Err(error) if has_kind(&error, ProblemKind::RouteNotFound) => Ok(Vec::new()),
+            found => {
+                Ok(found?.indexes.into_iter().map(|it| IndexDefinition { name: it.name, fields: it.fields }).collect())
+            }
         }
     }
 
@@ -167,6 +182,9 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
         // A cluster has only one inbox.
         let inbox = old_spec.inbox.clone().filter(|_| into.is_none());
         client.put_collection(target, &CollectionSpec { inbox, ..old_spec }).await?;
+        for index in past.indexes(name).await? {
+            client.create_index(target, &index).await?;
+        }
     }
     let unfinished = |reason| Error::Unfinished { name: name.clone(), reason: Box::new(reason) };
     // A restore into another collection undoes nothing, so it needs no fence.

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use axum::http::header::{ACCEPT, HeaderValue};
 use skerry_model::index::IndexDefinition;
-use skerry_model::request::Consistency;
+use skerry_model::request::{Consistency, Moment};
 use skerry_model::{CollectionName, IndexName};
 use skerry_query::{Answer, Find, Found, IndexList, IndexStatus, LiveResult, LiveUpdate};
 
@@ -41,6 +41,15 @@ impl Client {
     /// [`Error`].
     pub async fn indexes(&self, collection: &CollectionName) -> Result<IndexList, Error> {
         self.send(Request::get(format!("{}/indexes", collection_path(collection)))).await?.json()
+    }
+
+    /// Lists the indexes that a collection had at a moment.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn indexes_as_of(&self, collection: &CollectionName, moment: &Moment) -> Result<IndexList, Error> {
+        let consistency = consistency_parameter(&Consistency::AsOf(moment.clone()));
+        self.send(Request::get(format!("{}/indexes?{consistency}", collection_path(collection)))).await?.json()
     }
 
     /// Creates an index. The core builds it in the background, and [`Self::indexes`] tells when it is ready.

@@ -8,8 +8,8 @@ mod watchers;
 
 use futures::future::{self, BoxFuture};
 use skerry_model::CollectionName;
-use skerry_model::problem::Problem;
-use skerry_model::request::Consistency;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Consistency, Moment};
 use skerry_query::{Answer, IndexList, Query};
 
 pub use self::live::LiveQuery;
@@ -23,6 +23,11 @@ pub trait Queries: Send + Sync + 'static {
 
     /// Lists the indexes of a collection, with their state at this server.
     fn indexes(&self, collection: CollectionName) -> BoxFuture<'_, Result<IndexList, Problem>>;
+
+    /// Lists the indexes that a collection had at a moment, also a deleted one. They all count as ready.
+    fn indexes_as_of(&self, _: CollectionName, _: Moment) -> BoxFuture<'_, Result<IndexList, Problem>> {
+        Box::pin(future::err(Problem::new(ProblemKind::Malformed, "only a core node knows the past: leave out as_of")))
+    }
 
     /// The open live queries of this server.
     fn live_queries(&self) -> &LiveQueries;

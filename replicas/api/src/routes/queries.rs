@@ -24,7 +24,7 @@ use skerry_query::{Answer, Find, IndexList, Query};
 use tokio::time::timeout;
 
 use super::{DOCUMENT_FORMATS, Level, ReadParameters};
-use crate::extract::{Body, Format, Named, NoParameters, PARSING, Parameters, optional_parameters};
+use crate::extract::{Body, Format, Named, PARSING, Parameters, optional_parameters};
 use crate::limits::{LARGE_QUERY_BYTES_MIN, LIVE_SILENCE_MAX, PAGE_BYTES_MAX};
 use crate::memory::ANSWERS;
 use crate::openapi::{OpenApi, Operation};
@@ -73,6 +73,12 @@ struct QueryParameters {
     transaction: Option<String>,
 }
 
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct IndexParameters {
+    as_of: Option<String>,
+}
+
 pub(super) fn routes(handler: QueryHandler) -> Router {
     Router::new().route(QUERY, get(query).post(query)).route(INDEXES, get(indexes)).with_state(handler)
 }
@@ -88,15 +94,20 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     describe(api.post(QUERY, summary).takes::<Find>().without_body());
     describe(api.get(QUERY, "Like POST, with the query in a parameter").problems(&[ProblemKind::TooLarge]));
     let mut indexes = api.get(INDEXES, "Lists the indexes of a collection, with their state at this server");
-    indexes.answers::<IndexList>(200).problems(&[ProblemKind::CollectionNotFound]);
+    indexes.query::<IndexParameters>().answers::<IndexList>(200);
+    indexes.problems(&[ProblemKind::CollectionNotFound, ProblemKind::PastHorizon]);
 }
 
 async fn indexes(
     State(handler): State<QueryHandler>,
     Named(collection): Named<CollectionName>,
-    Parameters(NoParameters {}): Parameters<NoParameters>,
+    Parameters(IndexParameters { as_of }): Parameters<IndexParameters>,
 ) -> Result<Json<IndexList>, ProblemResponse> {
-    Ok(Json(handler.queries.indexes(collection).await?))
+    let listed = match as_of {
+        Some(moment) => handler.queries.indexes_as_of(collection, Moment(moment)),
+        None => handler.queries.indexes(collection),
+    };
+    Ok(Json(listed.await?))
 }
 
 async fn query(

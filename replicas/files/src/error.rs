@@ -37,6 +37,8 @@ pub enum Error {
     NoHeader { line: u64 },
     #[error("line {line} looks like {kind}: leave it out with --skip-line {line}, or import it with --all-rows")]
     UncertainRow { line: u64, kind: &'static str },
+    #[error("line {line} looks like the header of another table: save each table by itself, or add --all-rows")]
+    SecondTable { line: u64 },
     #[error("it has more than {TOTALS_MAX} totals, the limit: remove them, or import them with --all-rows")]
     TooManyTotals,
     #[error("name the column that has the keys with --key-field, or add --generate-keys; the columns are {columns}")]

@@ -151,8 +151,13 @@ fn find_header(rows: &[Row], options: &Options) -> Result<usize, Error> {
     if is_of_export(&rows[0]) {
         return Ok(0);
     }
-    // A title or a row of details may also name the key column, but has fewer cells.
-    if let Some(at) = top.clone().filter(|at| names_key(&rows[*at], options)).min_by_key(|at| Reverse(filled[*at])) {
+    // A row of details or of data may also have the name of the key column as a value.
+    let can_be_header = |at: usize| match has_only_words(&rows[at]) {
+        true => rows[at].is_after_empty_row || filled[..at].iter().all(|above| *above < filled[at]),
+        false => filled[..at].iter().all(|above| above * 2 < filled[at]),
+    };
+    let naming = top.clone().filter(|at| names_key(&rows[*at], options) && can_be_header(*at));
+    if let Some(at) = naming.min_by_key(|at| Reverse(filled[*at])) {
         return Ok(at);
     }
     // A block of details, an empty row, and the table.

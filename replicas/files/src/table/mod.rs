@@ -96,6 +96,16 @@ impl<'a> TableReader<'a> {
         !self.options.all_rows && self.header.row.as_ref().is_some_and(|header| header.filled().eq(row.filled()))
     }
 
+    /// Whether a row has the header's names in another order, or follows an empty row with words below numbers.
+    fn begins_table(&self, row: &Row, profiles: &[Profile]) -> bool {
+        let is_heading = |cell: &str| self.columns.iter().any(|column| column.heading == cell);
+        let mut cells = profiles.iter().zip(&row.cells);
+        let ends_numbers = row.is_after_empty_row
+            && header::has_only_words(row)
+            && cells.any(|(profile, cell)| profile.has_only_numbers() && !self.is_empty(cell));
+        (ends_numbers || row.filled().all(is_heading)) && row.filled().collect::<BTreeSet<_>>().len() > 1
+    }
+
     /// Checks all that does not depend on the types.
     fn check(&self, row: &Row) -> Result<(), RecordError> {
         row.invalid_in.map_or(Ok(()), |encoding| Err(RecordError::Encoding(encoding)))?;
@@ -124,6 +134,9 @@ impl<'a> TableReader<'a> {
         while let Some(row) = self.next_row(&mut text)? {
             if self.is_header(&row) {
                 continue;
+            }
+            if !has_only_data && self.begins_table(&row, &profiles) {
+                return Err(Error::SecondTable { line: row.line });
             }
             let values: Vec<_> = row.cells.iter().map(|cell| types::readings(cell.trim())).collect();
             match if has_only_data { RowKind::Data } else { totals.add(&row, &values) } {

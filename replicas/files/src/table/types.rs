@@ -88,6 +88,10 @@ impl Profile {
         (point != comma && point.max(comma) * 2 > self.cells).then_some(MARKS[usize::from(comma > point)])
     }
 
+    pub(super) fn has_only_numbers(&self) -> bool {
+        !self.is_empty() && self.numbers.contains(&self.cells)
+    }
+
     /// Whether the cell in this line is the only one that is no number.
     pub(super) fn has_text_only_in(&self, line: u64) -> bool {
         let is_only = |at: usize| self.first_text[at].as_ref().is_some_and(|(first, _)| *first == line);

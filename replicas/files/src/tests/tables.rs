@@ -80,6 +80,10 @@ fn a_doubtful_table_needs_an_option() {
     }
     check_refused("a,b\nx,1", &Options::default(), "--generate-keys; the columns are \"a\", \"b\"", &[]);
     check_refused("a,b\nx,1", &by("c"), "no column \"c\"", &[]);
+    check_refused("a,state\nx,NY\ny,ID\nz,TX", &by("id"), "no column \"id\"", &[]);
+    for file in ["a,b\nx,y\nb,a\ny,z", "a,b\nx,1\n\nc,d\ny,2"] {
+        check_refused(file, &by("a"), "the header of another table", &[]);
+    }
     check_refused("a,a\nx,1", &by("a"), "several columns", &[]);
 }
 

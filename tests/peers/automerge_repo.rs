@@ -271,3 +271,26 @@ fn an_application_learns_of_a_refusal_and_continues_with_a_new_copy() {
     client.ask(&json!(["fill", url, "film", 17 << 20]));
     client.hears_problem("the limit is 16777216");
 }
+
+#[test]
+#[ignore = "needs npm"]
+fn a_schema_refuses_a_bad_change_but_no_merge() {
+    let packages = installed();
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let core = cluster.url(0);
+    create(&core, "notes", &json!({ "policy": "json", "text": ["/body"] }));
+    cluster.cli(&["schema", "set", "notes", r#"{"properties": {"body": {"maxLength": 11}}}"#]).unwrap();
+    let url = put(&core, "notes", "one", &json!({ "body": "b c" }));
+    let mut client = Client::start(packages.path(), &core, None);
+    client.ask(&json!(["find", url]));
+    let base = client.ask(&json!(["hashes", url]));
+    client.ask(&json!(["splice", url, ["body"], [[0, 0, "aaaa "]]]));
+    reads(&core, "notes", "one", &json!({ "body": "aaaa b c" }));
+    client.ask(&json!(["splice_at", url, base, ["body"], [[3, 0, " dddd"]]]));
+    let merged = json!({ "body": "aaaa b c dddd" });
+    reads(&core, "notes", "one", &merged);
+    client.ask(&json!(["splice", url, ["body"], [[0, 0, "a"]]]));
+    let refusal = until("the refusal", || client.ask(&json!(["refusals"])).get(0).cloned());
+    assert!(refusal["detail"].as_str().unwrap().contains("maxLength"), "{refusal}");
+    assert_eq!(read(&core, "notes", "one"), Some(merged));
+}

@@ -46,6 +46,7 @@ const commands = {
   },
   read: url => handles.get(url).doc(),
   heads: url => Automerge.getHeads(handles.get(url).doc()).length,
+  hashes: url => Automerge.getHeads(handles.get(url).doc()),
   set(url, path, value) {
     handles.get(url).change(document => {
       const [object, step] = place(document, path)

@@ -55,14 +55,17 @@ fn it_counts_once_although_all_nodes_are_killed_during_the_commit() {
     }
 }
 
-/// Each of twelve shards needs at least one round trip of 400 ms.
+/// Each of twelve shards needs a round trip of 200 ms for its log, and most need another one to their leader.
 #[test]
 fn it_commits_although_it_takes_longer_than_the_usual_deadline() {
     let mut world = World::new(&Setup { edges: 1, shards: 12, ..setup(3) });
     world.start_all();
     world.found().unwrap();
     world.rest().unwrap();
-    world.wires.set_weather(Weather { delay_us: 200_000..200_001, ..Weather::fair() });
+    world.wires.set_weather(Weather { delay_us: 100_000..100_001, ..Weather::fair() });
     begin(&mut world);
+    let began = world.now();
+    world.rest().unwrap();
+    assert!(world.now() - began > 2 * ATTEMPT_DEADLINE, "the first attempt was in time");
     check(&mut world, 1);
 }

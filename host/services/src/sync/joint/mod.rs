@@ -6,7 +6,8 @@
 //!    `transactions/mod.rs`, whose leaders also end the intents. The new watermark is among the intents of a participant,
 //!    and no other batch of the edge is judged there until they end.
 //! 2. A **survey** shows each leader its part and logs nothing. After a commit the parts are repeats, so the answer to the
-//!    edge always comes from the watermarks. Otherwise the leaders report their findings, which lead to the next plan.
+//!    edge comes from the watermarks. Otherwise the leaders report their findings, which lead to the next plan. With one
+//!    shard, the attempt itself tells all this.
 //!
 //! If the outcome of an attempt is unknown, the edge gets an error and repeats its request.
 
@@ -82,7 +83,7 @@ impl SyncService {
                 Ok(Round::Late(_)) if window.time >= JOINT_DEADLINE_MAX => break,
                 // A transaction that is always late would block the outbox for ever, so it gets more time.
                 Ok(Round::Late(reached)) => {
-                    window = Window { after: window.after.max(reached), time: window.time * 2 };
+                    window = Window { after: window.after.max(reached), time: window.time * 3 };
                     halved(plan)
                 }
                 Err(problem) if problem.kind != ProblemKind::TooLarge => return Err(problem),

@@ -57,7 +57,9 @@ struct Stop {
 /// Only the documents that the checkers compare. The core lets an edge with this subscription skip all others in the feed.
 fn only_checked() -> Subscription {
     let entry = |at: Address| Entry { collection: at.collection, prefix: at.key.to_string() };
-    Subscription::only(documents().chain(lists()).map(entry).collect()).expect("there are few of them")
+    let checked =
+        documents().chain(lists()).chain(super::tills::DOCUMENTS.iter().cloned()).chain([super::tills::seats()]);
+    Subscription::only(checked.map(entry).collect()).expect("there are few of them")
 }
 
 impl EdgeMachine {

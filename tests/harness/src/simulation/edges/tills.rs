@@ -172,6 +172,11 @@ impl World {
     }
 }
 
+/// The collection of the seats, and the beginning of their keys.
+pub(super) fn seats() -> Address {
+    address(&format!("{CHANGING}/seat-"))
+}
+
 fn address(document: &str) -> Address {
     document.parse().expect("it is a valid address")
 }
@@ -190,7 +195,7 @@ fn writes(order: u32, books_seat: bool) -> Vec<(Address, WriteRequest)> {
     let seat = books_seat.then(|| {
         let conditions = Conditions { if_none_match: Some(Match::Any), ..Conditions::default() };
         let write = Write::Put(serde_json::Map::from_iter([(label.clone(), 0.into())]));
-        (address(&format!("{CHANGING}/seat-{}", order / RIVALS)), WriteRequest { write, base: None, conditions })
+        (address(&format!("{}{}", seats(), order / RIVALS)), WriteRequest { write, base: None, conditions })
     });
     members(order).into_iter().map(member).chain(seat).collect()
 }

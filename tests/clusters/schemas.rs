@@ -8,6 +8,7 @@ use skerry_tests::processes::{Cluster, Edge, http, until};
 use super::links::{automerge_url, link, put, until_read};
 use super::plugins::deploy;
 use super::requests::{BINARIES, create, sync_status};
+use super::restore::archive;
 
 /// The fields `a` and `b` exclude each other, so two valid writes can merge into an invalid document.
 const SCHEMA: &str = r#"{"not": {"required": ["a", "b"]},
@@ -226,6 +227,7 @@ fn a_deleted_collection_returns_with_its_schema_and_its_invalid_documents() {
     let (cluster, core) = shop();
     put(&core, "items/old", &json!({"n": -1}));
     set(&cluster, "items");
+    archive(&cluster);
     cluster.cli(&["restore-point", "create", "before"]).unwrap();
     cluster.cli(&["collection", "delete", "items", "--yes"]).unwrap();
     cluster.cli(&["restore", "--collection", "items", "--at", "before"]).unwrap();

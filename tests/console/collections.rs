@@ -146,3 +146,19 @@ pub(crate) fn a_collection_gets_an_index_and_a_schema_and_is_deleted(browser: &B
     assert_eq!(browser.text("tbody th"), "items");
     browser.assert_unharmed();
 }
+
+/// The pattern is too costly for the long text, which only an index keeps away from it.
+pub(crate) fn a_costly_query_offers_its_index(browser: &Browser) {
+    let (cluster, url) = cluster(1, 1);
+    put(&url, "first", &json!({ "body": "a".repeat(300) + "b", "tags": ["sea"] }));
+    put(&url, "long", &json!({ "body": "a".repeat(1_000_000), "tags": ["land"] }));
+    browser.open(&format!("{url}/?page=collection&collection=items"));
+    let filter = json!({ "body": { "$regex": "a{300}b" }, "tags": "sea" });
+    browser.type_in("[name=filter]", &format!("{filter}{ENTER}"));
+    browser.sees("This query would read too much.");
+    browser.inspect("costly");
+    browser.click("Create this index");
+    browser.sees("1 document Key");
+    assert!(cluster.cli(&["index", "list", "items"]).unwrap().contains("tags[]"));
+    browser.assert_unharmed();
+}

@@ -47,6 +47,7 @@ fn main() -> ExitCode {
         collections::a_table_is_counted_filtered_sorted_and_paged,
         collections::the_editor_loses_neither_text_nor_the_writes_of_others,
         collections::a_collection_gets_an_index_and_a_schema_and_is_deleted,
+        collections::a_costly_query_offers_its_index,
         documents::each_choice_leaves_exactly_that_document_everywhere,
         documents::the_second_of_two_people_sees_what_the_first_did,
         documents::a_patch_is_previewed_saved_and_undone,

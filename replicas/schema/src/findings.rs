@@ -11,10 +11,14 @@ use skerry_model::violation::Violation;
 use crate::limits::UNEXPECTED_BYTES_MAX;
 use crate::shortened;
 
-/// Violations by their path and by the place of their rule in the schema. The path has no positions of items, because an
-/// insertion changes these.
 #[derive(Default)]
-pub(crate) struct Findings(BTreeMap<(String, String), Vec<Finding>>);
+pub(crate) struct Findings {
+    /// Violations by their path and by the place of their rule in the schema. The path has no positions of items, because
+    /// an insertion changes these.
+    groups: BTreeMap<(String, String), Vec<Finding>>,
+    /// Whether the document may have further violations.
+    is_partial: bool,
+}
 
 struct Finding {
     violation: Violation,
@@ -30,30 +34,41 @@ impl Findings {
             for (path, message) in places(&error) {
                 let group = (without_positions(&path, document), error.schema_path().to_string());
                 let violation = Violation { path, rule: rule.to_owned(), message };
-                findings.0.entry(group).or_default().push(Finding { violation, excess });
+                findings.groups.entry(group).or_default().push(Finding { violation, excess });
             }
         }
         findings
     }
 
+    pub(crate) fn first(error: Option<ValidationError<'_>>, document: &Value) -> Self {
+        Self { is_partial: true, ..Self::of(error, document) }
+    }
+
     /// One violation by the whole document.
     pub(crate) fn whole(rule: &str, message: &str) -> Self {
         let violation = Violation { path: String::new(), rule: rule.to_owned(), message: message.to_owned() };
-        Self(BTreeMap::from([((String::new(), rule.to_owned()), vec![Finding { violation, excess: 0.0 }])]))
+        Self {
+            groups: BTreeMap::from([((String::new(), rule.to_owned()), vec![Finding { violation, excess: 0.0 }])]),
+            is_partial: true,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.groups.is_empty()
     }
 
     pub(crate) fn into_violations(self) -> Vec<Violation> {
-        self.0.into_values().flatten().map(|finding| finding.violation).collect()
+        self.groups.into_values().flatten().map(|finding| finding.violation).collect()
     }
 
     /// A violation that `before` does not have, or that has become worse.
     pub(crate) fn added_to(&self, before: &Self) -> Option<Violation> {
-        self.0.iter().find_map(|(group, now)| {
-            let then = before.0.get(group).map_or(&[][..], Vec::as_slice);
+        // Otherwise mending one violation would be refused because of the next one.
+        if before.is_partial {
+            return None;
+        }
+        self.groups.iter().find_map(|(group, now)| {
+            let then = before.groups.get(group).map_or(&[][..], Vec::as_slice);
             let added = if now.len() > then.len() {
                 let known: BTreeSet<_> = then.iter().map(|finding| &finding.violation.path).collect();
                 now.iter().find(|finding| !known.contains(&finding.violation.path)).or(now.last())

@@ -156,7 +156,7 @@ impl Schema {
                 Findings::of(self.validator.iter_errors(&document), &document)
             }
             Some(cost) if cost.first <= REPORT_STEPS_MAX => {
-                Findings::of(self.validator.validate(&document).err(), &document)
+                Findings::first(self.validator.validate(&document).err(), &document)
             }
             Some(_) => {
                 Findings::whole("schema", "the document is not valid, and has too many alternatives to say where")

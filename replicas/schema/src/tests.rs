@@ -106,3 +106,11 @@ fn a_large_document_reports_only_its_first_violation() {
     let schema = json!({"properties": {"a": {"items": {"type": "string"}}}});
     assert_eq!(rules(&schema, &json!({"a": vec![0; 100_000]})), ["type /a/0"]);
 }
+
+#[test]
+fn a_large_document_is_mended_one_violation_at_a_time() {
+    let schema = Schema::compiled(&view(&json!({"additionalProperties": {"items": {"minimum": 0}}}))).unwrap();
+    let [both, one, none] = [(-1, -1), (0, -1), (0, 0)].map(|(a, b)| view(&json!({"a": [a], "b": vec![b; 100_000]})));
+    schema.check_write(Some(&both), Some(&one)).unwrap();
+    assert!(schema.check_write(Some(&none), Some(&one)).is_err());
+}

@@ -52,25 +52,22 @@ struct Table<'a> {
 }
 
 impl Table<'_> {
-    /// `None` if the query is too costly.
-    fn ask<T: DeserializeOwned>(&self, find: &Find) -> Result<Option<T>, Problem> {
+    fn ask<T: DeserializeOwned>(&self, find: &Find) -> Result<T, Problem> {
         let path = format!("/v1/collections/{}/query?prefix={}", self.link.collection, encoded(&self.link.prefix));
-        match self.api.post(&path, find) {
-            Err(problem) if problem.kind == ProblemKind::QueryTooCostly => Ok(None),
-            answer => answer?.json().map(Some),
-        }
+        self.api.post(&path, find)?.json()
     }
 
     /// The names of the columns, and the table.
     fn show(&self) -> Result<(Vec<String>, Markup), Problem> {
         let mut listing = self.find.clone();
         (listing.limit, listing.cursor) = (u32::try_from(LISTED_MAX).ok(), self.link.cursor.clone());
-        let Some(page) = self.ask::<FoundPage>(&listing)? else {
-            return Ok((Vec::new(), self.too_costly("This query would read too many documents.")?));
+        let page: FoundPage = match self.ask(&listing) {
+            Ok(page) => page,
+            Err(problem) => return Ok((Vec::new(), self.too_costly(problem, "This query would read too much.")?)),
         };
         let total = match (&self.link.cursor, &page.cursor) {
-            (None, None) => Some(page.documents.len() as u64),
-            _ => self.ask::<Count>(&Find::matching(self.find.filter.clone()).count())?.map(|counted| counted.count),
+            (None, None) => Ok(page.documents.len() as u64),
+            _ => self.ask::<Count>(&Find::matching(self.find.filter.clone()).count()).map(|counted| counted.count),
         };
         let rows = page.documents.iter().map(|found| Ok((found, found.view.object()?)));
         let rows = rows.collect::<Result<Vec<Row<'_>>, Problem>>()?;
@@ -78,9 +75,9 @@ impl Table<'_> {
         let at = |cursor| Page::Collection(TableLink { cursor, ..self.link.clone() });
         let table = html! {
             @match total {
-                Some(0) => h2 { "No documents" },
-                Some(total) => h2 { (count(total, "document")) },
-                None => (self.too_costly("Counting would read too many documents.")?),
+                Ok(0) => h2 { "No documents" },
+                Ok(total) => h2 { (count(total, "document")) },
+                Err(problem) => (self.too_costly(problem, "Counting would read too much.")?),
             }
             @if !page.complete { p class="callout warning" { "This edge holds only a part of these documents." } }
             @if !rows.is_empty() { (self.grid(&columns, &rows)) }
@@ -93,12 +90,22 @@ impl Table<'_> {
         Ok((columns, table))
     }
 
-    fn too_costly(&self, reason: &str) -> Result<Markup, Problem> {
-        let explained = self.ask::<Explanation>(&self.find.clone().explain())?;
+    /// Offers an index if the problem is the cost of the query. Passes any other problem on.
+    fn too_costly(&self, problem: Problem, reason: &str) -> Result<Markup, Problem> {
+        if problem.kind != ProblemKind::QueryTooCostly {
+            return Err(problem);
+        }
+        let mut suggested = self.ask::<Explanation>(&self.find.clone().explain())?.suggested_index;
+        // An explanation reads no documents. Only the command in the refusal says which field has arrays.
+        for field in suggested.iter_mut().flatten() {
+            if ['\'', ','].iter().any(|before| problem.detail.contains(&format!("{before}{field}[]"))) {
+                field.push_str("[]");
+            }
+        }
         Ok(html! {
             div class="callout warning stack" {
                 strong { (reason) }
-                @match explained.and_then(|explained| explained.suggested_index) {
+                @match suggested {
                     Some(fields) => (indexes::offer(self.api, &self.link.collection, &fields)?),
                     None => p { "Add a condition, or a prefix of the keys." },
                 }

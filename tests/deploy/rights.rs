@@ -42,6 +42,9 @@ POST   /v1/collections/items/query?prefix=a             read:items/a
 GET    /v1/collections/items/indexes                    read:items
 PUT    /v1/collections/items/indexes/none               admin
 DELETE /v1/collections/items/indexes/none               admin
+GET    /v1/changes                                      read
+GET    /v1/changes?collection=items&prefix=a            read:items/a
+GET    /v1/collections/items/schema                     read:items
 POST   /v1/sync/ticket                                  some
 POST   /v1/transactions                                 some
 POST   /v1/transactions/begin                           some
@@ -62,12 +65,13 @@ POST   /v1/cluster/members/9/replace                    admin
 POST   /v1/cluster/transfer-leader                      admin
 PUT    /v1/collections/items                            admin
 DELETE /v1/collections/none                             admin
+PUT    /v1/collections/items/schema                     admin
+DELETE /v1/collections/items/schema                     admin
+POST   /v1/collections/items/schema/dry-run             admin
 PUT    /v1/collections/items/restore                    write:items
 DELETE /v1/collections/items/restore                    write:items
 GET    /v1/collections/items/documents/ab/history       read:items/ab
 GET    /v1/collections/items/documents/ab/last-merge    admin
-GET    /v1/changes                                      read
-GET    /v1/changes?collection=items&prefix=a            read:items/a
 GET    /v1/plugins                                      read
 GET    /v1/plugins/none                                 some
 PUT    /v1/plugins/none                                 admin
@@ -151,8 +155,11 @@ fn may(rights: &str, needed: &str) -> bool {
 fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &str, token: &str) {
     for (method, path, needed) in routes(own) {
         let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
-        let takes_parts =
-            matches!((method, path), ("GET", "/v1/collections/items") | ("POST", "/v1/collections/items/documents"));
+        let takes_parts = matches!(
+            (method, path),
+            ("GET", "/v1/collections/items" | "/v1/collections/items/schema")
+                | ("POST", "/v1/collections/items/documents")
+        );
         let is_part = takes_parts && (rights.contains(needed) || rights.contains("write:items"));
         let expected = may(rights, needed) || is_part;
         assert_ne!(status, 401, "{method} {path} with {rights}");

@@ -207,7 +207,7 @@ async fn problems_name_what_is_wrong_with_a_request() {
         ("PATCH /lantern", r#"{"n":1000000000000000000000001}"#, ProblemKind::Malformed, "at /n is beyond 2^53 - 1"),
         ("PUT /a", &deep, ProblemKind::Malformed, "deeper than 64 levels"),
         ("PATCH /lantern", "7", ProblemKind::Malformed, "must be a JSON object, this is a number"),
-        ("PUT /a?wait=core", "{}", ProblemKind::Malformed, "expected `clusters`"),
+        ("PUT /a?wait=all", "{}", ProblemKind::Malformed, "expected `clusters`"),
         ("PATCH /a?x=1", "{}", ProblemKind::Malformed, "unknown field `x`"),
         ("DELETE /a?x=1", "", ProblemKind::Malformed, "unknown field `x`"),
         ("GET /lantern?when=1", "", ProblemKind::Malformed, "unknown field `when`"),

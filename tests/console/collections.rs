@@ -151,6 +151,9 @@ pub(crate) fn a_collection_gets_an_index_and_a_schema_and_is_deleted(browser: &B
 pub(crate) fn a_costly_query_offers_its_index(browser: &Browser) {
     let (cluster, url) = cluster(1, 1);
     put(&url, "first", &json!({ "body": "a".repeat(300) + "b", "tags": ["sea"] }));
+    let others: Vec<_> =
+        (0..400).map(|number| json!({ "put": format!("k{number}"), "value": { "tags": [] } })).collect();
+    send("POST", &format!("{url}/v1/collections/items/documents"), Some(&json!({ "write": others })));
     put(&url, "long", &json!({ "body": "a".repeat(1_000_000), "tags": ["land"] }));
     browser.open(&format!("{url}/?page=collection&collection=items"));
     let filter = json!({ "body": { "$regex": "a{300}b" }, "tags": "sea" });

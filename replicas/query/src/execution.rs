@@ -170,7 +170,8 @@ impl Execution {
             _ if query.explains => Answer::Explanation(Explanation {
                 index: self.waiting[0].index.as_ref().map(|(_, index)| index.definition().name.clone()),
                 sorts_in_memory: self.waiting[0].ordered < query.order.len(),
-                suggested_index: plan::suggest(query, &self.indexes, &self.arrays).map(|index| index.fields),
+                suggested_index: plan::suggest(query, &query.order, &self.indexes, &self.arrays)
+                    .map(|index| index.fields),
             }),
             Matches::Page(page) => Answer::Page(page.finish(query, complete, moment)),
             Matches::Count(count) => Answer::Count(Count { count, complete }),
@@ -279,7 +280,10 @@ impl Execution {
                 "the filter has too many conditions or too large a regular expression for this much data".to_owned()
             }
         };
-        let advice = match plan::suggest(&self.query.0, &self.indexes, &self.arrays) {
+        // If an index for the order exists and was not enough, one for a range can still help.
+        let orders = [self.query.0.order.as_slice(), &[]];
+        let index = orders.iter().find_map(|order| plan::suggest(&self.query.0, order, &self.indexes, &self.arrays));
+        let advice = match index {
             Some(index) => format!("create an index with `{}`", plan::command(&self.query.0, &index)),
             None => "narrow it with a key prefix, or with an equality or a range on an indexed field".to_owned(),
         };

@@ -172,9 +172,14 @@ impl Plan {
     }
 }
 
-/// An index that would serve the query better than the given ones: equalities, then the sort order or else a bounded field.
+/// An index that would serve the query better than the given ones: equalities, then `order` or else a bounded field.
 /// `arrays` are the paths at which documents are known to have arrays.
-pub(crate) fn suggest(query: &Compiled, indexes: &[Index], arrays: &BTreeSet<Path>) -> Option<IndexDefinition> {
+pub(crate) fn suggest(
+    query: &Compiled,
+    order: &[SortField],
+    indexes: &[Index],
+    arrays: &BTreeSet<Path>,
+) -> Option<IndexDefinition> {
     let constraints = &query.constraints;
     if constraints.equality(&Path::Key).is_some() {
         return None;
@@ -196,7 +201,7 @@ pub(crate) fn suggest(query: &Compiled, indexes: &[Index], arrays: &BTreeSet<Pat
         add(ascending(&equality.path));
     }
     let mut is_complete = false;
-    for field in &query.order {
+    for field in order {
         is_complete |= add(field.clone());
     }
     for (path, _) in &constraints.bounds {

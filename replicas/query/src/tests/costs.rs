@@ -43,7 +43,7 @@ fn a_fitting_plan_reads_little_more_than_each_page() {
 
 #[test]
 fn a_large_collection_is_counted_and_listed_but_needs_an_index_for_a_search() {
-    let mut large = collection(&[], orders(EXAMINED_ROWS_MAX + 1));
+    let mut large = collection(&["name"], orders(EXAMINED_ROWS_MAX + 1));
     assert_eq!(large.find(&Find::all().count()).unwrap().0.into_count().unwrap().count, 100_001);
     assert_eq!(large.find(&Find::all()).unwrap().1, 101);
     let search = Find::matching(json!({"lines.sku": 4})).sort(["-total"]);
@@ -53,6 +53,8 @@ fn a_large_collection_is_counted_and_listed_but_needs_an_index_for_a_search() {
         problem.detail.ends_with("`skerry index create orders by-lines-sku-total --fields 'lines.sku[],-total'`"),
         "{problem}"
     );
+    let problem = large.find(&Find::matching(json!({"total": {"$lt": 5}})).sort(["name"])).unwrap_err();
+    assert!(problem.detail.ends_with("--fields total`"), "{problem}");
     large.set(&key("000000"), None);
     assert_eq!(page(&mut large, &search).documents.len(), 2);
 }

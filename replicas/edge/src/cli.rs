@@ -390,6 +390,7 @@ impl Serve {
         self.http.options(None, "")?.check()?;
         self.memory.budget(ServerKind::Edge)?;
         edge::check_folder(&self.data)?;
+        self.core.iter().try_for_each(|url| client::base_url(url).map(drop))?;
         match (Enrolment::of(&self.data)?, std::env::var(ENROLMENT_VARIABLE)) {
             (None, Ok(token)) => drop(token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?),
             (None, Err(_)) if self.replica.is_none() || self.core.is_empty() => return Err(Error::Nameless),

@@ -1,5 +1,6 @@
 //! Recognizes the encoding of a text, and converts it to UTF-8.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::str::FromStr;
 
@@ -7,7 +8,7 @@ use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{DecoderResult, MACINTOSH, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
 use crate::error::{Error, shown};
-use crate::limits::{GUESS_BYTES_MIN, READ_BYTES, SAMPLE_BYTES_MAX};
+use crate::limits::{CODE_PAGE_BYTES_MIN, EAST_ASIAN_BYTES_MIN, READ_BYTES, SAMPLE_BYTES_MAX, WESTERN_BYTES_MIN};
 use crate::scanner::{Scanner, is_line_end};
 
 /// An encoding of the WHATWG Encoding Standard.
@@ -130,19 +131,28 @@ pub(crate) fn guess(mut text: Scanner<'_>) -> Result<Option<(Encoding, String)>,
     confirm(guessed, &sample).map(Some)
 }
 
+/// The detector always has a guess, even from one letter. A word that is repeated adds no evidence.
 fn confirm(guessed: &'static encoding_rs::Encoding, sample: &[u8]) -> Result<(Encoding, String), Error> {
     let decode = |encoding: &'static encoding_rs::Encoding| encoding.decode_without_bom_handling(sample).0;
     let (western, text) = (decode(WINDOWS_1252), decode(guessed));
-    let bytes = sample.iter().filter(|byte| !byte.is_ascii()).count();
-    // The detector knows letters, and takes a pound sign for one.
-    let has_only_signs = western.chars().all(|c| c.is_ascii() || "£€°§©®™–—‘’“”…\u{a0}".contains(c));
-    if text == western || has_only_signs {
+    let foreign = || sample.iter().filter(|byte| !byte.is_ascii());
+    let different = foreign().collect::<BTreeSet<_>>().len();
+    let is_rare = |count: usize| count * 20 < foreign().count();
+    // The detector may take a pound sign for a letter. These letters have the same bytes in most Latin code pages.
+    let is_plain = western.chars().all(|c| c.is_ascii() || "£€°§©®™–—‘’“”…\u{a0}äöüÄÖÜßéÉçó".contains(c));
+    let (chosen, is_certain) = if text == western || is_plain {
         // These letters are rare in the West, but have the bytes of the Mac's ö and é.
-        if (oddities(&western) + western.matches(['š', 'Ž']).count()) * 20 < bytes {
-            return Ok((Encoding(WINDOWS_1252), example(&western)));
-        }
-    } else if bytes >= GUESS_BYTES_MIN && (!guessed.is_single_byte() || oddities(&text) * 20 < bytes) {
-        return Ok((Encoding(guessed), example(&text)));
+        let odd = oddities(&western) + western.matches(['š', 'Ž']).count();
+        // Another alphabet gives runs of accents.
+        let runs = western.split(|c: char| c.is_ascii() || !c.is_alphabetic()).filter(|run| run.chars().count() > 2);
+        (WINDOWS_1252, (is_plain || different >= WESTERN_BYTES_MIN) && is_rare(odd + runs.count()))
+    } else if guessed.is_single_byte() {
+        (guessed, different >= CODE_PAGE_BYTES_MIN && is_rare(oddities(&text)))
+    } else {
+        (guessed, different >= EAST_ASIAN_BYTES_MIN)
+    };
+    if is_certain {
+        return Ok((Encoding(chosen), example(&decode(chosen))));
     }
     let others = [WINDOWS_1252, WINDOWS_1250, WINDOWS_1251, MACINTOSH].into_iter().filter(|other| *other != guessed);
     let readings = [guessed].into_iter().chain(others);
@@ -155,6 +165,7 @@ fn confirm(guessed: &'static encoding_rs::Encoding, sample: &[u8]) -> Result<(En
 fn oddities(text: &str) -> usize {
     let characters: Vec<char> = " ".chars().chain(text.chars()).collect();
     let is_odd = |three: &&[char]| match **three {
+        [before, '–', after] => before.is_lowercase() && after.is_lowercase(),
         [_, c, _] if c.is_ascii() || "’‘´–—…·°®™×\u{a0}\u{ad}".contains(c) => false,
         [_, c, _] if c.is_control() => true,
         [before, c, after] if c.is_uppercase() => {

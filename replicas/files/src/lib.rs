@@ -1,6 +1,6 @@
 //! Reads and writes files of documents: tables as spreadsheets save them, and JSON in its usual layouts.
 //!
-//! [`read`] passes over its input several times, in constant memory. The first passes recognize compression, encoding,
+//! [`read()`] passes over its input several times, in constant memory. The first passes recognize compression, encoding,
 //! format and the types of columns. Only the last pass yields documents, so a doubtful file yields none. Plain JSON lines
 //! are recognized by their first object, so they can come from a pipe that stays open.
 //!

@@ -18,8 +18,12 @@ pub(crate) const SAMPLE_ROWS_MAX: usize = 200;
 pub(crate) const TITLE_ROWS_MAX: usize = 30;
 /// Totals and subtotals in a table.
 pub(crate) const TOTALS_MAX: usize = 100_000;
-/// Bytes outside ASCII that are needed to trust the guess of a code page other than Windows-1252.
-pub(crate) const GUESS_BYTES_MIN: usize = 40;
+/// Different bytes outside ASCII that are needed to trust the guess of Windows-1252.
+pub(crate) const WESTERN_BYTES_MIN: usize = 4;
+/// The same for another code page of single bytes.
+pub(crate) const CODE_PAGE_BYTES_MIN: usize = 8;
+/// The same for an encoding of East Asia.
+pub(crate) const EAST_ASIAN_BYTES_MIN: usize = 24;
 /// Digits of an integer that a spreadsheet keeps. A longer one is an identifier.
 pub(crate) const INTEGER_DIGITS_MAX: usize = 15;
 /// Digits of an integer in a column with a name such as `order_id`. A longer one stays text.

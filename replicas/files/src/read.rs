@@ -16,10 +16,10 @@ use crate::{Error, Format, Keys, Options, RecordError, TableOptions, encoding, f
 /// The fields of a document.
 pub type Document = Map<String, Value>;
 
-/// Takes the events of [`read`]. An error ends the reading.
+/// Takes the events of [`read()`]. An error ends the reading.
 pub type Sink<'a> = &'a dyn Fn(Event) -> io::Result<()>;
 
-/// A step of [`read`].
+/// A step of [`read()`].
 #[derive(Debug)]
 pub enum Event {
     /// The input is about to be read at this offset, which may block. Each pass begins at 0.

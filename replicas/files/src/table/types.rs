@@ -109,7 +109,9 @@ impl Profile {
         let at = usize::from(mark.or(self.mark()) == Some(DecimalMark::Comma));
         let reason = match (&self.first_text[at], &self.first_marked) {
             (Some(_), _) if self.amounts * 2 < self.cells => return (ColumnType::Text, None),
-            (Some((line, cell)), _) => format!("line {line} has {cell}; --missing or --type changes that"),
+            (Some((line, cell)), _) => {
+                format!("line {line} has {cell}; correct such cells, or leave them out with --missing")
+            }
             (None, Some((line, cell))) if mark.is_none() => {
                 format!("the decimal mark of {cell} in line {line} is uncertain; give it with --decimal")
             }

@@ -65,9 +65,15 @@ fn a_code_page_is_recognized_or_asked_for() {
         (WINDOWS_1251, "Чай", false),
         (WINDOWS_1250, "Łódź", false),
         (MACINTOSH, "Münster", false),
+        (WINDOWS_1250, "Gdańsk", false),
+        (WINDOWS_1252, "crème brûlée à l’été", true),
+        (MACINTOSH, "año", false),
         (MACINTOSH, "Köln", false),
     ] {
-        let (table, expected) = (format!("id;a\nx;{text}\n"), json!([{"id": "x", "a": text}]));
+        let (table, expected) = (
+            format!("id;a\n{}", format!("x;{text}\n").repeat(50)),
+            Value::from(vec![json!({"id": "x", "a": text}); 50]),
+        );
         let file = encoding.encode(&table).0;
         check(&file, &Options { encoding: encoding.name().parse().ok(), ..by("id") }, &expected);
         if is_certain {

@@ -15,12 +15,13 @@ use self::merge::{Merge, Row};
 use crate::filter::Matcher;
 use crate::json::{Json, JsonType};
 use crate::limits::{
-    EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX, MATCH_WORK_MAX, RIVAL_INDEXES_MAX, ROW_WORK, STEP_WORK, TURN_ROWS,
+    EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX, INDEX_FIELDS_MAX, MATCH_WORK_MAX, RIVAL_INDEXES_MAX, ROW_WORK, SAMPLE_ROWS,
+    STEP_WORK, TURN_ROWS,
 };
 use crate::page::PageBuilder;
 use crate::path::Path;
 use crate::plan::{self, Plan};
-use crate::{Answer, Count, Explanation, Found, Index, Query, Source, order};
+use crate::{Answer, Count, Explanation, Found, Index, KeyRange, Query, Source, order};
 
 /// One run of a query. Call [`Self::step`] until it returns true, then [`Self::finish`].
 #[derive(Debug)]
@@ -107,7 +108,10 @@ impl Execution {
     /// # Errors
     /// Those of the source, and [`ProblemKind::QueryTooCostly`]. The execution cannot continue after an error.
     pub fn step(&mut self, source: &mut dyn Source) -> Result<bool, Problem> {
-        if self.query.0.explains || self.winner.is_some() {
+        if self.query.0.explains {
+            return self.sample_first_documents(source).map(|()| true);
+        }
+        if self.winner.is_some() {
             return Ok(true);
         }
         let (mut work, mut exceeded) = (0, Budget::Rows);
@@ -266,8 +270,20 @@ impl Execution {
         }
     }
 
+    /// Only documents tell whether a suggested field needs `[]`. Those outside the prefix may be closed to the sender.
+    fn sample_first_documents(&mut self, source: &mut dyn Source) -> Result<(), Problem> {
+        let range = KeyRange::with_prefix(self.query.prefix().as_bytes());
+        for shard in 0..self.shards {
+            for found in source.scan(shard, &range, SAMPLE_ROWS.div_ceil(self.shards))?.documents {
+                self.sample(&found);
+            }
+        }
+        Ok(())
+    }
+
     fn sample(&mut self, found: &Found) {
-        let paths = self.query.0.constraints.equalities.iter().map(|equality| &equality.path);
+        let paths =
+            self.query.0.constraints.equalities.iter().take(2 * INDEX_FIELDS_MAX).map(|equality| &equality.path);
         let is_array = |path: &&Path| Json(&path.value(&found.key, Json(found.view.bytes()))).kind() == JsonType::Array;
         self.arrays.extend(paths.filter(is_array).cloned());
     }

@@ -43,6 +43,8 @@ pub(crate) const RIVAL_INDEXES_MAX: usize = 3;
 pub(crate) const RANGES_MAX: usize = FILTER_VALUES_MAX;
 /// Rows that a plan examines in one turn, beyond the size of the page.
 pub(crate) const TURN_ROWS: usize = 256;
+/// Documents in which `explain` looks for arrays.
+pub(crate) const SAMPLE_ROWS: usize = 128;
 /// Rows in one read from a source.
 pub(crate) const BATCH_ROWS_MAX: usize = 256;
 /// Rows that all streams of a plan read ahead together, unless that leaves a stream fewer than two.

@@ -87,6 +87,15 @@ fn explain_suggests_an_index_until_one_fits() {
 }
 
 #[test]
+fn explain_suggests_brackets_for_a_path_through_arrays() {
+    let find = Find::matching(json!({"lines.sku": 1})).explain();
+    for indexes in [&[][..], &["lines.sku"]] {
+        let plan = collection(indexes, orders(3)).find(&find).unwrap().0.into_explanation().unwrap();
+        assert_eq!(plan.suggested_index.unwrap(), ["lines.sku[]"]);
+    }
+}
+
+#[test]
 fn a_change_is_not_matched_against_live_queries_for_other_values() {
     let (mut registry, name) = (Registry::default(), "orders".parse().unwrap());
     let ids = Vec::from_iter((0..1_000).map(|n| {

@@ -213,7 +213,7 @@ pub fn version_rows(
 }
 
 /// Reads a version that has a row of its own.
-fn version_in_row(
+pub(crate) fn version_in_row(
     rows: &dyn OrderedStore,
     (collection, key, id): (CollectionId, &DocumentKey, VersionId),
 ) -> Result<VersionedView, Error> {

@@ -27,8 +27,8 @@ pub struct ShardMoment {
     undecided: BTreeMap<DocumentKey, Scn>,
     /// The lowest of all these SCNs.
     resolved: Scn,
-    /// Changed documents that have not been read yet.
-    changed: VecDeque<DocumentKey>,
+    /// Changed documents that have not been read yet, with their version at the moment if the feed names it.
+    changed: VecDeque<(DocumentKey, Option<VersionId>)>,
     /// The unread part of the feed. `None` after its end.
     feed: Option<KeyRange>,
 }
@@ -59,8 +59,10 @@ impl ShardMoment {
                 standing.documents.iter().filter(|((of, _), access)| *of == collection && *access == Access::Write);
             undecided.extend(written.map(|((_, key), _)| (key.clone(), Scn::from_bits(id.scn.bits() - 1))));
         }
-        let (resolved, changed) =
-            (undecided.values().copied().fold(scn, Scn::min), undecided.keys().cloned().collect());
+        let (resolved, changed) = (
+            undecided.values().copied().fold(scn, Scn::min),
+            undecided.keys().map(|key| (key.clone(), None)).collect(),
+        );
         let feed = Some(feed::after(VersionId::last_of(scn)));
         Self { rows, timeline, collection, scn, undecided, resolved, changed, feed }
     }
@@ -100,7 +102,7 @@ impl ShardMoment {
             (1..).zip(read::documents_towards(&*self.rows, &heads, deleted, limit, direction(range))?)
         {
             let key = stored.key.clone();
-            let found = if self.is_unchanged(&stored) { self.newest(stored)? } else { self.past(stored.key)? };
+            let found = if self.is_unchanged(&stored) { self.newest(stored)? } else { self.past(stored.key, None)? };
             documents.extend(found.inspect(|found| bytes += found.view.bytes().len()));
             if count == limit || bytes >= QUERY_STEP_BYTES {
                 return Ok(Scanned { documents, last: Some(key) });
@@ -116,10 +118,10 @@ impl ShardMoment {
             changes.rows = self.read_feed()?;
         }
         while changes.bytes < QUERY_STEP_BYTES
-            && let Some(key) = self.changed.pop_front()
+            && let Some((key, replaced)) = self.changed.pop_front()
         {
             if key.as_str().starts_with(prefix)
-                && let Some(found) = self.past(key)?
+                && let Some(found) = self.past(key, replaced)?
             {
                 changes.bytes += found.view.bytes().len();
                 changes.documents.push(found);
@@ -138,7 +140,7 @@ impl ShardMoment {
             let feed::Entry { collection, key, previous, .. } = feed::decode(row)?;
             let is_first_change = previous.is_some_and(|previous| previous.scn <= self.scn);
             if collection == self.collection && is_first_change && !self.undecided.contains_key(&key) {
-                self.changed.push_back(key);
+                self.changed.push_back((key, previous));
             }
         }
         Ok(entries.len())
@@ -158,9 +160,13 @@ impl ShardMoment {
             .map(|(view, plugin)| self.found(stored.key, (stored.head.version, plugin), stored.head.conflicts, view)))
     }
 
-    fn past(&self, key: DocumentKey) -> Result<Option<Found>, Error> {
+    /// The id of the `replaced` version saves a scan.
+    fn past(&self, key: DocumentKey, replaced: Option<VersionId>) -> Result<Option<Found>, Error> {
         let at = VersionId::last_of(self.undecided.get(&key).copied().unwrap_or(self.scn));
-        let past = read::version_at(&*self.rows, self.collection, &key, at)?;
+        let past = match replaced {
+            Some(id) => Some(read::version_in_row(&*self.rows, (self.collection, &key, id))?),
+            None => read::version_at(&*self.rows, self.collection, &key, at)?,
+        };
         Ok(past
             .and_then(|past| Some(self.found(key, (past.id, past.version.plugin), past.version.conflicts, past.view?))))
     }

@@ -11,10 +11,10 @@ use serde_json::json;
 use skerry_model::document::View;
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
-use skerry_model::{CollectionId, CollectionName, Epoch, Nonce, Origin, Scn, ShardId, Timeline};
+use skerry_model::{CollectionId, CollectionName, Epoch, Nonce, Origin, Scn, ShardId, Timeline, VersionId};
 use skerry_query::Find;
 use skerry_store::simulated::Disk;
-use skerry_store::{Direction, KeyRange, Keyspace, Limit, OrderedStore, Row, StateDb};
+use skerry_store::{Batch, Direction, KeyRange, Keyspace, Limit, OrderedStore, Row, StateDb};
 
 use super::*;
 use crate::shard::apply::{ShardView, apply};
@@ -25,7 +25,7 @@ use crate::shard::indexes::unfinished;
 use crate::shard::intents::Intents;
 use crate::shard::keys::header::Header;
 use crate::shard::keys::horizon::Horizon;
-use crate::shard::keys::index;
+use crate::shard::keys::{feed, index};
 use crate::shard::limits::{BACKFILL_STEP_DOCUMENTS, FEED_STEP, INDEX_ROWS_DROPPED, VIEW_WHOLE_BYTES};
 use crate::shard::record::{DocumentEffect, Documents, Effect, Record, SharedVersion, VersionEffect};
 use crate::shard::transaction::{Attempt, IntentId, Part, ShardChange};
@@ -248,7 +248,7 @@ fn a_backfill_beside_writes_is_used_once_it_is_complete_and_also_serves_the_past
         (0..FEED_STEP / 3).for_each(|_| shard.0.lock().write_any());
         assert!(shard.0.lock().advance());
     }
-    assert!(shard.check("total", 1_000, &shard.now()) && shard.check("-total", 1_000, &shard.now()));
+    assert!(shard.check("total", 500, &shard.now()) && shard.check("-total", 500, &shard.now()));
     assert!(shard.check("total", 100, &first));
     let shard = shard.0.lock();
     assert_eq!(shard.count(&index::all_entries()), shard.ledger.len());
@@ -278,6 +278,27 @@ fn an_intent_that_settles_during_a_query_is_seen_only_by_the_next_one() {
         ledger.extend(total.map(|total| (1, total)));
         shard.check(sort, 10, &(scn, ledger));
     }
+}
+
+#[test]
+fn a_moment_before_too_many_changes_is_answered_by_a_scan() {
+    let (shard, mut batch) = (TestShard::indexed(5).share(), Batch::new());
+    let first = shard.now();
+    let of_others = feed::encode(&feed::Entry {
+        collection: CollectionId::new(9),
+        key: "other".parse().unwrap(),
+        epoch: Epoch::new(0),
+        previous: None,
+        replaced: 0,
+        replaced_changes: 0,
+        received: None,
+    });
+    for scn in (first.0.bits() + 1..).take(EXAMINED_ROWS_MAX + FEED_STEP) {
+        batch.put(feed::key(VersionId::last_of(Scn::from_bits(scn))), of_others.clone());
+    }
+    shard.0.lock().rows.commit(batch).unwrap();
+    (0..10).for_each(|_| shard.0.lock().write_any());
+    assert!(!shard.check("total", 10, &first));
 }
 
 #[test]

@@ -23,6 +23,7 @@ use skerry_query::{IndexList, IndexState};
 use self::probe::{Probe, ProbeError, Rows, SUBJECTS};
 use super::edges::Edges;
 use super::machine::Machine;
+use super::transactions::lists;
 use super::{COMPARE_EVERY, HEAL_US_MAX, REGISTERS, World};
 use crate::checkers::index_rows;
 
@@ -164,7 +165,11 @@ impl World {
 }
 
 async fn respond(documents: impl Documents, queries: impl Queries, (city, probe, survey): (usize, Probe, Survey)) {
-    let rows = probe.compare(&documents, &queries, Consistency::Local).await;
+    let mut rows = probe.compare(&documents, &queries, Consistency::Local).await;
+    // Of these collections, some edges subscribe only to the lists.
+    if let (Ok(rows), true) = (&mut rows, has_registers(&probe)) {
+        rows.retain(|(key, _)| lists().any(|list| list.key == *key));
+    }
     let indexes = queries.indexes(probe.collection).await;
     survey.lock().push((city, rows.and_then(|rows| Ok((rows, indexes?)))));
 }
@@ -180,10 +185,14 @@ fn agrees(survey: &Survey, probe: &Probe) -> Result<bool, String> {
         }
     }
     answers.sort_by_key(|(city, _)| **city);
-    let is_local = REGISTERS.iter().any(|(name, _)| *name == probe.collection.as_str());
+    let is_local = has_registers(probe);
     Ok(Arc::strong_count(survey) == 1
         && answers.iter().flat_map(|(_, (_, list))| &list.indexes).all(|index| index.state == IndexState::Ready)
         && answers.windows(2).all(|pair| pair[0].1 == pair[1].1 || (is_local && pair[0].0 != pair[1].0)))
+}
+
+fn has_registers(probe: &Probe) -> bool {
+    REGISTERS.iter().any(|(name, _)| *name == probe.collection.as_str())
 }
 
 fn check_rows(node: &Node) -> Result<(), String> {

@@ -105,7 +105,7 @@ impl Replica {
     }
 
     /// Merges a pending change into a document, which is `None` or of an epoch. `is_key_taken` says whether the last
-    /// create-only write has found another document. Then readers see that document, and no blend of the two.
+    /// create-only write has found another document. Then readers see one of the two, and no blend.
     fn merge_pending(
         &self,
         (document, present): (&mut Box<dyn MergeDocument>, Option<Epoch>),
@@ -154,6 +154,15 @@ impl Replica {
             });
         }
         if entry.create_only && *is_key_taken {
+            // Readers see the rest of its transaction until the verdict, so they keep seeing the created document too.
+            let is_member = pending.phase == PendingPhase::Waiting && entry.ties.transaction.is_some();
+            if let Some(mut own) =
+                self.engines.get(&place.collection).filter(|_| is_member).map(|engine| engine.empty())
+                && own.merge(&delta).is_ok()
+            {
+                (*document, *is_key_taken) = (own, false);
+                return Ok(PendingMerge::Added);
+            }
             return Ok(PendingMerge::Refused);
         }
         match document.merge(&delta) {

@@ -54,7 +54,7 @@ pub struct FeedPage {
     pub changes: Vec<(Address, FeedDocument)>,
     /// Where a reader continues that has stored this page.
     pub cursor: String,
-    /// Whether the pages so far show the edge at one moment, and thus only whole transactions of this edge.
+    /// Whether the pages so far show the edge at one moment, between two commits.
     pub caught_up: bool,
 }
 

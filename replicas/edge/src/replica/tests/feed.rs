@@ -8,8 +8,6 @@ use skerry_model::engine::Write;
 use skerry_model::policy::Policy;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{ETag, VersionState};
-use skerry_store::simulated::Disk;
-use skerry_store::{Batch, Durability, KeyRange, LogDb as _};
 
 use super::core::Core;
 use super::queries::with_many;
@@ -122,12 +120,10 @@ fn pages_lose_nothing_of_a_copy_or_of_a_large_commit() {
 fn an_older_copy_of_the_folder_refuses_later_cursors() {
     let (mut edge, mut mirror) = (enrolled("shop", &mut Core::new(1)), Mirror::new());
     mirror.check(&mut edge);
-    let mut backup = Batch::new();
-    edge.rows(&KeyRange::all()).into_iter().for_each(|(key, row)| backup.put(key, row));
+    let backup = edge.disk.copy();
     edge.put("rope", json!({"n": 1}));
     mirror.check(&mut edge);
-    edge.disk = Disk::new(1);
-    edge.disk.log().commit(backup, Durability::Synced).unwrap();
+    edge.disk = backup;
     edge.start();
     for n in 2..5 {
         assert_eq!(mirror.page(&mut edge).unwrap_err().kind, ProblemKind::CursorGone);

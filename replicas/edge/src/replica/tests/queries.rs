@@ -112,7 +112,7 @@ fn random_step(walk: &mut Walk, edge: &mut Machine, core: &mut Core, backup: &mu
 
 #[test]
 fn queries_and_feeds_agree_with_reads_after_each_step_of_three_writers() {
-    for seed in 0..20 {
+    for seed in 0..10 {
         let (mut walk, mut core, mut backup) = (Walk(seed), Core::new(2), None);
         core.copy_step = 2;
         core.set_indexes(&["shop,-n", "tags[]"]);

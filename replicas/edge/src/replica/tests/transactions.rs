@@ -139,6 +139,24 @@ fn a_later_edit_does_not_create_the_order_of_a_stranded_transaction() {
 }
 
 #[test]
+fn readers_see_a_whole_transaction_whose_key_is_taken_until_its_verdict() {
+    let (mut core, mut edge) = shop();
+    let conditions = Conditions { if_match: None, if_none_match: Some(Match::Any) };
+    let create = super::WriteRequest { conditions, ..put(json!({"own": 1})).into() };
+    edge.transact([order("a"), vec![(at("bill"), Action::Write(create))]].concat());
+    core.write("bill", &put(json!({"other": 1})));
+    edge.pull(&mut core);
+    edge.check("bill", json!({"own": 1}), VersionState::Provisional);
+    edge.crash();
+    edge.patch("bill", json!({"paid": true}));
+    edge.check("bill", json!({"own": 1, "paid": true}), VersionState::Provisional);
+    edge.sync_transactions(&mut core);
+    edge.check_stock(&core, &json!({}));
+    edge.check("bill", json!({"other": 1}), VersionState::Committed);
+    assert_eq!(edge.replica().counts().stranded, 2);
+}
+
+#[test]
 fn a_member_that_builds_on_a_stranded_write_strands_its_transaction() {
     let (mut core, mut edge) = shop();
     edge.patch("rope", json!({"n": 1}));

@@ -8,7 +8,6 @@ use skerry_host::shard::read;
 use skerry_model::engine::Write;
 use skerry_model::request::{Address, WriteRequest};
 use skerry_model::transaction::{Action, Transaction};
-use skerry_tests::simulation::network::Weather;
 use skerry_tests::simulation::{Setup, World};
 
 use super::{LONG, setup, world};
@@ -21,7 +20,7 @@ fn counters() -> impl Iterator<Item = Address> {
 fn begin(world: &mut World) {
     let increment = Action::Write(WriteRequest::new(Write::Operation(json!({ "inc": 1 }))));
     world.transact_at_edge(Transaction::new(counters().map(|at| (at, increment.clone())).collect()).unwrap());
-    while !(0..3).any(|at| world.has_intents(at)) {
+    while !(0..world.machines.len()).any(|at| world.has_intents(at)) {
         assert!(world.now() < 10 * LONG, "no shard has prepared");
         world.tick().unwrap();
     }
@@ -55,14 +54,14 @@ fn it_counts_once_although_all_nodes_are_killed_during_the_commit() {
     }
 }
 
-/// Each of twelve shards needs a round trip of 200 ms for its log, and most need another one to their leader.
+/// Twelve shards wait for a slow disk, one after the other.
 #[test]
 fn it_commits_although_it_takes_longer_than_the_usual_deadline() {
-    let mut world = World::new(&Setup { edges: 1, shards: 12, ..setup(3) });
+    let mut world = World::new(&Setup { edges: 1, shards: 12, ..setup(1) });
     world.start_all();
     world.found().unwrap();
     world.rest().unwrap();
-    world.wires.set_weather(Weather { delay_us: 100_000..100_001, ..Weather::fair() });
+    world.machines[0].disk_us = 400_000;
     begin(&mut world);
     let began = world.now();
     world.rest().unwrap();

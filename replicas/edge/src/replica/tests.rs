@@ -182,6 +182,7 @@ impl Machine {
             let push = self.replica().next_push(shard, PUSH_BYTES_TARGET).unwrap().unwrap();
             self.replica().commit().unwrap();
             let answer = core.push(&push);
+            assert!(settled.len() < 1_000, "no progress: {push:?} gets {answer:?}");
             settled.push(self.replica().pushed(shard, answer).unwrap());
             self.replica().commit().unwrap();
         }

@@ -188,17 +188,19 @@ impl Replica {
         &mut self,
         id: ShardId,
         entries: &[(OutboxSlot, OutboxEntry)],
-        documents: impl Iterator<Item = &'a DocumentId>,
+        mut documents: impl Iterator<Item = &'a DocumentId>,
     ) -> Result<(), Error> {
         if entries.iter().any(|(_, entry)| entry.incarnation == self.identity.incarnation) {
             self.take_incarnation(None);
         }
         self.shards.entry(id).and_modify(|shard| shard.next_sequence = 1);
-        for place in documents {
-            if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|it| it.delta_is_everything()) {
-                let (_, published) = self.published(place, engine.as_ref())?;
-                self.skip_used_numbers(id, place, published.as_ref());
-            }
+        documents.try_for_each(|place| self.skip_published_numbers(id, place))
+    }
+
+    fn skip_published_numbers(&mut self, id: ShardId, place: &DocumentId) -> Result<(), Error> {
+        if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|it| it.delta_is_everything()) {
+            let (_, published) = self.published(place, engine.as_ref())?;
+            self.skip_used_numbers(id, place, published.as_ref());
         }
         Ok(())
     }

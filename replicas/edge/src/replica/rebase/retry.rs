@@ -85,7 +85,7 @@ impl Replica {
 
     /// The new change; `None` if the operation changes nothing.
     fn prepare_retry(
-        &self,
+        &mut self,
         place: &DocumentId,
         slot: OutboxSlot,
         stranded: &Stranded,
@@ -95,6 +95,7 @@ impl Replica {
         {
             return Err(cannot_retry(&format!("first retry or discard {creation}, which created its document")));
         }
+        self.skip_published_numbers(slot.shard, place)?;
         let local = self.local(slot, &stranded.entry)?;
         match self.reapply(place, &local, ReapplyOn::Present)? {
             ReapplyResult::Made(document, mut made) => {

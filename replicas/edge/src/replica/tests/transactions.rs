@@ -43,7 +43,8 @@ impl Machine {
 
     fn push_joint(&mut self, core: &mut Core, bytes: usize) {
         let Some(joint) = self.replica().next_joint_push(bytes).unwrap() else { return };
-        let answers = joint.parts.iter().map(|part| part.shard).zip(core.joint_push(&joint)).collect();
+        let answers: Vec<_> = joint.parts.iter().map(|part| part.shard).zip(core.joint_push(&joint)).collect();
+        println!("{} gets {answers:?}", self.name);
         self.replica().joint_pushed(answers).unwrap();
     }
 

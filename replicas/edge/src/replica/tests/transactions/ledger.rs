@@ -25,7 +25,9 @@ impl Shop {
         let (till, bytes) = (&mut tills[chosen], [1, 2_000, PUSH_BYTES_TARGET][walk.below(3)]);
         connect(till, core).unwrap();
         till.replica().commit().unwrap();
-        match walk.below(20) {
+        let action = walk.below(20);
+        println!("step {number}: action {action} at till {chosen}, {:?}", till.replica().counts());
+        match action {
             0..=3 => till.push_joint(core, bytes),
             4 | 5 => {
                 till.push_joint(core, bytes);
@@ -81,6 +83,7 @@ impl Shop {
         for listed in self.tills[till].replica().stranded(None, usize::MAX).unwrap() {
             let (id, members) = (listed.id, self.tills[till].replica().stranded_transaction(listed.id).unwrap());
             let order = members.into_iter().chain([listed]).find(|change| change.key.as_str().contains('-'));
+            println!("till {till} has stranded {order:?}");
             if self.count(order.expect("the order is stranded with its lines").key.as_str()) == 0 {
                 self.tills[till].replica().retry_stranded(id).unwrap();
             }

@@ -362,6 +362,9 @@ pub struct Replica {
     stranded: u64,
     /// Transactions of which the present step has stranded a member.
     broken: BTreeSet<Positions>,
+    /// Set while a transaction is prepared. Operations that are reapplied for the view alone keep this incarnation, so that
+    /// the transaction can take a later one.
+    view_incarnation: Option<Incarnation>,
     responses: ResponseAges,
 }
 
@@ -554,6 +557,7 @@ impl Replica {
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
             broken: BTreeSet::new(),
+            view_incarnation: None,
             responses,
         };
         opened.make_engines();
@@ -743,9 +747,13 @@ impl Replica {
     }
 
     fn author(&self, collection: CollectionId) -> Author {
+        self.author_in(collection, self.identity.incarnation)
+    }
+
+    fn author_in(&self, collection: CollectionId, incarnation: Incarnation) -> Author {
         let is_plain = self.known.by_id(collection).is_some_and(|collection| collection.plain_writers);
         let writer = if is_plain { self.identity.replica.clone().into() } else { self.identity.author() };
-        Author::new(writer, &self.identity.incarnation)
+        Author::new(writer, &incarnation)
     }
 
     fn put_waiting(&mut self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) {

@@ -137,6 +137,7 @@ impl Replica {
         &mut self,
         prepare: impl Fn(&mut Self) -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
+        self.view_incarnation = Some(self.identity.incarnation);
         loop {
             let (incarnation, sequences) = (self.identity.incarnation, self.next_stamp().sequences);
             let prepared = prepare(self);
@@ -145,6 +146,7 @@ impl Replica {
                 shard.next_sequence = if is_same { sequence } else { 1 };
             }
             if is_same || prepared.is_err() {
+                self.view_incarnation = None;
                 return prepared;
             }
         }

@@ -188,19 +188,17 @@ impl Replica {
         &mut self,
         id: ShardId,
         entries: &[(OutboxSlot, OutboxEntry)],
-        mut documents: impl Iterator<Item = &'a DocumentId>,
+        documents: impl Iterator<Item = &'a DocumentId>,
     ) -> Result<(), Error> {
         if entries.iter().any(|(_, entry)| entry.incarnation == self.identity.incarnation) {
             self.take_incarnation(None);
         }
         self.shards.entry(id).and_modify(|shard| shard.next_sequence = 1);
-        documents.try_for_each(|place| self.skip_published_numbers(id, place))
-    }
-
-    fn skip_published_numbers(&mut self, id: ShardId, place: &DocumentId) -> Result<(), Error> {
-        if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|it| it.delta_is_everything()) {
-            let (_, published) = self.published(place, engine.as_ref())?;
-            self.skip_used_numbers(id, place, published.as_ref());
+        for place in documents {
+            if let Some(engine) = self.engines.get(&place.collection).cloned().filter(|it| it.delta_is_everything()) {
+                let (_, published) = self.published(place, engine.as_ref())?;
+                self.skip_used_numbers(id, place, published.as_ref());
+            }
         }
         Ok(())
     }

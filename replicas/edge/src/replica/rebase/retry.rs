@@ -95,7 +95,10 @@ impl Replica {
         {
             return Err(cannot_retry(&format!("first retry or discard {creation}, which created its document")));
         }
-        self.skip_published_numbers(slot.shard, place)?;
+        if let Some(engine) = self.engines.get(&place.collection).filter(|engine| engine.delta_is_everything()) {
+            let document = self.scratch(place, engine.as_ref())?;
+            self.skip_used_numbers(slot.shard, place, document.as_ref());
+        }
         let local = self.local(slot, &stranded.entry)?;
         match self.reapply(place, &local, ReapplyOn::Present)? {
             ReapplyResult::Made(document, mut made) => {

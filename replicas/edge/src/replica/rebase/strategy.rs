@@ -237,7 +237,8 @@ impl Replica {
         let Some(collection) = self.known.by_id(place.collection) else { return Ok(false) };
         let Some(engine) = self.engines.get(&place.collection) else { return Ok(false) };
         let mut scratch = document.scratch();
-        let (author, time_ms) = (self.author(place.collection), entry.change()?.time_ms);
+        let incarnation = self.view_incarnation.unwrap_or(self.identity.incarnation);
+        let (author, time_ms) = (self.author_in(place.collection, incarnation), entry.change()?.time_ms);
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
         let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
         let made = present.apply(scratch.as_mut(), entry, Overlap::Decided, &context);

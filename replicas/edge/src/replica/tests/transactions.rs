@@ -272,3 +272,21 @@ fn an_older_core_gets_no_member() {
     edge.sync_transactions(&mut core);
     edge.check_stock(&core, &json!({"a": 1}));
 }
+
+#[test]
+fn a_transaction_can_follow_operations_that_wait_for_a_rebase() {
+    let mut core = Core::new(1);
+    core.set_collection(1, "items", Policy::Counter, None);
+    core.refuses = Some("b");
+    let mut edge = enrolled("shop", &mut core);
+    let sale = |keys: [&str; 2]| keys.map(|key| (at(key), Action::Write(Write::Operation(json!({"inc": 1})).into())));
+    for keys in [["b", "rope"], ["c", "sail"], ["d", "rope"]] {
+        edge.transact(sale(keys).into());
+    }
+    edge.push_joint(&mut core, PUSH_BYTES_TARGET);
+    edge.restart();
+    edge.transact(sale(["rope", "sail"]).into());
+    edge.check("rope", json!({"value": 2}), VersionState::Provisional);
+    edge.sync_transactions(&mut core);
+    edge.check("rope", json!({"value": 2}), VersionState::Committed);
+}

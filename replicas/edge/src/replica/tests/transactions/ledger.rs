@@ -80,6 +80,7 @@ impl Shop {
 
     /// Copies of a folder can list the same order. So only those are retried that the core lacks, as a person would.
     fn retry_missing(&mut self, till: usize) {
+        self.tills[till].pull(&mut self.core);
         for listed in self.tills[till].replica().stranded(None, usize::MAX).unwrap() {
             let (id, members) = (listed.id, self.tills[till].replica().stranded_transaction(listed.id).unwrap());
             let order = members.into_iter().chain([listed]).find(|change| change.key.as_str().contains('-'));

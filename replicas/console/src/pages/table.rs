@@ -96,7 +96,7 @@ impl Table<'_> {
             return Err(problem);
         }
         let mut suggested = self.ask::<Explanation>(&self.find.clone().explain())?.suggested_index;
-        // An explanation reads no documents. Only the command in the refusal says which field has arrays.
+        // An explanation samples only the first documents. The refusal may have found arrays in later ones.
         for field in suggested.iter_mut().flatten() {
             if ['\'', ','].iter().any(|before| problem.detail.contains(&format!("{before}{field}[]"))) {
                 field.push_str("[]");

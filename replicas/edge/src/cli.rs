@@ -390,7 +390,9 @@ impl Serve {
         self.http.options(None, "")?.check()?;
         self.memory.budget(ServerKind::Edge)?;
         edge::check_folder(&self.data)?;
-        self.core.iter().try_for_each(|url| client::base_url(url).map(drop))?;
+        if let Some(url) = self.core.iter().find(|url| client::base_url(url).is_err()) {
+            return Err(OpenError::Core(crate::core_client::Error::Url { url: url.clone() }).into());
+        }
         match (Enrolment::of(&self.data)?, std::env::var(ENROLMENT_VARIABLE)) {
             (None, Ok(token)) => drop(token.trim().parse::<EnrolmentToken>().map_err(enrolment::Error::from)?),
             (None, Err(_)) if self.replica.is_none() || self.core.is_empty() => return Err(Error::Nameless),

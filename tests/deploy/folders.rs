@@ -2,6 +2,7 @@
 
 mod first_release;
 mod shops;
+mod till;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -130,6 +131,7 @@ fn make_folders() {
     // The shops need linked clusters, which formats before 11 lack.
     let format = std::env::var("SKERRY_FORMAT").unwrap_or_else(|_| shops::make(binaries, &stock));
     make(binaries, &format);
+    till::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

@@ -657,6 +657,10 @@ impl Replica {
     /// # Errors
     /// [`Error::Store`]. The replica must not be used any more. After a restart the staged rows may be stored or not.
     pub fn commit(&mut self) -> Result<(), Error> {
+        // Any step that computes a view can strand a member.
+        if !self.broken.is_empty() {
+            self.keep_transactions_whole()?;
+        }
         if std::mem::replace(&mut self.stored_tally, self.tally) != self.tally {
             self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
         }

@@ -39,8 +39,8 @@ struct EntryForm {
 }
 
 /// The last field can be left out, because the row ends before it. So the rows of folder format 2 need no conversion.
-fn unless_at_end<'de, D: Deserializer<'de>>(rest: D) -> Result<Ties, D::Error> {
-    Ok(Ties::deserialize(rest).unwrap_or_default())
+pub(super) fn unless_at_end<'de, T: Default + Deserialize<'de>, D: Deserializer<'de>>(rest: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(rest).unwrap_or_default())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -95,8 +95,13 @@ mod tests {
         ] {
             check(&OutboxEntry { operation, ..entry() }, &format!("{expected}000000000000000000"));
         }
-        let ties = Ties { transaction: Some(Positions { first: 5, last: 7 }), outdated: Some(Outdated::Dependent) };
+        let ties = Ties {
+            transaction: Some(Positions { first: 5, last: 7 }),
+            outdated: Some(Outdated::Dependent),
+            is_misfit: false,
+        };
         check(&OutboxEntry { ties, ..entry() }, "020000000000000000000105070101");
+        check(&OutboxEntry { ties: Ties { is_misfit: true, ..ties }, ..entry() }, "02000000000000000000010507010101");
         let noted = OutboxEntry {
             seen: Some(view()),
             recreates: true,

@@ -103,9 +103,17 @@ pub(crate) struct Ties {
     /// The transaction of which the change is a member.
     pub(crate) transaction: Option<Positions>,
     pub(crate) outdated: Option<Outdated>,
+    /// Whether the member does not merge here, so that readers see its operation instead. It is still sent as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not", deserialize_with = "change::unless_at_end")]
+    pub(crate) is_misfit: bool,
 }
 
 impl Ties {
+    /// Without the notes on the present frame.
+    pub(crate) fn membership(self) -> Self {
+        Self { transaction: self.transaction, ..Self::default() }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -116,7 +124,7 @@ impl Ties {
 pub(crate) enum Outdated {
     /// The change is stranded with its transaction. This copy only keeps the hash chain free of gaps.
     Placeholder,
-    /// The change builds on a member of a stranded transaction.
+    /// The change builds on a member of a stranded transaction, or on a misfit.
     Dependent,
 }
 

@@ -117,6 +117,34 @@ impl Replica {
         if entry.is_placeholder() {
             return Ok(PendingMerge::Refused);
         }
+        let merged = self.merge_change((&mut *document, present), place, pending, entry, is_key_taken)?;
+        if merged != PendingMerge::Refused || pending.phase != PendingPhase::Waiting || entry.ties.transaction.is_none()
+        {
+            return Ok(merged);
+        }
+        if let Some(creation) = entry.lost_creation {
+            // In another epoch, the document may contain the change.
+            let is_certain = present.is_none() || present == Some(entry.change()?.epoch);
+            return Ok(if is_certain { PendingMerge::Orphan(creation) } else { merged });
+        }
+        // Readers see the rest of its transaction until the verdict, so they must see this member too.
+        if let Some(engine) = self.engines.get(&place.collection).filter(|_| entry.create_only && *is_key_taken) {
+            (*document, *is_key_taken) = (engine.empty(), false);
+            if document.merge(&entry.change()?.delta).is_ok() {
+                return Ok(PendingMerge::Added);
+            }
+        }
+        Ok(if self.reapply_for_view(place, document, entry)? { PendingMerge::Misfit } else { merged })
+    }
+
+    fn merge_change(
+        &self,
+        (document, present): (&mut Box<dyn MergeDocument>, Option<Epoch>),
+        place: &DocumentId,
+        pending: PendingChange,
+        entry: &OutboxEntry,
+        is_key_taken: &mut bool,
+    ) -> Result<PendingMerge, Error> {
         let Change { delta, epoch, .. } = entry.change()?;
         if entry.create_only {
             let is_other_epoch = present.is_some_and(|present| present != epoch);
@@ -154,15 +182,6 @@ impl Replica {
             });
         }
         if entry.create_only && *is_key_taken {
-            // Readers see the rest of its transaction until the verdict, so they keep seeing the created document too.
-            let is_member = pending.phase == PendingPhase::Waiting && entry.ties.transaction.is_some();
-            if let Some(mut own) =
-                self.engines.get(&place.collection).filter(|_| is_member).map(|engine| engine.empty())
-                && own.merge(&delta).is_ok()
-            {
-                (*document, *is_key_taken) = (own, false);
-                return Ok(PendingMerge::Added);
-            }
             return Ok(PendingMerge::Refused);
         }
         match document.merge(&delta) {
@@ -173,6 +192,7 @@ impl Replica {
             Err(_) if entry.replayed => Ok(PendingMerge::Refused),
             // The change builds on the creation that has lost.
             Err(_) if !may_reapply => Ok(PendingMerge::Refused),
+            Err(_) if entry.ties.transaction.is_some() => Ok(PendingMerge::Refused),
             Err(error) => {
                 tracing::warn!(
                     collection = place.collection.get(), key = %place.key, position = pending.slot.position, %error,
@@ -281,6 +301,11 @@ impl Replica {
                 PendingMerge::Had => self.mark_covered(place, pending)?,
                 // The plugin cannot run. The view lacks this change until it is computed again.
                 PendingMerge::NotNow => adds = true,
+                PendingMerge::Misfit => {
+                    adds = true;
+                    self.mark_misfit(place, pending.slot, entry);
+                }
+                PendingMerge::Orphan(creation) => self.strand_orphan(pending.slot, entry, creation)?,
                 PendingMerge::Refused => {}
             }
         }
@@ -391,6 +416,10 @@ enum PendingMerge {
     Had,
     /// The plugin cannot run here now.
     NotNow,
+    /// A member of a transaction cannot be merged. Its operation was applied for the view alone.
+    Misfit,
+    /// A member of a transaction edits the document of the stranded creation at this position.
+    Orphan(u64),
     /// The change cannot be merged: it builds on a refused one, or another copy of this folder has used its number. The
     /// core's verdict will follow.
     Refused,

@@ -10,7 +10,7 @@ use skerry_model::env::Clock;
 use skerry_store::Limit;
 
 use super::{Error, Replica, stored_value};
-use crate::keys::outbox::{OutboxEntry, Ties};
+use crate::keys::outbox::OutboxEntry;
 use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::limits;
@@ -123,7 +123,7 @@ impl Replica {
             withdrawn: None,
             lost_creation: None,
             replaced: false,
-            ties: Ties { outdated: None, ..entry.ties },
+            ties: entry.ties.membership(),
             ..entry
         })
     }

@@ -71,6 +71,7 @@ pub(super) struct Outbox {
     pages: BTreeMap<SlotPage, PendingBits>,
     /// Only for pages with such changes.
     ties: BTreeMap<SlotPage, TieBits>,
+    misfits: BTreeSet<OutboxSlot>,
     index: ChangeIndex,
     waiting_counts: BTreeMap<ShardId, u64>,
     waiting_bytes: usize,
@@ -108,7 +109,7 @@ impl Outbox {
     /// A copy that knows only the changes of these documents.
     pub(super) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
         let (waiting_counts, waiting_bytes) = (self.waiting_counts.clone(), self.waiting_bytes);
-        let mut copy = Self { waiting_counts, waiting_bytes, ..Self::default() };
+        let mut copy = Self { waiting_counts, waiting_bytes, misfits: self.misfits.clone(), ..Self::default() };
         for (key, change) in places.iter().flat_map(|place| self.index.of(DocumentDigest::of(place))) {
             let page = OutboxSlot { shard: change.shard, position: key.1 }.page();
             copy.index.insert(*key, *change);
@@ -242,8 +243,10 @@ impl Outbox {
         self.ties.get(&slot.page()).is_some_and(|ties| ties.outdated & slot.bit() != 0)
     }
 
-    pub(super) fn ends_outdated(&self, place: &DocumentId) -> bool {
-        !self.ties.is_empty() && self.last_of(place).is_some_and(|last| self.is_outdated(last.slot))
+    /// Whether the next change to a document would build on operations that were applied for the view alone.
+    pub(super) fn outdates_next(&self, place: &DocumentId) -> bool {
+        (!self.ties.is_empty() && self.last_of(place).is_some_and(|last| self.is_outdated(last.slot)))
+            || (!self.misfits.is_empty() && self.of(place).iter().any(|pending| self.misfits.contains(&pending.slot)))
     }
 
     pub(super) fn first_waiting(&self, shard: ShardId) -> Option<OutboxSlot> {
@@ -356,6 +359,11 @@ impl Outbox {
     }
 
     fn set_ties(&mut self, slot: OutboxSlot, ties: Ties) {
+        if ties.is_misfit {
+            self.misfits.insert(slot);
+        } else {
+            self.misfits.remove(&slot);
+        }
         let TieBits { members, outdated } = self.ties.remove(&slot.page()).unwrap_or_default();
         let set = |bits: u64, is_set| if is_set { bits | slot.bit() } else { bits & !slot.bit() };
         let (members, outdated) = (set(members, ties.transaction.is_some()), set(outdated, ties.outdated.is_some()));

@@ -344,8 +344,8 @@ impl Replica {
         self.tally.next_position += 1;
         self.use_sequence(shard);
         let transaction = transaction.filter(|positions| positions.first != positions.last);
-        let outdated = self.outbox.ends_outdated(place).then_some(Outdated::Dependent);
-        self.put_waiting(place, slot, &OutboxEntry { ties: Ties { transaction, outdated }, ..entry });
+        let outdated = self.outbox.outdates_next(place).then_some(Outdated::Dependent);
+        self.put_waiting(place, slot, &OutboxEntry { ties: Ties { transaction, outdated, is_misfit: false }, ..entry });
     }
 
     /// The open conflicts of a document, with what its view shows for each.

@@ -13,7 +13,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use super::classify::LocalChange;
 use super::restate::{Overlap, Restated, apply_operation, may_have_seen};
 use crate::keys::DocumentId;
-use crate::keys::outbox::{Operation, OutboxEntry, Ties};
+use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
 use crate::replica::stranded::{COLLECTION_GONE, follows_lost_creation, refusal};
 use crate::replica::write::frame;
@@ -136,7 +136,7 @@ impl Replica {
                 })?,
             };
             let new = OutboxEntry::new(self.identity.incarnation, frame, operation);
-            let ties = Ties { outdated: None, ..entry.ties };
+            let ties = entry.ties.membership();
             Ok(ReapplyResult::Made(
                 target.document,
                 Box::new(OutboxEntry { seen, recreates, create_only, retry_of, spliced: entry.spliced, ties, ..new }),

@@ -18,7 +18,7 @@ use crate::keys::stranded::Stranded;
 use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, OutboxSlot};
 use crate::replica::outbox::EVERYTHING;
-use crate::replica::stranded::{RESTORED, refusal};
+use crate::replica::stranded::{RESTORED, follows_lost_creation, refusal};
 use crate::replica::{Error, PendingPhase, Replica, Shard};
 
 impl Replica {
@@ -33,6 +33,9 @@ impl Replica {
             for place in touched {
                 self.rebuild(&place)?;
                 self.delete_if_unwanted(&place)?;
+            }
+            if !self.broken.is_empty() {
+                continue;
             }
             let Some(shard) = self.outdated_shard()? else { return Ok(()) };
             self.take_incarnation(None);
@@ -107,6 +110,28 @@ impl Replica {
         }
         members.retain(|(_, entry)| !entry.is_placeholder());
         members.into_iter().try_for_each(|(slot, entry)| self.strand(slot, entry, reason.clone()))
+    }
+
+    /// The core would refuse this member. Until then, readers would see its transaction without it.
+    pub(in crate::replica) fn strand_orphan(
+        &mut self,
+        slot: OutboxSlot,
+        entry: OutboxEntry,
+        creation: u64,
+    ) -> Result<(), Error> {
+        // A rebase or a verdict is about to decide.
+        if !self.may_send(slot.shard) || (self.is_pushing(slot.shard) && !self.outbox.is_outdated(slot)) {
+            return Ok(());
+        }
+        let cause = follows_lost_creation(slot.shard, creation);
+        self.strand(slot, entry.clone(), refusal(cause.kind.name(), &cause.detail))?;
+        self.outdate(slot, entry, Outdated::Placeholder)
+    }
+
+    pub(in crate::replica) fn mark_misfit(&mut self, place: &DocumentId, slot: OutboxSlot, entry: OutboxEntry) {
+        if !entry.ties.is_misfit {
+            self.put_waiting(place, slot, &OutboxEntry { ties: Ties { is_misfit: true, ..entry.ties }, ..entry });
+        }
     }
 
     fn outdate_later(&mut self, place: &DocumentId, stranded: OutboxSlot) -> Result<(), Error> {

@@ -165,9 +165,29 @@ fn a_member_that_builds_on_a_stranded_write_strands_its_transaction() {
     core.refuses = Some("rope");
     edge.push(&mut core);
     core.refuses = None;
+    STOCK.into_iter().for_each(|key| edge.check(key, json!({"a": 1}), VersionState::Provisional));
+    edge.crash();
+    edge.transact(order("b"));
+    STOCK.into_iter().for_each(|key| edge.check(key, json!({"a": 1, "b": 1}), VersionState::Provisional));
     edge.sync_transactions(&mut core);
     edge.check_stranded(&receipt, "refused", 7);
-    edge.check_stock(&core, &json!({}));
+    edge.check_stock(&core, &json!({"b": 1}));
+}
+
+#[test]
+fn a_transaction_that_edits_a_stranded_order_is_stranded_with_it() {
+    let (mut core, mut edge) = shop();
+    core.refuses = Some("rope");
+    edge.transact(order("a"));
+    let pay = |key| (at(key), Action::Write(Write::Patch(json!({"paid": 1})).into()));
+    edge.patch("cash", json!({"paid": 0}));
+    let payment = edge.transact(["a", "cash"].map(pay).into());
+    edge.push_joint(&mut core, 1);
+    edge.replica().commit().unwrap();
+    edge.check_stranded(&payment, "precondition-failed", 2);
+    edge.check("cash", json!({"paid": 0}), VersionState::Provisional);
+    edge.sync_transactions(&mut core);
+    assert_eq!((core.view("a"), core.view("cash")), (None, Some(json!({"paid": 0}))));
 }
 
 #[test]

@@ -49,7 +49,8 @@ fn the_parts_of_an_edges_transaction_must_commit_together() {
     };
     assert!(live(None).unwrap().orders > 0);
     let failure = live(Some(Mistake::PartsCommitAlone)).map(drop).unwrap_err();
-    assert!(failure.what.contains("is torn"), "{failure}");
+    // The edge strands a torn order, and its retry repeats the first part.
+    assert!(failure.what.contains("is torn") || failure.what.contains("has counted twice"), "{failure}");
 }
 
 /// Without the order, transactions wait for each other until their deadline. No fault is needed for that.

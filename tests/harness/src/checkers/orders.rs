@@ -80,6 +80,9 @@ impl OrderVersions {
     pub(crate) fn next(&mut self, document: &str, scn: u64, json: &[u8]) -> Result<(), String> {
         let after = orders_in(document, json);
         let before = self.newest.insert(document.to_owned(), after.clone()).unwrap_or_default();
+        if let Some(pair) = after.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("order {} has counted twice in {document} at SCN {scn}", pair[0]));
+        }
         if let Some(lost) = before.iter().find(|order| !after.contains(order)) {
             return Err(format!("order {lost} has left {document} at SCN {scn}"));
         }

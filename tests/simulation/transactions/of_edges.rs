@@ -1,4 +1,4 @@
-//! One transaction of an edge that increments counters in all shards.
+//! Transactions of edges over several shards.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use skerry_host::shard::read;
 use skerry_model::engine::Write;
 use skerry_model::request::{Address, WriteRequest};
 use skerry_model::transaction::{Action, Transaction};
-use skerry_tests::simulation::{Setup, World};
+use skerry_tests::simulation::{self, Setup, World};
 
 use super::{LONG, setup, world};
 
@@ -67,4 +67,14 @@ fn it_commits_although_it_takes_longer_than_the_usual_deadline() {
     world.rest().unwrap();
     assert!(world.now() - began > 2 * ATTEMPT_DEADLINE, "the first attempt was in time");
     check(&mut world, 1);
+}
+
+/// Few random worlds have both a restore and several shards.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn orders_stay_whole_across_a_restore() {
+    for setup in (1..).map(Setup::of).filter(|setup| setup.restored.is_some()).take(6) {
+        let setup = Setup { nodes: 1, spares: 0, shards: 4, edges: 2, transactions: false, ..setup };
+        assert!(simulation::run(&setup).unwrap().orders > 0);
+    }
 }

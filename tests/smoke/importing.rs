@@ -1,6 +1,7 @@
 //! Import and export at the core, at an edge, and at servers that need single writes.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::sync::Arc;
 
 use axum::Router;
@@ -104,6 +105,22 @@ fn a_table_goes_through_an_offline_edge_and_back() {
     http(&format!("{}/v1/collections/copy/schema", cluster.url(0)), "PUT", Some(&schema)).unwrap();
     let said = cluster.cli(&["import", "copy", &export, "--dry-run"]).unwrap_err();
     assert!(said.contains("line 4: ") && said.contains("2 documents would be imported"), "{said}");
+}
+
+#[test]
+fn a_misleading_file_name_gets_a_hint() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "sales"]).unwrap();
+    for (name, is_misleading) in [("sales.XLSX", true), ("sales.csv.gz", true), ("sales.csv", false)] {
+        let file = cluster.folder().join(name).display().to_string();
+        let ran =
+            Command::new(BINARIES.skerry).args(["export", "sales", &file, "--url", &cluster.url(0)]).output().unwrap();
+        let said = String::from_utf8(ran.stderr).unwrap();
+        assert_eq!((ran.status.success(), said.contains("plain JSON lines")), (true, is_misleading), "{said}");
+
+        let said = cluster.cli(&["schema", "set", "sales", &file]).unwrap_err();
+        assert!(said.contains(&format!("write @{file}")), "{said}");
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Transactions, idempotency keys and `wait=core` at edges.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use skerry_tests::processes;
 use skerry_tests::tills::{Till, sync_all};
@@ -69,6 +70,28 @@ fn the_stock_matches_the_accepted_orders_of_three_tills() {
             }
         }
         assert_eq!(edges.each_ref().map(|edge| edge.status().unwrap()["stranded"].clone()), [0, round + 1, round + 1]);
+    }
+}
+
+#[test]
+fn a_command_without_a_verdict_names_the_key_that_repeats_it() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    create(&cluster.url(0), "sold", "counter");
+    let edge = Edge::start(&cluster, "till");
+    let (url, file) = (edge.url(), cluster.folder().join("sale.json").display().to_string());
+    let till = Till::new(&url, "sold");
+    till.sync();
+    till.set_online(false);
+    std::fs::write(&file, r#"{"write": [{"operate": "sold/rope", "value": {"inc": 1}}]}"#).unwrap();
+    for (sold, timeout, cause) in [(1, "3", "within 3 s"), (2, "60", "stored at this edge")] {
+        let said =
+            processes::run(BINARIES.edge, &url, &["txn", &file, "--wait", "core", "--timeout", timeout]).unwrap_err();
+        assert!(said.contains(cause), "{said}");
+        let (key, _) = said.split_once("with --key ").and_then(|(_, rest)| rest.split_once(',')).expect(&said);
+        let again = Command::new(BINARIES.edge).args(["txn", &file, "--key", key, "--url", &url]).output().unwrap();
+        let said = String::from_utf8(again.stderr).unwrap();
+        assert!(said.contains("--wait core tells") && !said.contains("committed"), "{said}");
+        assert_eq!(read(&url, "sold", "rope").unwrap()["value"], sold);
     }
 }
 

@@ -49,7 +49,7 @@ pub struct Remote {
     /// PEM file of the authority that signs the nodes' certificates [default: the public ones that the system trusts]
     #[arg(long, env = "SKERRY_CA", global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Give up after this many seconds
+    /// Wait at most this many seconds for an answer
     #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub timeout: Option<u64>,
     /// Print JSON instead of text
@@ -305,7 +305,11 @@ impl Source {
     /// [`Error::Read`] also for another encoding, and for a file that is not JSON.
     pub fn read_json(&self, max: usize) -> Result<Vec<u8>, Error> {
         let bytes = self.read(max)?;
-        if matches!(self, Self::Text(_)) {
+        if let Self::Text(text) = self {
+            if Path::new(text).is_file() && document::parse_value(&bytes).is_err() {
+                let source = io::Error::other(format!("it is not JSON; to read the file, write @{text}"));
+                return Err(Error::Read { what: self.name(), source });
+            }
             return Ok(bytes);
         }
         let text = skerry_files::json_text(&bytes);

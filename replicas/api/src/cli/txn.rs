@@ -6,7 +6,7 @@ use clap::Args;
 use skerry_model::Nonce;
 use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::DocumentChange;
 use skerry_model::transaction::IdempotencyKey;
 
@@ -59,7 +59,8 @@ impl Error {
     pub fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Command(error) => error.problem(),
-            Self::Malformed { .. } | Self::Uncertain { .. } => None,
+            Self::Uncertain { source, .. } => source.problem(),
+            Self::Malformed { .. } => None,
         }
     }
 }
@@ -74,11 +75,16 @@ impl Txn {
         // With a key of its own, the command can send the transaction again if an answer is lost.
         let key = self.key.clone().unwrap_or_else(|| Nonce::from_bytes(SystemRandom.id()).into());
         let committed = match patiently("committing", client.run_marked(&transaction, Some(&key))).await {
-            Err(source @ client::Error::Uncertain { .. }) => return Err(Error::Uncertain { source, key }),
+            Err(source) if may_be_stored(&source) => return Err(Error::Uncertain { source, key }),
             committed => committed.map_err(super::Error::from)?,
         };
         if committed.is_repeated && self.key.is_some() {
-            output.warn("repeated: an earlier request with this key has committed, and this is its answer");
+            // An edge repeats its answer even if the transaction is stranded by now.
+            output.warn(if committed.result.scn.is_empty() && !self.wait.is_for_core() {
+                "repeated: this is the answer to an earlier request; --wait core tells whether the core has accepted it"
+            } else {
+                "repeated: an earlier request with this key has committed, and this is its answer"
+            });
         }
         Ok(output.show(&committed.result, |body| table(body, self.wait)).map_err(super::Error::from)?)
     }
@@ -91,6 +97,13 @@ impl Txn {
         let parsed = TransactionBody::from_json(&source.read_json(TRANSACTION_BYTES_MAX)?);
         parsed.map_err(|problem| Error::Malformed { file, reason: problem.detail })
     }
+}
+
+/// Whether the command could take effect twice if it were repeated under another key.
+fn may_be_stored(error: &client::Error) -> bool {
+    use client::Error::{Interrupted, NotUnderstood, TimedOut, Uncertain};
+    matches!(error, Uncertain { .. } | TimedOut { .. } | Interrupted { .. } | NotUnderstood { .. })
+        || error.problem().is_some_and(|problem| matches!(problem.outcome, Some(Outcome::Here | Outcome::Unknown)))
 }
 
 fn table(CommittedBody { scn, documents }: &CommittedBody, wait: Wait) -> String {

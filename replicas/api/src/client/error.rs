@@ -36,7 +36,7 @@ pub enum Error {
         source: reqwest::Error,
     },
     /// The node did not answer in time.
-    #[error("{url} did not answer within {} s{effect}", .after.as_secs())]
+    #[error("{url} did not answer within {} s{effect}", .after.as_secs_f64().round())]
     TimedOut {
         /// The URL of the node.
         url: String,

@@ -21,6 +21,9 @@ use crate::client::Client;
 /// Documents that are written to the file at once.
 const CHUNK: usize = 256;
 
+/// Extensions that promise a format which the command does not write.
+const OTHER_FORMATS: [&str; 6] = ["gz", "ods", "tsv", "xls", "xlsx", "zip"];
+
 /// Export a collection as JSON lines or as CSV
 #[derive(Debug, Clone, Args)]
 pub struct Export {
@@ -74,6 +77,11 @@ impl Export {
         bar.finish_and_clear();
         let exported = exported?;
         output.note(&format!("exported {exported} documents of {}", self.collection));
+        if let Some(other) = OTHER_FORMATS.into_iter().find(|other| self.has_extension(other)) {
+            let written = if self.is_csv() { "CSV" } else { "JSON lines" };
+            output
+                .warn(&format!("the file has plain {written}, not {other}; for a spreadsheet, export to a .csv file"));
+        }
         Ok(())
     }
 
@@ -130,8 +138,11 @@ impl Export {
     }
 
     fn is_csv(&self) -> bool {
-        let extension = self.file.as_deref().and_then(Path::extension).unwrap_or_default();
-        self.format.map_or(extension.eq_ignore_ascii_case("csv"), |format| format == ExportFormat::Csv)
+        self.format.map_or_else(|| self.has_extension("csv"), |format| format == ExportFormat::Csv)
+    }
+
+    fn has_extension(&self, wanted: &str) -> bool {
+        self.file.as_deref().and_then(Path::extension).is_some_and(|found| found.eq_ignore_ascii_case(wanted))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionId, CollectionName, DocumentKey};
 use skerry_query::{Execution, Found, Index, IndexList, IndexState, IndexStatus, Query, Scanned, Source};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
@@ -51,6 +51,10 @@ impl Reader {
 
     /// Plans a query, and runs its first step.
     pub(crate) fn begin_query(&self, query: &Query) -> Result<QueryStep, RequestError> {
+        if query.moment().is_some() {
+            let detail = "the cursor belongs to a query with as_of, and only a core node knows the past";
+            return Err(Problem::new(ProblemKind::Malformed, detail).into());
+        }
         let mut source = self.collection_snapshot(query.collection())?;
         source.indexes.retain(|index| index.phase == IndexPhase::Ready);
         let ready = source.indexes.iter().map(StoredIndex::compile).collect::<Result<Vec<_>, _>>()?;

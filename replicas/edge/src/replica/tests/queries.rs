@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skerry_model::CollectionId;
+use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
-use skerry_query::{Find, FoundPage, IndexState, Query};
+use skerry_query::testing::MemoryCollection;
+use skerry_query::{Execution, Find, FoundPage, IndexState, Query};
 use skerry_store::KeyRange;
 
 use super::core::Core;
@@ -247,4 +249,22 @@ fn a_catalog_that_an_earlier_release_stored_gets_its_indexes() {
     edge.hello(&mut core);
     edge.settle_down();
     assert_eq!(edge.index_entries(), 1);
+}
+
+#[test]
+fn a_cursor_of_the_core_continues_unless_it_has_a_moment() {
+    let mut edge = enrolled("shop", &mut Core::new(1));
+    let mut at_core = MemoryCollection::new(Vec::new(), 1);
+    for key in ["net", "rope"] {
+        edge.put(key, json!({"n": 1}));
+        at_core.set(&at(key).key, Some(&View::of(json!({"n": 1}).as_object().unwrap()).unwrap()));
+    }
+    let [present, past] = [None, Some("moment")].map(|moment| {
+        let mut execution = Execution::new(&query(&Find::all().limit(1)), &[], 1);
+        while !execution.step(&mut at_core).unwrap() {}
+        Find::all().after(execution.finish(true, moment).into_page().unwrap().cursor.unwrap())
+    });
+    assert_eq!(edge.find(present), ["rope"]);
+    let error = edge.replica().reader().query(&query(&past)).unwrap_err().to_string();
+    assert!(error.contains("as_of"), "{error}");
 }

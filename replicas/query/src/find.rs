@@ -53,8 +53,12 @@ impl Find {
             return Ok(Self::all());
         }
         match document::parse_value(body) {
-            Ok(value) if value.is_object() => serde_json::from_value(value)
-                .map_err(|error| malformed(format!("the query is not valid: {:.300}", error.to_string()))),
+            Ok(value) if value.is_object() => {
+                check_paths(&value, "sort", r#"["shop", "-total"]"#)?;
+                check_paths(&value, "fields", r#"["shop", "total"]"#)?;
+                serde_json::from_value(value)
+                    .map_err(|error| malformed(format!("the query is not valid: {:.300}", error.to_string())))
+            }
             Ok(_) => Err(malformed(r#"a query must be an object like {"where": {"shop": "north"}}"#)),
             Err(document::Error::Syntax(error)) => {
                 Err(malformed(format!("the query is not valid JSON: {}", document::syntax(&error))))
@@ -115,5 +119,14 @@ impl Find {
     #[must_use]
     pub fn explain(self) -> Self {
         Self { explain: true, ..self }
+    }
+}
+
+/// Other databases take objects here, and serde's error would not name the field.
+fn check_paths(query: &Value, field: &str, example: &str) -> Result<(), Problem> {
+    match &query[field] {
+        Value::Null => Ok(()),
+        Value::Array(paths) if paths.iter().all(Value::is_string) => Ok(()),
+        _ => Err(malformed(format!("{field} must be a list of paths, like {example}"))),
     }
 }

@@ -89,6 +89,8 @@ fn errors_name_the_cause() {
     check(json!({"where": {"a": {"$in": vec![0; 1_001]}}}), "1000 values");
     check(json!({"where": (0..17).fold(json!({}), |inner, _| json!({"$and": [inner]}))}), "16 levels");
     check(json!({"where": {"a": "x".repeat(1 << 16)}}), "65536 bytes");
+    check(json!({"sort": [{"a": "desc"}]}), r#"sort must be a list of paths, like ["shop", "-total"]"#);
+    check(json!({"fields": {"a": 1}}), "fields must be a list of paths");
     check(json!({"limit": 0}), "1 to 1000");
     check(json!({"cursor": "x"}), "not valid");
     let cursor = page(&mut collection(&[], [json!({}), json!({})]), &Find::all().limit(1)).cursor;

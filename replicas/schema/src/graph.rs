@@ -94,6 +94,8 @@ impl<'a> GraphBuilder<'a> {
             match keyword {
                 "$ref" => new.same_value.push(self.target(&at, value)?),
                 "$dynamicRef" | "$recursiveRef" => return Err(invalid(&at, "this keyword is not supported: use $ref")),
+                // If it were ignored, a validator from MongoDB would seem to work and check no type.
+                "bsonType" => return Err(invalid(&at, "this keyword of MongoDB is not supported: use type")),
                 "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" => {
                     new.same_value.extend(self.listed(at, value))
                 }

@@ -59,6 +59,7 @@ fn chain(length: usize, link: fn(Value) -> Value) -> Value {
 fn unusable_schemas_are_refused_with_their_cause() {
     let cases = [
         (json!({"properties": {"a": {"type": "text"}}}), "#/properties/a/type"),
+        (json!({"properties": {"a": {"bsonType": "int"}}}), "use type"),
         (json!({"$ref": "other.json"}), "nothing is fetched"),
         (json!({"$ref": "#/$defs/missing"}), "a part of this schema"),
         (json!({"$schema": "urn:unknown"}), "urn:unknown"),

@@ -89,7 +89,7 @@ async fn push(services: Services, collections: &'static [&'static str]) {
         is_ahead: false,
         changes,
     };
-    let answer = services.sync.push_here(shard, &push, &Rights::all()).await;
+    let answer = services.sync.push_here(shard, &push, &Rights::all(), None).await;
     let Ok(Pushed::Judged { verdicts, .. }) = answer else { panic!("the push was not judged") };
     assert_eq!(verdicts, vec![Verdict::Accepted; collections.len()]);
 }

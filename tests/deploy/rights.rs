@@ -57,6 +57,10 @@ GET    /v1/nothing                                      admin
 ";
 const CORE_ROUTES: &str = "
 GET    /v1/cluster                                      monitor
+GET    /v1/issuers                                      admin
+GET    /v1/issuers/none                                 admin
+PUT    /v1/issuers/none                                 admin
+DELETE /v1/issuers/none                                 admin
 GET    /v1/cluster/hot                                  admin
 POST   /v1/cluster/members/9                            admin
 DELETE /v1/cluster/members/9                            admin

@@ -35,7 +35,8 @@ impl History {
         let mut table = Table::new(&["WRITTEN", "BY", "CONFLICTS", "SCN", "DOCUMENT"]);
         while left > 0 {
             let limit = left.min(HISTORY_LIMIT_MAX);
-            let page = patiently("reading", client.history(&at, self.values, limit, cursor.as_deref())).await?;
+            let page =
+                patiently("reading", client.history_with_users(&at, self.values, limit, cursor.as_deref())).await?;
             left -= page.versions.len().min(left);
             for version in &page.versions {
                 if output.is_json() {
@@ -43,7 +44,7 @@ impl History {
                 } else {
                     let conflicts = if version.conflicts == 0 { String::new() } else { version.conflicts.to_string() };
                     let scn = version.scn.rsplit('.').next().unwrap_or_default();
-                    table.row([&utc(version.time), &plain(&version.origin), &conflicts, &scn, &document(version)]);
+                    table.row([&utc(version.time), &plain(&version.author()), &conflicts, &scn, &document(version)]);
                 }
             }
             if !output.is_json() && !page.versions.is_empty() {

@@ -10,6 +10,7 @@ mod console;
 mod dev;
 mod digest;
 mod history;
+mod issuer;
 mod plugin;
 mod recover;
 mod replica;
@@ -112,6 +113,9 @@ enum Command {
     /// Create, list and revoke tokens, with which people and programs use guarded nodes
     #[command(subcommand, after_help = "Example:\n  skerry token list")]
     Token(token::Token),
+    /// Add, list and remove identity providers, with whose tokens users sign in
+    #[command(subcommand, after_help = "Example:\n  skerry issuer list")]
+    Issuer(issuer::Issuer),
     /// Show who has changed the cluster, its collections, plugins, tokens or edges
     #[command(after_help = "Example:\n  skerry audit --limit 20")]
     Audit {
@@ -280,6 +284,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Backup(command) => command.run(&client()?, output).await?,
         Command::RestorePoint(command) => command.run(&client()?, output).await?,
         Command::Restore(restore) => restore.run(&client()?, output).await?,
+        Command::Issuer(command) => command.run(&client()?, output).await?,
         Command::Token(command) => command.run(remote, &client()?, output).await?,
         Command::Audit { limit } => {
             let text = |audit: &Audit| {

@@ -149,7 +149,7 @@ fn outcome(recovered: &Recovered, is_copy: bool) -> String {
 }
 
 /// Lines that list the tokens and edges with access, so that the operator can revoke them again. Empty if there are none.
-pub(super) fn access_lines(AccessList { tokens, edges }: &AccessList) -> String {
+pub(super) fn access_lines(AccessList { tokens, edges, issuers }: &AccessList) -> String {
     let names = |kind: &str, names: Vec<&str>| {
         let shown = names.iter().take(NAMES_SHOWN_MAX).copied().collect::<Vec<_>>().join(", ");
         let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
@@ -158,6 +158,7 @@ pub(super) fn access_lines(AccessList { tokens, edges }: &AccessList) -> String 
     };
     let tokens = names("tokens", tokens.iter().map(TokenName::as_str).collect());
     let listed = tokens + &names("edges", edges.iter().map(Origin::as_str).collect());
+    let listed = listed + &names("issuers", issuers.iter().map(TokenName::as_str).collect());
     if listed.is_empty() {
         return listed;
     }

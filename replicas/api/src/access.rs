@@ -6,6 +6,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{Query, Request};
@@ -17,16 +18,18 @@ use futures::future::{self, BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use hyper::body::{Frame, SizeHint};
 use percent_encoding::percent_decode_str;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use skerry_channel::rights::{Right, Rights};
 use skerry_channel::subscription::Entry;
 use skerry_channel::token::{TokenHash, TokenId};
+use skerry_channel::user::User;
+use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{ClusterId, CollectionName, Origin, PublicKey};
+use skerry_model::{ClusterId, CollectionName, Nonce, Origin, PublicKey};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::limits::TENURE_CHECKED_EVERY;
+use crate::limits::{TENURE_CHECKED_EVERY, TENURE_PAUSE_MIN};
 use crate::routes::queried_collection;
 use crate::serve::{Client, set_anonymous};
 
@@ -69,6 +72,8 @@ pub enum Proof {
     Token(TokenId),
     /// With the key of an edge.
     Edge(EdgeProof),
+    /// With a token of an identity provider.
+    User(Arc<UserProof>),
     /// With the key of a linked cluster.
     Cluster(ClusterId),
     /// With a session of the console.
@@ -78,6 +83,19 @@ pub enum Proof {
         /// When the session ends, in milliseconds since 1970.
         expires_ms: u64,
     },
+}
+
+/// A JWT that an identity provider has signed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserProof {
+    /// The user.
+    pub user: User,
+    /// Identifies the settings of the issuer that gave the rights.
+    pub issuer: Nonce,
+    /// The fingerprint of the signing key.
+    pub key: [u8; 32],
+    /// When the JWT expires, in milliseconds since 1970.
+    pub expires_ms: u64,
 }
 
 /// A JWT that an edge has signed.
@@ -103,6 +121,12 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// The user, if the sender has signed in at an identity provider.
+    #[must_use]
+    pub fn user(&self) -> Option<&User> {
+        if let Proof::User(proof) = &self.proof { Some(&proof.user) } else { None }
+    }
+
     /// The name under which transactions and idempotency keys belong to this sender. It is stored, so it never changes.
     #[must_use]
     pub fn owner_name(&self) -> Arc<str> {
@@ -112,6 +136,7 @@ impl Principal {
             Proof::Token(id) | Proof::Session { token: Some(id), .. } => {
                 format!("token {}", hex::encode(id.as_bytes())).into()
             }
+            Proof::User(proof) => proof.user.owner_name(),
             Proof::Edge(edge) => format!("edge {}", edge.name).into(),
             Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
         }
@@ -307,7 +332,7 @@ impl Tenure {
         let mut changes = self.0.changes.clone();
         loop {
             // Also looks from time to time, because a token can expire.
-            if let Ok(Err(_)) = timeout(TENURE_CHECKED_EVERY, changes.changed()).await {
+            if let Ok(Err(_)) = timeout(self.next_check(), changes.changed()).await {
                 return std::future::pending().await;
             }
             if let Err(problem) = self.check() {
@@ -316,8 +341,18 @@ impl Tenure {
         }
     }
 
+    fn next_check(&self) -> Duration {
+        let Proof::User(proof) = &self.0.principal.proof else { return TENURE_CHECKED_EVERY };
+        let left = Duration::from_millis(proof.expires_ms.saturating_sub(SystemClock.now_ms()));
+        left.clamp(TENURE_PAUSE_MIN, TENURE_CHECKED_EVERY)
+    }
+
     fn check(&self) -> Result<(), Problem> {
-        if self.0.principals.is_revoked(&self.0.principal)? { Err(unknown_token()) } else { Ok(()) }
+        if !self.0.principals.is_revoked(&self.0.principal)? {
+            return Ok(());
+        }
+        let detail = "the token has expired, or its issuer or key has changed: get a new one from the provider";
+        Err(self.0.principal.user().map_or_else(unknown_token, |_| Problem::new(ProblemKind::Unauthenticated, detail)))
     }
 }
 
@@ -335,7 +370,7 @@ impl HttpBody for UntilRevoked {
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        if self.tenure.0.changes.has_changed().unwrap_or(true) || self.began.elapsed() > TENURE_CHECKED_EVERY {
+        if self.tenure.0.changes.has_changed().unwrap_or(true) || self.began.elapsed() > self.tenure.next_check() {
             self.tenure.check().map_err(axum::Error::new)?;
         }
         Poll::Ready(frame)

@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use skerry_channel::user::User;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey};
 // Programs for release 0.1.0 import these from here.
@@ -42,6 +43,16 @@ pub trait Documents: Send + Sync + 'static {
     /// Writes a document. The answer comes when the write is durable: committed by the core, or fsynced at an edge.
     fn write(&self, at: Address, request: WriteRequest) -> impl Future<Output = Result<Written, Problem>> + Send;
 
+    /// Like [`Self::write`]. A server that keeps a history names the user in it.
+    fn write_as(
+        &self,
+        _user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> impl Future<Output = Result<Written, Problem>> + Send {
+        self.write(at, request)
+    }
+
     /// Writes different documents of one collection, and returns a result for each, in the same order. Each write
     /// succeeds or fails by itself.
     fn write_bulk(
@@ -49,7 +60,7 @@ pub trait Documents: Send + Sync + 'static {
         collection: CollectionName,
         writes: Vec<(DocumentKey, WriteRequest)>,
     ) -> impl Future<Output = Vec<Result<Written, Problem>>> + Send {
-        write_concurrently(self, collection, writes)
+        write_concurrently(self, None, collection, writes)
     }
 
     /// Lists one page of the documents in a collection.
@@ -64,8 +75,9 @@ pub trait Documents: Send + Sync + 'static {
 }
 
 /// Concurrent writes share their log records (group commit).
-async fn write_concurrently<D: Documents + ?Sized>(
+pub(crate) async fn write_concurrently<D: Documents + ?Sized>(
     documents: &D,
+    user: Option<User>,
     collection: CollectionName,
     writes: Vec<(DocumentKey, WriteRequest)>,
 ) -> Vec<Result<Written, Problem>> {
@@ -79,7 +91,8 @@ async fn write_concurrently<D: Documents + ?Sized>(
             && let Some((position, (key, request))) = waiting.next()
         {
             let at = Address { collection: collection.clone(), key };
-            running.push(async move { (position, documents.write(at, request).await) });
+            let user = user.clone();
+            running.push(async move { (position, documents.write_as(user, at, request).await) });
         }
         let Some((position, result)) = running.next().await else { break };
         is_available &= !matches!(&result, Err(problem) if problem.kind == ProblemKind::Unavailable);

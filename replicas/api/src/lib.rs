@@ -21,6 +21,7 @@ pub mod documents;
 pub mod extract;
 #[cfg(feature = "http")]
 pub mod guard;
+pub mod issuers;
 pub mod limits;
 #[cfg(feature = "http")]
 pub mod listen;

@@ -79,6 +79,8 @@ pub const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(1);
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the server looks whether the token of a long request has expired.
 pub const TENURE_CHECKED_EVERY: Duration = Duration::from_secs(60);
+/// The shortest pause between two such checks, when a user's token is about to expire.
+pub const TENURE_PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Connections to a Unix socket that wait to be accepted.
 pub const SOCKET_BACKLOG: u32 = 128;
 /// The pause before the server tries again to accept a connection.

@@ -15,6 +15,7 @@ use futures::stream::{self, StreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use skerry_channel::user::User;
 use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::policy::Choice;
@@ -331,6 +332,10 @@ struct ScanParameters {
 /// The sender of a request. `None` on a router without a guard.
 type Sender = Option<Extension<Principal>>;
 
+fn user_of(sender: &Sender) -> Option<User> {
+    sender.as_ref()?.user().cloned()
+}
+
 fn known(sender: Sender) -> Result<Principal, Problem> {
     let unguarded = || Problem::new(ProblemKind::Internal, "the route has no guard, so the sender is unknown");
     sender.map(|Extension(principal)| principal).ok_or_else(unguarded)
@@ -428,7 +433,7 @@ async fn write<D: Documents>(
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
         (None, None) => Marked::first(match transactions.waiting_edge(parameters.wait)? {
             Some(edge) => write_through(edge, at, request).await,
-            None => documents.write(at, request).await,
+            None => documents.write_as(user_of(&sender), at, request).await,
         }),
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
@@ -479,6 +484,7 @@ async fn settle<D: Documents>(
     AtDocument(at): AtDocument,
     Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     headers: HeaderMap,
+    sender: Sender,
     body: Body,
 ) -> Result<Response, ProblemResponse> {
     let malformed = |error| Problem::new(ProblemKind::Malformed, format!("the body is not valid: {error}"));
@@ -522,7 +528,7 @@ async fn settle<D: Documents>(
     let request = WriteRequest { conditions, ..WriteRequest::new(Write::Settle(settlement)) };
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,
-        None => documents.write(at, request).await?,
+        None => documents.write_as(user_of(&sender), at, request).await?,
     };
     waiter.wait().await?;
     respond::written(&written, Format::wanted(&headers, DOCUMENT_FORMATS))

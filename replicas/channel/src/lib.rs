@@ -25,3 +25,4 @@ pub mod rights;
 mod script;
 pub mod subscription;
 pub mod token;
+pub mod user;

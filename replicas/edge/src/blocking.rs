@@ -65,6 +65,14 @@ impl Edge {
         &self.edge
     }
 
+    /// Like [`edge::Edge::set_token`].
+    ///
+    /// # Errors
+    /// [`crate::CoreError`].
+    pub fn set_token(&self, token: &str) -> Result<(), crate::CoreError> {
+        self.edge.set_token(token)
+    }
+
     /// Like [`edge::Edge::get`].
     ///
     /// # Errors

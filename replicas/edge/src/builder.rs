@@ -1,5 +1,6 @@
 //! The options of an edge beyond [`EdgeOptions`]. A new option is a new method, so that programs keep compiling.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
@@ -16,6 +17,7 @@ pub struct EdgeBuilder {
     pub(crate) plugin_backend: PluginBackend,
     pub(crate) cut_damaged_journal: bool,
     pub(crate) memory: MemoryBudget,
+    pub(crate) token_file: Option<PathBuf>,
 }
 
 /// How an edge executes plugins. Results and fuel are the same on all back ends.
@@ -33,7 +35,13 @@ impl Edge {
     /// Like [`Edge::open`], with further options.
     pub fn builder(options: EdgeOptions) -> EdgeBuilder {
         let memory = MemoryBudget::standard(ServerKind::Edge);
-        EdgeBuilder { options, plugin_backend: PluginBackend::default(), cut_damaged_journal: false, memory }
+        EdgeBuilder {
+            options,
+            plugin_backend: PluginBackend::default(),
+            cut_damaged_journal: false,
+            memory,
+            token_file: None,
+        }
     }
 }
 
@@ -47,6 +55,11 @@ impl EdgeBuilder {
     /// kept as a copy, and **unsent changes behind the damage are lost**. A power cut never needs this.
     pub fn cut_damaged_journal(self, cut_damaged_journal: bool) -> Self {
         Self { cut_damaged_journal, ..self }
+    }
+
+    /// A file with the token for the core. It is read again when the token has expired or is refused.
+    pub fn token_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { token_file: Some(path.into()), ..self }
     }
 
     /// The memory budget, from which the sizes of caches and buffers derive. The default is 64 MiB.

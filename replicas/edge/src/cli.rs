@@ -437,6 +437,10 @@ impl Serve {
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
         });
         let builder = builder.memory(budget.bytes()).map_err(memory::Error::Given)?;
+        let builder = match &remote.token {
+            Some(file) => builder.token_file(file.path()),
+            None => builder,
+        };
         let edge = match builder.cut_damaged_journal(self.cut_damaged_journal).open().await {
             Err(error) if error.is_damaged_journal() => return Err(Error::DamagedJournal(error)),
             opened => opened?,

@@ -36,6 +36,17 @@ pub enum Error {
     /// The token has characters that a header cannot carry.
     #[error("the token for the core has characters that an HTTP header cannot carry")]
     Token,
+    /// The folder belongs to another user than the token.
+    #[error("this edge's folder belongs to the user {own}, but the token to {other}: use one folder for each user")]
+    OtherUser {
+        /// The user of the folder.
+        own: String,
+        /// The user of the token.
+        other: String,
+    },
+    /// The token cannot be read or used, or its user cannot be stored.
+    #[error("{0}")]
+    Credential(String),
     /// The HTTP client cannot start.
     #[error("the HTTP client cannot start: {0}")]
     Client(#[source] reqwest::Error),
@@ -110,6 +121,10 @@ impl CoreClient {
         };
         let urls = urls.iter().map(base).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { wire, urls: urls.into(), preferred: Arc::default() })
+    }
+
+    pub(crate) fn set_token(&self, token: &str) -> Result<(), Error> {
+        self.wire.set_token(token)
     }
 
     /// The URL of the node that is asked first.

@@ -54,14 +54,6 @@ impl CoreTime {
     }
 }
 
-/// How the edge proves who it is.
-#[derive(Debug)]
-pub(crate) enum Credential {
-    Nothing,
-    Token(HeaderValue),
-    Key(Signer),
-}
-
 /// Signs JWTs with the key of the edge.
 #[derive(Debug)]
 pub(crate) struct Signer {

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use crate::builder::EdgeBuilder;
 use crate::changes::Changes;
 use crate::core_client::{self, CoreClient};
+use crate::core_token::CoreToken;
 use crate::credential::Signer;
 use crate::enrolment::{self, Enrolment};
 use crate::owner::{Owner, RunsOn, Stopped};
@@ -151,6 +152,7 @@ pub struct Edge {
     link: watch::Sender<LinkState>,
     online: watch::Sender<bool>,
     retry: watch::Sender<u64>,
+    renewed: watch::Sender<()>,
     /// When this edge last asked the core for its collections, because it did not know one that was requested.
     looked: watch::Sender<Option<Instant>>,
     looking: Arc<Semaphore>,
@@ -206,7 +208,9 @@ impl Edge {
         let exchange = Exchange { owner: owner.clone(), scheduler, core, line, activity, clock, resolvers };
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
+        let renewed = watch::Sender::new(());
         let sync_loop = SyncLoop {
+            renewed: renewed.clone(),
             exchange: exchange.clone(),
             random,
             link: link.clone(),
@@ -222,6 +226,7 @@ impl Edge {
             link,
             online,
             retry,
+            renewed,
             looked,
             looking,
             disk,
@@ -483,6 +488,16 @@ impl Edge {
         }
     }
 
+    /// Replaces the token for the core. A sync that an expired token has paused continues at once.
+    ///
+    /// # Errors
+    /// [`core_client::Error::OtherUser`] if the folder belongs to another user. The old token then stays in use.
+    pub fn set_token(&self, token: &str) -> Result<(), core_client::Error> {
+        self.exchange.core.set_token(token)?;
+        self.renewed.send_replace(());
+        Ok(())
+    }
+
     /// Whether the edge has stopped. [`Edge::stopped`] waits for that.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
@@ -602,7 +617,7 @@ pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
 
 /// The parts of an edge on a real machine.
 fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
-    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory } = builder;
+    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory, token_file } = builder;
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
     if cut_damaged_journal {
@@ -610,7 +625,8 @@ fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenErro
     }
     check_folder(&data)?;
     let database = Arc::new(FjallLog::open_within(&data.join("edge"), memory.share(Share::Database))?);
-    let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?);
+    let token = Arc::new(CoreToken::open(&data, trust.token.as_deref(), token_file)?);
+    let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?.with_token(token));
     let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();
     let replica = replica::Options {
         replica,

@@ -47,6 +47,7 @@ mod changes;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod core_client;
+mod core_token;
 mod credential;
 mod edge;
 mod enrolment;

@@ -224,7 +224,8 @@ impl Exchange {
                 }
                 // The edge may no longer write under that name. The changes stay in doubt.
                 Ok(Answer::Refused(_)) => {}
-                Err(core_client::Error::Status { status: status @ 400..500, .. }) if !matches!(status, 408 | 429) => {}
+                Err(core_client::Error::Status { status: status @ 400..500, .. })
+                    if !matches!(status, 401 | 408 | 429) => {}
                 Ok(_) => return Err(Error::OutOfPlace { question: "push" }),
                 Err(error) => return Err(error.into()),
             }
@@ -407,7 +408,7 @@ impl Exchange {
                 }
                 Err(
                     error @ (core_client::Error::Unreachable { .. }
-                    | core_client::Error::Status { status: 429 | 500.., .. }),
+                    | core_client::Error::Status { status: 401 | 429 | 500.., .. }),
                 ) => return Err(error.into()),
                 Err(_) => {}
             }

@@ -52,6 +52,8 @@ pub(crate) struct SyncLoop {
     pub(crate) online: watch::Receiver<bool>,
     /// Each change of this number ends a pause early.
     pub(crate) retry: watch::Receiver<u64>,
+    /// Changes when the application sets a token.
+    pub(crate) renewed: watch::Sender<()>,
 }
 
 impl Drop for SyncLoop {
@@ -79,7 +81,13 @@ impl SyncLoop {
         let mut pauses = pauses(&*self.random);
         while self.online.wait_for(|online| *online).await.is_ok() {
             let began = tokio::time::Instant::now();
-            let error = self.session().await;
+            let mut renewed = self.renewed.subscribe();
+            let ended = tokio::select! {
+                biased;
+                // A new token may have other rights, which only a hello tells.
+                _ = renewed.changed() => None,
+                error = self.session() => Some(error),
+            };
             // Batches whose answers have not arrived are sent again.
             let forget = self.exchange.owner.run(|replica| {
                 replica.connection_lost();
@@ -88,6 +96,7 @@ impl SyncLoop {
             if forget.await.is_err() {
                 return;
             }
+            let Some(error) = ended else { continue };
             // The pauses start short again only after a longer connection. Otherwise a core that fails after each hello
             // would be asked again at once, forever.
             if began.elapsed() >= limits::RETRY_DELAY_MAX {
@@ -97,18 +106,19 @@ impl SyncLoop {
             tracing::warn!(core = self.exchange.core.url(), error = link.error, "not connected to the core");
             self.link.send_replace(link);
             if !matches!(error, Error::Offline) {
-                self.pause(pauses.next().unwrap_or(limits::RETRY_DELAY_MAX)).await;
+                self.pause(pauses.next().unwrap_or(limits::RETRY_DELAY_MAX), renewed).await;
             }
         }
     }
 
     /// Waits, but stops early when another attempt is worthwhile or the edge is set offline.
-    async fn pause(&mut self, pause: Duration) {
+    async fn pause(&mut self, pause: Duration, mut renewed: watch::Receiver<()>) {
         self.retry.mark_unchanged();
         let (mut retry, mut online) = (self.retry.clone(), self.online.clone());
         tokio::select! {
             biased;
             _ = retry.changed() => {}
+            _ = renewed.changed() => {}
             _ = online.wait_for(|online| !*online) => {}
             () = tokio::time::sleep(pause) => {}
         }

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -18,7 +19,8 @@ use skerry_tls::Trust;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::core_client::Error;
-use crate::credential::{CoreTime, Credential, Signer, bearer};
+use crate::core_token::CoreToken;
+use crate::credential::{CoreTime, Signer};
 use crate::edge::CoreTrust;
 use crate::limits;
 
@@ -27,6 +29,14 @@ const DETAIL_CHARS_MAX: usize = 300;
 
 /// Sends requests to core nodes. It may lose, delay and repeat them.
 pub trait Wire: Debug + Send + Sync + 'static {
+    /// Replaces the token for later requests.
+    ///
+    /// # Errors
+    /// The token cannot be used.
+    fn set_token(&self, _token: &str) -> Result<(), Error> {
+        Err(Error::Credential("this edge's connection takes no token".to_owned()))
+    }
+
     /// Sends a frame to the node at `url` and returns its answer. Fails when the node is silent for as long as
     /// `silence`.
     fn exchange<'a>(&'a self, url: &'a str, frame: Bytes, silence: Duration) -> BoxFuture<'a, Result<Answer, Error>>;
@@ -47,7 +57,9 @@ pub(crate) struct Http {
     client: reqwest::Client,
     /// The longest body that is sent in one request. Longer frames are sent in parts.
     parts: Pace,
-    credential: Credential,
+    token: Arc<CoreToken>,
+    /// Signs the requests while there is no token.
+    signer: Option<Signer>,
     time: CoreTime,
 }
 
@@ -55,14 +67,10 @@ impl Http {
     /// `heard_ms` is the last time that the core has stated, in milliseconds since 1970; 0 if unknown.
     ///
     /// # Errors
-    /// [`Error::Client`], [`Error::Token`] and [`Error::Tls`].
+    /// [`Error::Client`] and [`Error::Tls`].
     pub(crate) fn new(cores: &[String], trust: &CoreTrust, heard_ms: u64) -> Result<Self, Error> {
         let authorities = Trust::of(cores, trust.authority.as_deref());
         let time = CoreTime::new(heard_ms);
-        let credential = match &trust.token {
-            Some(token) => Credential::Token(bearer(token).map_err(|_| Error::Token)?),
-            None => Credential::Nothing,
-        };
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(skerry_tls::client_at(authorities, time.heard_ms())?)
             .connect_timeout(limits::CONNECT_TIMEOUT)
@@ -70,12 +78,16 @@ impl Http {
         // Without `no_proxy`, the client uses the proxy that HTTPS_PROXY or HTTP_PROXY names.
         let client = if cores.iter().all(|url| is_loopback(url)) { client.no_proxy() } else { client }.build();
         let parts = Pace::new(channel_limits::FRAME_BYTES_MAX);
-        Ok(Self { client: client.map_err(Error::Client)?, parts, credential, time })
+        Ok(Self { client: client.map_err(Error::Client)?, parts, token: Arc::default(), signer: None, time })
+    }
+
+    pub(crate) fn with_token(self, token: Arc<CoreToken>) -> Self {
+        Self { token, ..self }
     }
 
     /// Signs all requests with the key of the edge.
     pub(crate) fn signed_by(self, signer: Signer) -> Self {
-        Self { credential: Credential::Key(signer), ..self }
+        Self { signer: Some(signer), ..self }
     }
 
     /// Asks the first core node that answers to accept the key of an edge.
@@ -99,11 +111,16 @@ impl Http {
     /// Sends a request with the credential of the edge, and waits for the headers of the answer. An answer without success
     /// becomes an error.
     async fn answer(&self, url: &str, request: RequestBuilder, silence: Duration) -> Result<Response, Error> {
-        let signer = match &self.credential {
-            Credential::Nothing => return self.ask(url, request, silence).await,
-            Credential::Token(token) => return self.ask(url, request.header(AUTHORIZATION, token), silence).await,
-            Credential::Key(signer) => signer,
-        };
+        if let Some(token) = self.token.get(self.time.now_ms()).await? {
+            let answered = self.ask(url, request.header(AUTHORIZATION, &token.header), silence).await;
+            if answered.is_ok() {
+                self.token.note_acceptance(token).await?;
+            } else if matches!(answered, Err(Error::Status { status: 401, .. })) {
+                token.note_refusal();
+            }
+            return answered;
+        }
+        let Some(signer) = &self.signer else { return self.ask(url, request, silence).await };
         let (again, signed) = (request.try_clone(), signer.sign(self.time.now_ms()));
         let answered = self.ask(url, request.header(AUTHORIZATION, signed.header), silence).await;
         let (Err(Error::Status { status: 401, .. }), Some(again)) = (&answered, again) else { return answered };
@@ -230,6 +247,10 @@ impl Http {
 }
 
 impl Wire for Http {
+    fn set_token(&self, token: &str) -> Result<(), Error> {
+        self.token.set(token)
+    }
+
     fn exchange<'a>(&'a self, url: &'a str, frame: Bytes, silence: Duration) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             let response = self.send(url, &frame, silence).await?;

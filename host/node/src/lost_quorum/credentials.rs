@@ -10,21 +10,25 @@ use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use super::Error;
 use crate::shard::keys::edge::{self, StoredEdge};
+use crate::shard::keys::issuers::{self, Issuers};
 use crate::shard::keys::token::{self, StoredToken};
 use crate::shard::record::{Effect, TokenUse};
 
-/// The tokens and edges of shard 0. Other shards have none.
+/// The tokens, edges and issuers of shard 0. Other shards have none.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Credentials {
     tokens: BTreeMap<TokenId, StoredToken>,
     edges: BTreeMap<Origin, StoredEdge>,
+    issuers: Issuers,
 }
 
-/// The tokens and edges with access. Those who run the nodes always have it too.
+/// The tokens, edges and issuers with access. Those who run the nodes always have it too.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct AccessList {
     pub tokens: Vec<TokenName>,
     pub edges: Vec<Origin>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<TokenName>,
 }
 
 impl Credentials {
@@ -33,7 +37,8 @@ impl Credentials {
         let tokens =
             all(&token::all())?.into_iter().map(|(key, row)| Ok((token::decode_key(&key)?, token::decode(&row)?)));
         let edges = all(&edge::all())?.into_iter().map(|(key, row)| Ok((edge::decode_key(&key)?, edge::decode(&row)?)));
-        Ok(Self { tokens: tokens.collect::<Result<_, Error>>()?, edges: edges.collect::<Result<_, Error>>()? })
+        let issuers = issuers::decode(rows.get(&issuers::key())?.as_deref())?;
+        Ok(Self { issuers, tokens: tokens.collect::<Result<_, Error>>()?, edges: edges.collect::<Result<_, Error>>()? })
     }
 
     /// Applies an effect as `apply` does (`host/shard/src/shard/apply.rs`). Effects about other things change nothing.
@@ -55,6 +60,7 @@ impl Credentials {
                     }
                 }
             }
+            Effect::Issuers(next) if next.revision == self.issuers.revision + 1 => self.issuers = next.clone(),
             _ => {}
         }
     }
@@ -65,6 +71,7 @@ impl Credentials {
         AccessList {
             tokens: tokens.map(|token| token.name.clone()).collect(),
             edges: edges.map(|(name, _)| name.clone()).collect(),
+            issuers: self.issuers.by_name.keys().cloned().collect(),
         }
     }
 
@@ -74,7 +81,8 @@ impl Credentials {
         enrolling.map(|(id, _)| Effect::Token { id: *id, token: None }).collect()
     }
 
-    /// Effects that revoke all tokens without the right `admin`, block all edges and replace the secret for receipts.
+    /// Effects that revoke all tokens without the right `admin`, block all edges, remove all issuers and replace the
+    /// secret for receipts.
     pub(super) fn revoke_non_admins(&self, secret: Secret) -> Vec<Effect> {
         let others = self.tokens.iter().filter(|(_, token)| !token.rights.are_all() || token.enrols.is_some());
         let revoked = others.map(|(id, _)| Effect::Token { id: *id, token: None });
@@ -84,6 +92,8 @@ impl Credentials {
             after: Box::new(StoredEdge { blocked: true, ..edge.clone() }),
             with: None,
         });
-        revoked.chain(blocked).chain([Effect::ReceiptSecret(secret)]).collect()
+        let none = Issuers { revision: self.issuers.revision + 1, by_name: BTreeMap::new() };
+        let removed = (!self.issuers.by_name.is_empty()).then_some(Effect::Issuers(none));
+        revoked.chain(blocked).chain(removed).chain([Effect::ReceiptSecret(secret)]).collect()
     }
 }

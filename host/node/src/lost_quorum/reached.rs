@@ -82,6 +82,7 @@ impl LogEnd {
                     | Effect::Nothing
                     | Effect::Token { .. }
                     | Effect::Edge { .. }
+                    | Effect::Issuers(_)
                     | Effect::ReceiptSecret(_)
                     | Effect::Audit { .. }
                     | Effect::PluginChunk { .. } => {}

@@ -267,6 +267,7 @@ async fn all_who_have_access_are_named_and_only_administrators_may_keep_it() {
         Effect::Edge { name: "shop".parse().unwrap(), before: None, after: Box::new(edge), with: None },
     ];
     let access = |tokens: &[&str], edges: &[&str]| AccessList {
+        issuers: Vec::new(),
         tokens: tokens.iter().map(|name| name.parse().unwrap()).collect(),
         edges: edges.iter().map(|name| name.parse().unwrap()).collect(),
     };

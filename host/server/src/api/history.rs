@@ -7,8 +7,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_api::bodies::History;
 use skerry_api::extract::{AtDocument, Parameters};
+use skerry_api::issuers::HistoryWithUsers;
 use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::ANSWERS;
 use skerry_api::openapi::OpenApi;
@@ -26,7 +26,7 @@ pub(super) fn routes(documents: DocumentService) -> Router {
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut show = api.get(PATH, "Lists the versions of a document, the newest first");
-    show.query::<HistoryParameters>().answers::<History>(200);
+    show.query::<HistoryParameters>().answers::<HistoryWithUsers>(200);
     show.problems(&[ProblemKind::CollectionNotFound, ProblemKind::DocumentNotFound, ProblemKind::CursorGone]);
     show.problems(&[ProblemKind::PastHorizon]);
 }

@@ -12,6 +12,7 @@ mod console;
 mod events;
 mod history;
 mod indexes;
+mod issuers;
 pub mod limits;
 mod links;
 mod metrics;
@@ -152,6 +153,7 @@ pub(crate) fn dispatcher(
         .merge(schemas::routes(documents.clone()))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
+        .merge(issuers::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =

@@ -7,13 +7,13 @@ use skerry_api::routes;
 use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
-    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, links,
-    metrics, plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
+    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, issuers,
+    links, metrics, plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
     let mut api = OpenApi::new(access, rights::needed);
-    // `{name}` is a token, a plugin, a replica or a restore point.
+    // `{name}` is a token, an issuer, a plugin, a replica or a restore point.
     api.segment::<CollectionName>("collection").segment::<DocumentKey>("key").segment::<Origin>("name");
     api.segment::<NodeId>("id").segment::<PluginDigest>("digest");
     routes::describe_routes(&mut api);
@@ -26,6 +26,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     plugins::describe_routes(&mut api);
     cluster::describe_routes(&mut api);
     backups::describe_routes(&mut api);
+    issuers::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     replicas::describe_routes(&mut api);
     restores::describe_routes(&mut api);

@@ -50,6 +50,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     if node.peers().founding().secret.is_none() {
         tasks.spawn(services.access.clone().provide_ticket_secret());
     }
+    tasks.spawn(services.access.clone().refresh_issuers());
     tasks.spawn(plugins.clone().watch_plugins());
     tasks.spawn(archive.clone().make_bases());
     tasks.spawn(links.clone().connect());

@@ -296,7 +296,12 @@ impl PeerServer {
                 stored => Response::SegmentStored(stored.map_err(|error| error.to_string())),
             },
             Request::Write(at, write) => {
-                answer(documents.write_here(shard, at, write).await, |done| Response::Written(Box::new(done)))
+                answer(documents.write_here(shard, None, at, write).await, |done| Response::Written(Box::new(done)))
+            }
+            Request::WriteAs(user, at, write) => {
+                answer(documents.write_here(shard, Some(user), at, write).await, |done| {
+                    Response::Written(Box::new(done))
+                })
             }
             Request::Transaction(request) => {
                 answer(transactions.answer_here(shard, request).await, |done| Response::Transaction(Box::new(done)))
@@ -305,7 +310,12 @@ impl PeerServer {
                 Response::Open(Box::new(transactions.answer_open(&sender, id, request).await))
             }
             Request::Push(push, rights) => {
-                answer(sync.push_here(shard, &push, &rights).await, |done| Response::Pushed(Box::new(done)))
+                answer(sync.push_here(shard, &push, &rights, None).await, |done| Response::Pushed(Box::new(done)))
+            }
+            Request::PushAs(user, push, rights) => {
+                answer(sync.push_here(shard, &push, &rights, Some(&user)).await, |done| {
+                    Response::Pushed(Box::new(done))
+                })
             }
             Request::JointPart(part, step) => {
                 answer(sync.visit_here(shard, &part, &step).await, |done| Response::JointPart(Box::new(done)))
@@ -326,6 +336,9 @@ impl PeerServer {
             }
             Request::Audit(entry) => {
                 answer(access.record_here(shard, *entry).await, |done| Response::Audited(Box::new(done)))
+            }
+            Request::Issuer(name, change) => {
+                answer(access.change_issuer_here(name, change).await, |done| Response::Token(Box::new(done)))
             }
             Request::Edge(change) => {
                 answer(access.change_edge_here(shard, *change).await, |done| Response::Edge(Box::new(done)))

@@ -222,7 +222,7 @@ fn principal(proof: EdgeProof, rights: Rights) -> Principal {
     Principal { name: format!("the edge {}", proof.name).into(), proof: Proof::Edge(proof), rights: rights.into() }
 }
 
-fn edge_of(shard: &Shard, name: &Origin) -> Result<Option<StoredEdge>, Problem> {
+pub(super) fn edge_of(shard: &Shard, name: &Origin) -> Result<Option<StoredEdge>, Problem> {
     row(shard, &edge::key(name), edge::decode)
 }
 

@@ -1,9 +1,10 @@
-//! Tokens and enrolled edges: who may ask a guarded node for what. Shard 0 logs them, so every node knows them and checks
+//! Tokens, issuers and edges: who may ask a guarded node for what. Shard 0 logs them, so every node knows them and checks
 //! them alone.
 
 mod audit;
 pub(crate) mod clusters;
 pub mod edges;
+mod issuers;
 pub mod limits;
 mod receipts;
 mod tickets;
@@ -60,6 +61,7 @@ struct Inner {
     /// When this node sent the last question that the leader has answered.
     asked: Mutex<Option<Instant>>,
     recent: Mutex<Recent>,
+    issuers: issuers::IssuerState,
 }
 
 /// The tokens that were used since the last change, so that not every request reads and decodes their rows.
@@ -109,6 +111,7 @@ impl AccessService {
             asking: Semaphore::new(1),
             asked: Mutex::default(),
             recent: Mutex::default(),
+            issuers: issuers::IssuerState::default(),
         }))
     }
 
@@ -215,6 +218,7 @@ impl AccessService {
     /// A ticket for streams, and its lifetime in milliseconds: `seconds`, or less if the sender's token expires earlier.
     pub fn stream_ticket(&self, sender: &Principal, seconds: u64) -> Result<(String, u64), Problem> {
         let (purpose, token_expires_ms) = match &sender.proof {
+            Proof::User(proof) => return self.user_ticket(proof, &sender.rights, seconds),
             Proof::Token(id) => (Purpose::WebSocket, self.find_here(*id)?.and_then(|stored| stored.expires_ms)),
             _ if seconds <= TICKET_LIFETIME.as_secs() => (Purpose::WebSocket, None),
             // Nobody could revoke this ticket, so a node that asks for tokens must not accept it.
@@ -234,7 +238,7 @@ impl AccessService {
 
     /// Whether a ticket from [`Self::stream_ticket`] is valid now. This says nothing about rights.
     pub fn is_stream_ticket(&self, ticket: &str) -> Result<bool, Problem> {
-        Ok(self.owner(Purpose::WebSocket, ticket)?.is_some() || self.owner(Purpose::OpenNode, ticket)?.is_some())
+        Ok(self.redeem(ticket)?.is_some() || self.owner(Purpose::OpenNode, ticket)?.is_some())
     }
 
     fn sign_ticket(&self, purpose: Purpose, sender: &Principal, lifetime_ms: u64) -> Result<String, Problem> {
@@ -248,14 +252,13 @@ impl AccessService {
                 ));
             }
             Proof::Operator => None,
+            Proof::User(_) => return Err(refused("a user gets no link: paste the token into the console instead")),
             Proof::Nothing | Proof::Edge(_) | Proof::Cluster(_) | Proof::Session { .. } => {
                 return Err(refused("edges and sessions of the console get no tickets: use a token"));
             }
         };
         let expires_ms = self.0.node.clock().now_ms().saturating_add(lifetime_ms);
-        let not_yet =
-            || Problem::unavailable(Outcome::NotProposed, "the cluster has no secret for tickets yet: try again");
-        let secret = self.ticket_secret()?.ok_or_else(not_yet)?;
+        let secret = self.ticket_secret()?.ok_or_else(no_ticket_secret)?;
         Ok(Ticket { purpose, token, expires_ms }.sign(&secret))
     }
 
@@ -379,6 +382,10 @@ fn stored(shard: &Shard) -> Result<Vec<(TokenId, StoredToken)>, Problem> {
     rows(shard, &token::all(), (usize::MAX, Direction::Forward), token::decode_key, token::decode)
 }
 
+fn no_ticket_secret() -> Problem {
+    Problem::unavailable(Outcome::NotProposed, "the cluster has no secret for tickets yet: try again")
+}
+
 fn only_enrols() -> Problem {
     let detail = "this token only enrols edges: use it with `skerry-edge enrol`";
     Problem::new(ProblemKind::Unauthenticated, detail)
@@ -415,7 +422,7 @@ impl Principals for AccessService {
                     Some(stored) => (stored.expires_ms, principal(token.id(), stored)),
                     None => return Ok(None),
                 },
-                Err(_) => match self.signer(text, now).await? {
+                Err(_) => match self.bearer(text, now).await? {
                     Some((principal, expires_ms)) => (Some(expires_ms), principal),
                     None => return Ok(None),
                 },
@@ -435,13 +442,14 @@ impl Principals for AccessService {
                 Ok(!stored.is_some_and(|stored| stored.is_valid_at(now) && stored.rights == *principal.rights))
             }
             Proof::Cluster(cluster) => Ok(self.0.node.catalog_shard().state.catalog().links.other(*cluster).is_err()),
+            Proof::User(proof) => Ok(!self.is_signed_in(proof)?),
             Proof::Edge(proof) => self.has_lost_rights(proof, &principal.rights),
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => Ok(false),
         }
     }
 
     fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
-        Ok(self.owner(Purpose::WebSocket, ticket)?.map(|(owner, _)| owner))
+        self.owner(Purpose::WebSocket, ticket)?.map_or_else(|| self.ticket_user(ticket), |(owner, _)| Ok(Some(owner)))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

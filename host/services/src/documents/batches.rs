@@ -153,7 +153,7 @@ fn evaluate(
     }
     let working = WorkingDocument::strict_with_head(rows, collection, key, stored, &requests).ok()?;
     let mut evaluation = evaluate_writes(rows, context, collection, working, &requests);
-    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?))
+    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.user.as_ref())))
 }
 
 fn respond(context: &Context, (BatchedWrite { id, write, _latch: latch }, change): Accepted, version: VersionId) {

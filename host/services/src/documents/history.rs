@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use skerry_api::bodies::{History, PastVersion};
+use skerry_api::bodies::PastVersion;
+use skerry_api::issuers::{HistoryWithUsers, VersionWithUser};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
 use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
@@ -33,7 +34,7 @@ const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
 
 impl DocumentService {
     /// Reads a page of a document's versions, newest first.
-    pub async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<History, Problem> {
+    pub async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<HistoryWithUsers, Problem> {
         let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
         self.node.read_index(&shard).await?;
         shard.await_writers_of([&at]).await?;
@@ -69,9 +70,9 @@ struct Reader {
 
 impl Reader {
     /// The versions from `newest` on. The page ends early if it has enough bytes.
-    fn page(&self, newest: VersionId, wanted: &HistoryRequest) -> Result<History, Error> {
+    fn page(&self, newest: VersionId, wanted: &HistoryRequest) -> Result<HistoryWithUsers, Error> {
         let limit = Limit { rows: wanted.limit, bytes: SCAN_BYTES_TARGET };
-        let mut page = History { versions: Vec::new(), cursor: None };
+        let mut page = HistoryWithUsers { versions: Vec::new(), cursor: None };
         let mut bytes = 0;
         for (id, row) in read::version_rows(&self.rows, self.collection, &self.key, newest, limit)? {
             if bytes >= SCAN_BYTES_TARGET {
@@ -84,7 +85,7 @@ impl Reader {
                 false => None,
             };
             bytes += view.as_ref().map_or(0, |view| view.bytes().len());
-            page.versions.push(PastVersion {
+            let version = PastVersion {
                 etag: etag(self.timeline, id, stored.plugin),
                 scn: format!("{}.{}", self.timeline, id.scn),
                 time: stored.time_ms,
@@ -94,7 +95,8 @@ impl Reader {
                 fallback: stored.fallback,
                 deleted: stored.body == version::StoredView::Deleted,
                 value: view.and_then(|view| view.object().ok()),
-            });
+            };
+            page.versions.push(VersionWithUser { version, user: stored.user.map(|user| user.to_string()) });
         }
         Ok(page)
     }

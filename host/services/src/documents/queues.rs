@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
+use skerry_channel::user::User;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
 use tokio::sync::oneshot;
@@ -36,6 +37,7 @@ impl Queue {
 
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
+    pub(super) user: Option<User>,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,

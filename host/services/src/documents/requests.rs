@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use skerry_api::documents::Documents;
+use skerry_channel::user::User;
 use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -71,10 +72,17 @@ impl Documents for DocumentService {
         read.ok_or_else(|| not_found(&at))
     }
 
-    async fn write(&self, at: Address, request: WriteRequest) -> Result<Written, Problem> {
+    fn write(&self, at: Address, request: WriteRequest) -> impl Future<Output = Result<Written, Problem>> + Send {
+        self.write_as(None, at, request)
+    }
+
+    async fn write_as(&self, user: Option<User>, at: Address, request: WriteRequest) -> Result<Written, Problem> {
         let shard = self.node.shard_of(&at.collection, &at.key);
-        let here = || self.write_here(shard, at.clone(), request.clone());
-        let asked = || Request::Write(at.clone(), request.clone());
+        let here = || self.write_here(shard, user.clone(), at.clone(), request.clone());
+        let asked = || match &user {
+            Some(user) => Request::WriteAs(user.clone(), at.clone(), request.clone()),
+            None => Request::Write(at.clone(), request.clone()),
+        };
         let answer = |response| match response {
             Response::Written(written) => Some(*written),
             _ => None,
@@ -198,10 +206,16 @@ impl DocumentService {
     }
 
     /// Answers a write on the leader.
-    pub async fn write_here(&self, shard: &Arc<Shard>, at: Address, request: WriteRequest) -> Result<Written, Refused> {
+    pub async fn write_here(
+        &self,
+        shard: &Arc<Shard>,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        self.submit(shard, (collection, at.key), QueuedWrite { bytes: size_of(&request.write), request, answer });
+        self.submit(shard, (collection, at.key), QueuedWrite { bytes: size_of(&request.write), request, user, answer });
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }
 

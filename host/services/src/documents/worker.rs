@@ -23,6 +23,7 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::catalog::Collection;
 use crate::shard::intents::Access;
+use crate::shard::record::DocumentEffect;
 use crate::shard::{DocumentId, read};
 
 /// The responses to the first writes of a batch.
@@ -92,6 +93,7 @@ impl DocumentService {
         let context = &attempt.context;
         let (name, collection) = context.catalog.collection_by_id(id.0).ok_or_else(collection_deleted)?;
         let WriteEvaluation { working, effect, answers } = evaluate(attempt, collection, id, batch).await?;
+        let effect = effect.map(|effect| with_users(effect, batch, &answers));
         let before = working.as_ref().and_then(WorkingDocument::head).map(|head| head.version);
         // If nothing is proposed, the responses are reads and wait for the read index.
         if effect.is_none() {
@@ -167,6 +169,23 @@ async fn evaluate(
         Ok(evaluate_writes(&loader.rows, &loader.context, &collection, working, &requests))
     };
     attempt.evaluate(permit, job).await?
+}
+
+/// Names the user of each write in the version that it has made.
+fn with_users(
+    mut effect: DocumentEffect,
+    batch: &[QueuedWrite],
+    answers: &[Result<EvaluatedWrite, Problem>],
+) -> DocumentEffect {
+    for (write, answer) in batch.iter().zip(answers) {
+        if let (Some(user), Ok(EvaluatedWrite { change, position: Some(position) })) = (&write.user, answer)
+            && *change != DocumentChange::Unchanged
+        {
+            effect.users.resize(effect.versions.len(), None);
+            effect.users[*position] = Some(user.clone());
+        }
+    }
+    effect
 }
 
 /// Gives all waiting writes the same answer.

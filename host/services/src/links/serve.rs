@@ -26,7 +26,9 @@ impl LinkService {
             Proof::Cluster(cluster) => cluster == from,
             Proof::Operator | Proof::Nothing => true,
             // A token only links a cluster.
-            Proof::Token(_) | Proof::Edge(_) | Proof::Session { .. } => !matches!(call, Call::Linked { .. }),
+            Proof::Token(_) | Proof::User(_) | Proof::Edge(_) | Proof::Session { .. } => {
+                !matches!(call, Call::Linked { .. })
+            }
         };
         if !may_send {
             return Err(Problem::new(

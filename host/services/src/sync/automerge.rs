@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use backon::{ExponentialBuilder, Retryable};
 use skerry_api::documents::Documents as _;
+use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine::json::JsonDocument;
 use skerry_model::engine::{Delta, Write};
@@ -168,7 +169,12 @@ impl SyncService {
     /// # Errors
     /// A problem if the changes are refused, or if the cluster is unavailable for longer than
     /// [`CLIENT_WRITE_PATIENCE`].
-    pub async fn merge_shared(&self, shared: &AutomergeDocument, changes: Vec<Delta>) -> Result<(), Problem> {
+    pub async fn merge_shared(
+        &self,
+        shared: &AutomergeDocument,
+        changes: Vec<Delta>,
+        user: Option<User>,
+    ) -> Result<(), Problem> {
         let patience = ExponentialBuilder::default()
             .without_max_times()
             .with_total_delay(Some(CLIENT_WRITE_PATIENCE))
@@ -176,7 +182,7 @@ impl SyncService {
         let (epoch, _) = self.epoch(shared)?;
         for delta in changes {
             let merge = || Write::Merge { delta: delta.clone(), epoch };
-            let write = || self.documents.write(shared.at.clone(), WriteRequest::new(merge()));
+            let write = || self.documents.write_as(user.clone(), shared.at.clone(), WriteRequest::new(merge()));
             // Merging the same change twice has no effect, so a write with an unknown outcome can be repeated.
             write.retry(patience).when(may_pass).await?;
         }

@@ -14,6 +14,7 @@ mod push;
 pub(crate) mod read_ahead;
 pub mod retention;
 mod service;
+mod users;
 mod watchers;
 
 use std::collections::BTreeMap;

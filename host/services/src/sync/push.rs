@@ -16,6 +16,7 @@ use skerry_channel::limits::INCARNATIONS_AHEAD_MAX;
 use skerry_channel::message::{Push, Pushed, Refusal, owner};
 use skerry_channel::push::receiver::{Judgement, Watermark, are_accepted, judge};
 use skerry_channel::rights::{Right, Rights};
+use skerry_channel::user::User;
 use skerry_model::engine::json::operations;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Origin, Secret};
@@ -26,6 +27,7 @@ use super::SyncService;
 use super::frames::failed;
 use super::moves::is_closed;
 use super::pipeline::PipelinedBatch;
+use super::users::check_owner;
 use crate::documents::latches::{Latching, plugin_order};
 use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt};
 use crate::env::executor::compute;
@@ -47,7 +49,13 @@ use crate::sync::limits::{PUSH_LATCH_WAIT_MAX, PUSH_OPERATIONS_MAX, PUSH_PART_DO
 impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
     /// a change belongs to an ended epoch, only the changes before are taken, and the edge sends the others again.
-    pub async fn push_here(&self, shard: &Arc<Shard>, push: &Push, rights: &Rights) -> Result<Pushed, Refused> {
+    pub async fn push_here(
+        &self,
+        shard: &Arc<Shard>,
+        push: &Push,
+        rights: &Rights,
+        user: Option<&User>,
+    ) -> Result<Pushed, Refused> {
         if push.timeline != self.node.timeline() {
             return Ok(Pushed::OtherTimeline { timeline: self.node.timeline() });
         }
@@ -65,7 +73,7 @@ impl SyncService {
                 }
             }
             let count = push.changes.len();
-            match self.attempt_push(shard, &push, rights, &batch).await {
+            match self.attempt_push(shard, &push, rights, user, &batch).await {
                 Err(Refused::Problem(problem)) if problem.kind == ProblemKind::TooLarge && count > 1 => {
                     Arc::make_mut(&mut push).changes.truncate(count / 2);
                 }
@@ -109,6 +117,7 @@ impl SyncService {
         shard: &Arc<Shard>,
         push: &Arc<Push>,
         rights: &Rights,
+        user: Option<&User>,
         batch: &PipelinedBatch<'_>,
     ) -> Result<PushStep, Refused> {
         let context = self.documents.context(shard);
@@ -124,7 +133,7 @@ impl SyncService {
             Break(step) => return Ok(step),
         };
         let _latch = self.documents.hold(push_place(push)).await;
-        let evaluation = match self.conclude(shard, &context, push, judged).await? {
+        let evaluation = match self.conclude(shard, &context, push, user, judged).await? {
             Continue(evaluation) => evaluation,
             Break(step) => return Ok(step),
         };
@@ -177,6 +186,7 @@ impl SyncService {
         shard: &Arc<Shard>,
         context: &Context,
         push: &Push,
+        user: Option<&User>,
         judged: Vec<Judged>,
     ) -> Result<ControlFlow<PushStep, PushEvaluation>, Refused> {
         // Checked after the context was taken. A later step that closes the chain makes the record stale.
@@ -184,7 +194,7 @@ impl SyncService {
             Admission::Take { known, end } => (known, end),
             Admission::Answer(answer) => return Ok(Break(PushStep::Answered(answer))),
         };
-        let evaluation = match evaluate_push(context, known.as_ref(), push, end, judged) {
+        let mut evaluation = match evaluate_push(context, known.as_ref(), push, end, judged) {
             Ok(evaluation) => evaluation,
             Err(0) => {
                 self.node.local_read_index(shard).await?;
@@ -193,6 +203,13 @@ impl SyncService {
             }
             Err(ended) => return Ok(Break(PushStep::OnlyFirst(ended))),
         };
+        if let Some(user) = user {
+            // The node that took the request may have had older watermarks.
+            check_owner(known.as_ref(), &push.replica, user)?;
+            let record = &mut evaluation.documents;
+            record.documents = record.documents.drain(..).map(|effect| effect.by(Some(user))).collect();
+            record.push.iter_mut().for_each(|push| push.watermark.user = Some(user.clone()));
+        }
         let effect = evaluation.effect();
         for span in &effect.reapplied {
             shard.await_chain(&span.replica).await?;

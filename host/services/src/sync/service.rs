@@ -67,6 +67,9 @@ impl SyncService {
             message::Request::JointPush(joint) => joint.check().map(|()| &joint.parts[0].replica)?,
         };
         self.check_name(replica, sender)?;
+        if let Some(user) = sender.user() {
+            self.check_user(&request, replica, user)?;
+        }
         if *replica == Origin::core() {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
@@ -79,7 +82,7 @@ impl SyncService {
             message::Request::Push(push) => Ok((self.push(push, sender).await?, None)),
             message::Request::JointPush(joint) => {
                 joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
-                Ok((Answer::JointPushed(self.push_jointly(joint, Rights::clone(&sender.rights)).await?), None))
+                Ok((Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?), None))
             }
             message::Request::Pull(pull) => {
                 self.admit(&pull.replica)?;
@@ -98,7 +101,7 @@ impl SyncService {
         let signer = match &sender.proof {
             Proof::Edge(proof) if proof.name == *replica => return Ok(()),
             Proof::Edge(proof) => Some(&proof.name),
-            Proof::Token(_) | Proof::Cluster(_) | Proof::Session { token: Some(_), .. } => None,
+            Proof::Token(_) | Proof::User(_) | Proof::Cluster(_) | Proof::Session { token: Some(_), .. } => None,
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => return Ok(()),
         };
         let is_enrolled = |name: &Origin| {
@@ -178,8 +181,11 @@ impl SyncService {
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
         let (shard, rights) = (self.check_push(&push, sender)?, &*sender.rights);
-        let here = || self.push_here(shard, &push, rights);
-        let asked = || Request::Push(push.clone(), rights.clone());
+        let here = || self.push_here(shard, &push, rights, sender.user());
+        let asked = || match sender.user() {
+            Some(user) => Request::PushAs(user.clone(), push.clone(), rights.clone()),
+            None => Request::Push(push.clone(), rights.clone()),
+        };
         let answer = |response| match response {
             Response::Pushed(pushed) => Some(*pushed),
             _ => None,

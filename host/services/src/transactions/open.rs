@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use skerry_api::extract::{memory_of, memory_of_fields};
 use skerry_api::transactions::Locking;
+use skerry_channel::user::User;
 use skerry_model::engine::Write;
 use skerry_model::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_DOCUMENTS_MAX};
 use skerry_model::memory::Share;
@@ -276,7 +277,10 @@ impl OpenTransaction {
                 self.lock(at).await?;
             }
             self.memory.push(memory);
-            self.documents.insert(at.clone(), DocumentPlan::new(at.clone()));
+            self.documents.insert(
+                at.clone(),
+                DocumentPlan { user: User::of_owner(&self.sender), ..DocumentPlan::new(at.clone()) },
+            );
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skerry_channel::user::User;
 use skerry_model::request::Address;
 use skerry_model::transaction::{Action, Transaction};
 
@@ -43,11 +44,13 @@ impl Plan {
         Self(parts.into())
     }
 
-    pub(super) fn of_request(node: &Node, transaction: Transaction) -> Self {
+    pub(super) fn of_request(node: &Node, transaction: Transaction, user: Option<&User>) -> Self {
         let document = |(at, action)| match action {
             Action::Read => DocumentPlan { is_asked: true, ..DocumentPlan::new(at) },
             Action::Check(conditions) => DocumentPlan { conditions, ..DocumentPlan::new(at) },
-            Action::Write(request) => DocumentPlan { writes: vec![request], ..DocumentPlan::new(at) },
+            Action::Write(request) => {
+                DocumentPlan { writes: vec![request], user: user.cloned(), ..DocumentPlan::new(at) }
+            }
         };
         Self::new(node, transaction.into_actions().into_iter().map(document))
     }

@@ -42,7 +42,7 @@ impl Transactions for TransactionService {
             return Marked::first(Err(problem));
         }
         let repeatable = key.map(|key| Repeatable::of_request(&sender.owner_name(), &key, &transaction));
-        let plan = Plan::of_request(&self.0.node, transaction);
+        let plan = Plan::of_request(&self.0.node, transaction, sender.user());
         let answer = self.run_plan(&plan, repeatable).await;
         self.count_result(&answer.result, plan.parts().len());
         answer.map(|result| result.map(|answer| self.committed(answer)))

@@ -119,7 +119,7 @@ impl PartBuilder<'_> {
                 self.logged += effect.versions.iter().map(VersionEffect::approximate_bytes).sum::<usize>();
                 self.versions += u32::try_from(effect.versions.len()).expect("a transaction has few writes");
                 let plugin = effect.versions.last().and_then(|newest| newest.plugin);
-                self.evaluation.part.writes.documents.push(effect);
+                self.evaluation.part.writes.documents.push(effect.by(plan.user.as_ref()));
                 (Some(OutcomeId::New(Ordinal { index: 0, position: self.versions - 1 })), plugin)
             }
             None => {

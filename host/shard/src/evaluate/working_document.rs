@@ -386,6 +386,7 @@ impl WorkingDocument {
     pub(super) fn effect(&mut self) -> Option<DocumentEffect> {
         let versions = std::mem::take(&mut self.versions);
         (!versions.is_empty()).then(|| DocumentEffect {
+            users: Vec::new(),
             collection: self.collection_id,
             key: self.key.clone(),
             epoch: self.first_epoch,

@@ -1,4 +1,4 @@
-//! Messages that enrol an edge with a token, or block it.
+//! Messages that enrol or block an edge, or change an issuer.
 
 use serde::{Deserialize, Serialize};
 use skerry_channel::rights::Rights;
@@ -6,6 +6,7 @@ use skerry_channel::token::TokenId;
 use skerry_model::{Origin, PublicKey};
 
 use crate::shard::keys::edge::StoredEdge;
+use crate::shard::keys::issuers::IssuerSettings;
 
 /// A change to what the cluster knows of an edge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,3 +27,11 @@ pub enum EdgeAction {
 
 /// The index of the log entry that contains the change, and what is stored of the edge now.
 pub type EdgeChanged = (u64, StoredEdge);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum IssuerChange {
+    Set(Box<IssuerSettings>),
+    Remove,
+    /// Fetch its keys, unless that was just done.
+    Refresh,
+}

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use skerry_channel::message::{Push, Pushed, Refusal, Report};
 use skerry_channel::push::joint::Findings;
 use skerry_channel::rights::Rights;
+use skerry_channel::user::User;
 use skerry_model::{Scn, VersionId};
 
 use super::transaction::Role;
@@ -29,6 +30,8 @@ pub struct JointPart {
     pub push: Arc<Push>,
     /// The rights of the edge.
     pub rights: Rights,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<User>,
     /// One for each change. `None` if all changes are to be accepted.
     pub refusals: Option<Vec<Refusal>>,
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
+use skerry_channel::user::User;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Conditions, Read, WriteRequest, Written};
 use skerry_model::{NodeId, Nonce, Scn, ShardId, VersionId};
@@ -76,13 +77,16 @@ pub struct DocumentPlan {
     /// What earlier requests of the transaction have read. `None` if they have not read the document.
     pub seen: Option<SeenVersion>,
     pub writes: Vec<WriteRequest>,
+    /// The user who writes. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<User>,
 }
 
 impl DocumentPlan {
     /// A plan that demands nothing yet.
     #[must_use]
     pub fn new(at: Address) -> Self {
-        Self { at, is_asked: false, conditions: Conditions::default(), seen: None, writes: Vec::new() }
+        Self { at, is_asked: false, conditions: Conditions::default(), seen: None, writes: Vec::new(), user: None }
     }
 }
 

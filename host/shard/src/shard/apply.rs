@@ -25,8 +25,8 @@ use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, plugin, token,
-    tombstone, version,
+    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, issuers, plugin,
+    token, tombstone, version,
 };
 use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
@@ -233,6 +233,14 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                 if let Some(used) = with {
                     batch.put(token::key(used.id), token::encode(&used.after));
                 }
+            }
+            holds
+        }
+        Effect::Issuers(next) => {
+            let row = rows.get(&issuers::key()).map_err(read::Error::from)?;
+            let holds = issuers::decode(row.as_deref()).map_err(read::Error::from)?.revision + 1 == next.revision;
+            if holds {
+                batch.put(issuers::key(), issuers::encode(next));
             }
             holds
         }
@@ -501,6 +509,7 @@ mod tests {
     /// A change that creates a document with this number of versions.
     fn change(key: &str, versions: usize) -> Documents {
         let effect = DocumentEffect {
+            users: Vec::new(),
             collection: CollectionId::new(1),
             key: DocumentKey::new(key).unwrap(),
             epoch: Epoch::new(0),

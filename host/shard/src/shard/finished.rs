@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::{CatalogVersion, CollectionId, DocumentKey, Epoch, VersionId};
 
@@ -91,19 +92,25 @@ impl From<Documents> for FinishedChange {
 }
 
 fn finish_document(effect: DocumentEffect) -> FinishedDocument {
-    let DocumentEffect { collection, key, epoch, expected, automerge, versions } = effect;
+    let DocumentEffect { collection, key, epoch, expected, automerge, versions, users } = effect;
+    let mut users = users.into_iter();
     let (mut previous, mut reached) = (expected, epoch);
     let finish = |made: VersionEffect| {
         if made.merge.as_ref().is_some_and(|merge| merge.renewed.is_some()) {
             reached = reached.next();
         }
-        finish_version(made, previous.take(), reached)
+        finish_version(made, previous.take(), reached, users.next().flatten())
     };
     let versions = versions.into_iter().map(finish).collect();
     FinishedDocument { collection, key, epoch, expected, automerge, versions }
 }
 
-fn finish_version(made: VersionEffect, previous: Option<VersionId>, epoch: Epoch) -> FinishedVersion {
+fn finish_version(
+    made: VersionEffect,
+    previous: Option<VersionId>,
+    epoch: Epoch,
+    user: Option<User>,
+) -> FinishedVersion {
     let VersionEffect { origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared } = made;
     let view = match body {
         StoredView::Whole(_) => ViewKind::Whole,
@@ -120,7 +127,8 @@ fn finish_version(made: VersionEffect, previous: Option<VersionId>, epoch: Epoch
         (merge, seen)
     };
     let ((merge, seen), has_fallback) = (merge.map(finish).unzip(), fallback.is_some());
-    let row = version::encode(&Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch });
+    let row =
+        version::encode(&Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user });
     FinishedVersion { row, view, stored, conflicts, has_fallback, merge, shared }
 }
 

@@ -38,7 +38,7 @@ impl Format {
     pub const RESOLVERS: Self = Self(12);
     /// A write takes fewer rows, and files are compressed.
     pub const LIGHT: Self = Self(13);
-    /// Collections have indexes and schemas, and edges push transactions.
+    /// Collections have indexes and schemas, edges push transactions, and users sign in.
     pub const QUERIES: Self = Self(14);
 
     /// The newest format that this program can read.

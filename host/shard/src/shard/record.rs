@@ -10,6 +10,7 @@ use skerry_channel::message::{Pushed, SequenceRuns};
 use skerry_channel::push::reapplied::Span;
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::token::TokenId;
+use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine::{Delta, Version as Seen};
 use skerry_model::{
@@ -29,6 +30,7 @@ use super::keys::edge::StoredEdge;
 use super::keys::feed::Received;
 use super::keys::head::StoredSize;
 use super::keys::horizon::Horizon;
+use super::keys::issuers::Issuers;
 use super::keys::link::PullEffect;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
@@ -113,6 +115,8 @@ pub enum Effect {
         /// The token that enrolled it.
         with: Option<TokenUse>,
     },
+    /// The next revision of the issuers. Since format 14.
+    Issuers(Issuers),
     /// Somebody has changed the cluster.
     Audit {
         entry: Box<AuditEntry>,
@@ -173,6 +177,7 @@ impl Effect {
             | Self::PluginChunk { .. }
             | Self::Token { .. }
             | Self::Edge { .. }
+            | Self::Issuers(_)
             | Self::Audit { .. }
             | Self::ReceiptSecret(_)
             | Self::Archived { .. }
@@ -192,6 +197,7 @@ impl Effect {
             | Self::PluginChunk { .. }
             | Self::Token { .. }
             | Self::Edge { .. }
+            | Self::Issuers(_)
             | Self::Audit { .. }
             | Self::ReceiptSecret(_) => true,
             Self::Forget(_)
@@ -237,6 +243,9 @@ pub struct DocumentEffect {
     pub automerge: Option<AutomergeId>,
     /// In order, at least one.
     pub versions: Vec<VersionEffect>,
+    /// The user who wrote each version. Empty if there is none. Since format 14.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<Option<User>>,
 }
 
 /// A new version of a document.
@@ -355,10 +364,20 @@ impl VersionEffect {
 }
 
 impl DocumentEffect {
+    /// Names the user who wrote all versions.
+    #[must_use]
+    pub fn by(self, user: Option<&User>) -> Self {
+        Self { users: user.map_or_else(Vec::new, |user| vec![Some(user.clone()); self.versions.len()]), ..self }
+    }
+
     /// About how many bytes this takes in a record. The estimate is seldom too low.
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
-        FRAME + self.key.as_str().len() + self.versions.iter().map(VersionEffect::approximate_bytes).sum::<usize>()
+        let users: usize = self.users.iter().flatten().map(|user| user.as_str().len()).sum();
+        FRAME
+            + self.key.as_str().len()
+            + users
+            + self.versions.iter().map(VersionEffect::approximate_bytes).sum::<usize>()
     }
 }
 
@@ -418,6 +437,7 @@ impl Record {
             | Effect::ForgetFeed { .. }
             | Effect::Token { .. }
             | Effect::Edge { .. }
+            | Effect::Issuers(_)
             | Effect::Audit { .. }
             | Effect::ReceiptSecret(_)
             | Effect::Archived { .. }

@@ -123,6 +123,12 @@ pub fn text_in(path: &Path) -> Result<String, Error> {
 pub struct TokenFile(PathBuf);
 
 impl TokenFile {
+    /// The path of the file.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.0.clone()
+    }
+
     /// The token.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod changes;
 mod error;
 mod events;
 mod exchange;
+mod issuers;
 mod queries;
 mod replicas;
 mod schemas;
@@ -50,6 +51,7 @@ use crate::bodies::{
     StrandedEntry, StrandedPage, StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
 };
 use crate::conditions;
+use crate::issuers::HistoryWithUsers;
 use crate::limits::{
     ARCHIVE_TIMEOUT, BACKUP_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX, RETRY_DELAY_MAX,
     RETRY_DELAY_MIN, SYNC_TIMEOUT,
@@ -317,6 +319,21 @@ impl Client {
         limit: usize,
         cursor: Option<&str>,
     ) -> Result<History, Error> {
+        let HistoryWithUsers { versions, cursor } = self.history_with_users(at, with_values, limit, cursor).await?;
+        Ok(History { versions: versions.into_iter().map(|listed| listed.version).collect(), cursor })
+    }
+
+    /// Like [`Self::history`], with the users who wrote the versions.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn history_with_users(
+        &self,
+        at: &Address,
+        with_values: bool,
+        limit: usize,
+        cursor: Option<&str>,
+    ) -> Result<HistoryWithUsers, Error> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", escaped(cursor))).unwrap_or_default();
         let path = format!("{}/history?values={with_values}&limit={limit}{cursor}", document_path(at));
         self.send(Request::get(path)).await?.json()

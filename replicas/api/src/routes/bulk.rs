@@ -18,7 +18,7 @@ use skerry_model::{CollectionName, DocumentKey};
 
 use super::{DOCUMENT_FORMATS, DOCUMENTS, Sender, Served, known};
 use crate::access::Principal;
-use crate::documents::Documents;
+use crate::documents::{Documents, write_concurrently};
 use crate::extract::{Body, Format, Named, Parameters, Parsed};
 use crate::limits::{BULK_BODY_BYTES_MAX, BULK_WRITES_MAX};
 use crate::openapi::OpenApi;
@@ -61,7 +61,7 @@ pub(super) async fn write<D: Documents>(
     let Parsed { value: writes, memory: _until_answered } = body.converted(&[media::JSON], parse).await?;
     let writes: Vec<_> = writes.into_iter().map(|write| authorize(&sender, &collection, write)).collect();
     note_refusal(&writes, head.extensions.get());
-    let results = write_checked(&served, collection, writes, wait).await?;
+    let results = write_checked(&served, &sender, collection, writes, wait).await?;
     let format = Format::wanted(&head.headers, DOCUMENT_FORMATS);
     let body = respond::encoded(&BulkResultsBody { results: results.into_iter().map(Into::into).collect() }, format);
     Ok(([(CONTENT_TYPE, respond::content_type(format))], respond::after_write(body).await).into_response())
@@ -107,6 +107,7 @@ fn note_refusal(writes: &[CheckedWrite], client: Option<&Client>) {
 
 async fn write_checked<D: Documents>(
     served: &Served<D>,
+    sender: &Principal,
     collection: CollectionName,
     checked: Vec<CheckedWrite>,
     wait: Option<Wait>,
@@ -122,6 +123,9 @@ async fn write_checked<D: Documents>(
         Some(edge) => {
             let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();
             edge.write_through(writes).await
+        }
+        None if sender.user().is_some() => {
+            write_concurrently(&served.documents, sender.user().cloned(), collection, writes).await
         }
         None => served.documents.write_bulk(collection, writes).await,
     };

@@ -8,6 +8,7 @@ use skerry_model::{Incarnation, Nonce};
 use crate::change::{Chain, ChainMark};
 use crate::limits::RUNS_MAX;
 use crate::message::{Push, Pushed, SequenceRun, SequenceRuns, Verdict, owner};
+use crate::user::User;
 
 /// What the core stores about a replica in one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +32,9 @@ pub struct Watermark {
     /// The proof of the secret of the edge that owns the replica id: see [`owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Nonce>,
+    /// The user who has pushed under the replica id. No other user may.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<User>,
 }
 
 impl Watermark {
@@ -49,8 +53,18 @@ impl Watermark {
         earlier.drain(..earlier.len().saturating_sub(RUNS_MAX - 1));
         let (batch_first, batch_before) = (push.first, push.before);
         let owner = known.and_then(|known| known.owner).or_else(|| push.secret.as_ref().map(owner));
-        let judged_ms = 0;
-        Self { incarnation: push.incarnation, mark, batch_first, batch_before, verdicts, earlier, judged_ms, owner }
+        let (judged_ms, user) = (0, known.and_then(|known| known.user.clone()));
+        Self {
+            incarnation: push.incarnation,
+            mark,
+            batch_first,
+            batch_before,
+            verdicts,
+            earlier,
+            judged_ms,
+            owner,
+            user,
+        }
     }
 
     /// The answer to the last batch, without `published`.

@@ -131,6 +131,7 @@ mod tests {
     /// A node that has judged all `changes`; its last batch began after the first `before` of them.
     fn judged(before: usize, changes: &[&'static str]) -> View {
         let watermark = Watermark {
+            user: None,
             incarnation: INCARNATION,
             mark: mark(changes),
             batch_first: before as u64 + 1,

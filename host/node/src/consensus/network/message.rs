@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use skerry_channel::message::{Push, Pushed};
 use skerry_channel::rights::Rights;
 use skerry_channel::token::TokenId;
+use skerry_channel::user::User;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Conditions, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
-use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId};
+use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId, TokenName};
 
 use super::raft::{
     AppendRejection, AppendRequest, HeartbeatResponse, TransferRejection, TransferRequest, VoteRequest, VoteResponse,
@@ -21,7 +22,7 @@ use crate::consensus::promises::Promise;
 use crate::consensus::snapshot;
 use crate::fusion::hot::Waits;
 use crate::fusion::{self, ReaderRequest};
-use crate::messages::access::{EdgeChange, EdgeChanged};
+use crate::messages::access::{EdgeChange, EdgeChanged, IssuerChange};
 use crate::messages::link::{LinkReply, LinkRequest};
 use crate::messages::plugin::Deployment;
 use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
@@ -72,12 +73,16 @@ pub enum Request {
     StoreSegment(ArchivedLog),
     /// A client's write, forwarded to the leader.
     Write(Address, WriteRequest),
+    /// The same from a user. Since format 14.
+    WriteAs(User, Address, WriteRequest),
     /// A step of a transaction, for the leader.
     Transaction(TransactionRequest),
     /// A request in an open transaction, with the name of its sender, for the node that keeps the transaction.
     Open(Arc<str>, TransactionId, OpenRequest),
     /// An edge's push, with the rights of its sender, forwarded to the leader.
     Push(Push, Rights),
+    /// The same from a user. Since format 14.
+    PushAs(User, Push, Rights),
     /// A step of an edge's transactions, for the leader. Since format 14.
     JointPart(Arc<JointPart>, PartStep),
     /// Work for the links with other clusters.
@@ -92,6 +97,8 @@ pub enum Request {
     Audit(Box<AuditEntry>),
     /// An edge to enrol, block or unblock, for the leader of shard 0.
     Edge(Box<EdgeChange>),
+    /// For the leader of shard 0. Answered like `Token`. Since format 14.
+    Issuer(TokenName, IssuerChange),
     /// A plugin to stage and activate, for the leader of shard 0.
     Deploy(PluginName, Bytes),
     /// Asks whether the node has stored and compiled a version of a plugin.

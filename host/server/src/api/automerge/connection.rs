@@ -12,6 +12,7 @@ use skerry_api::cbor;
 use skerry_api::websocket::{Ended, WebSocket};
 use skerry_channel::automerge::{DocumentMessage, Ephemeral, FromClient, FromCore, Metadata, PROTOCOL};
 use skerry_channel::rights::Right;
+use skerry_channel::user::User;
 use skerry_model::VersionId;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine;
@@ -205,7 +206,11 @@ impl Connection {
         let Some(peer) = open.peer.take() else { return Ok(()) };
         let shared = open.shared.clone();
         let needed = Right::to_write(shared.at.collection.clone(), &shared.at.key);
-        let may_write = if self.sender.rights.include(&needed) { Ok(()) } else { Err(self.sender.lacks(&needed)) };
+        let may_write = if self.sender.rights.include(&needed) {
+            Ok(self.sender.user().cloned())
+        } else {
+            Err(self.sender.lacks(&needed))
+        };
         match exchange((&self.hub.node, &self.hub.sync), (&shared, may_write), peer, said.data).await {
             Ok((version, peer, answer)) => {
                 self.told(id, version, peer);
@@ -407,7 +412,7 @@ impl Connection {
 /// answer.
 async fn exchange(
     (node, sync): (&Node, &SyncService),
-    (shared, may_write): (&AutomergeDocument, Result<(), Problem>),
+    (shared, may_write): (&AutomergeDocument, Result<Option<User>, Problem>),
     mut peer: Peer,
     message: Vec<u8>,
 ) -> Result<(Option<VersionId>, Peer, Option<Vec<u8>>), Problem> {
@@ -423,8 +428,7 @@ async fn exchange(
         peer = awaiting;
         let sorted = sorted?;
         if !sorted.is_empty() {
-            may_write?;
-            sync.merge_shared(shared, sorted).await?;
+            sync.merge_shared(shared, sorted, may_write?).await?;
         }
     }
     let answered = sync.with_shared(shared, move |document| {

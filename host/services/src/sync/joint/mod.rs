@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use skerry_api::access::Principal;
 use skerry_channel::message::{Push, Pushed, Refusal};
 use skerry_channel::push::joint::{Cause, JointPush, NextStep, Plan, decide};
 use skerry_channel::rights::Rights;
@@ -55,7 +56,11 @@ struct Window {
 
 impl SyncService {
     /// Returns an answer for each part of a checked joint push, or `None` if nothing of the part was judged.
-    pub(super) async fn push_jointly(&self, joint: JointPush, rights: Rights) -> Result<Vec<Option<Pushed>>, Problem> {
+    pub(super) async fn push_jointly(
+        &self,
+        joint: JointPush,
+        sender: Principal,
+    ) -> Result<Vec<Option<Pushed>>, Problem> {
         let timeline = self.node.timeline();
         if joint.parts[0].timeline != timeline {
             return Ok(vec![Some(Pushed::OtherTimeline { timeline }); joint.parts.len()]);
@@ -65,19 +70,19 @@ impl SyncService {
         // In a task of its own: if the edge goes away, the intents must not stand until their deadline.
         let judging = tokio::spawn(async move {
             let _memory = memory;
-            let answers = service.judge_jointly(&joint, &rights).await?;
+            let answers = service.judge_jointly(&joint, &sender).await?;
             let of = |part: &Push| answers.iter().find(|(shard, _)| *shard == part.shard).map(|(_, it)| it.clone());
             Ok(joint.parts.iter().map(of).collect())
         });
         judging.await.unwrap_or_else(|_stopped| Err(unknown_outcome()))
     }
 
-    async fn judge_jointly(&self, joint: &JointPush, rights: &Rights) -> Result<Vec<(ShardId, Pushed)>, Problem> {
+    async fn judge_jointly(&self, joint: &JointPush, sender: &Principal) -> Result<Vec<(ShardId, Pushed)>, Problem> {
         let reached = joint.parts.iter().map(|part| self.checked_shard(part.shard).state.progress().scn);
         let mut window = Window { after: reached.fold(Scn::ZERO, Scn::max), time: ATTEMPT_DEADLINE };
         let mut plan = joint.first_plan();
         for _ in 0..JOINT_ROUNDS_MAX {
-            plan = match self.round(joint, &plan, rights, window).await {
+            plan = match self.round(joint, &plan, sender, window).await {
                 Ok(Round::Answered(answers)) => return Ok(answers),
                 Ok(Round::Next(next)) => next,
                 Ok(Round::Late(_)) if window.time >= JOINT_DEADLINE_MAX => break,
@@ -96,11 +101,22 @@ impl SyncService {
         Err(Problem::unavailable(Outcome::NotProposed, "the documents of the transactions are busy: try again"))
     }
 
-    async fn round(&self, joint: &JointPush, plan: &Plan, rights: &Rights, window: Window) -> Result<Round, Problem> {
+    async fn round(
+        &self,
+        joint: &JointPush,
+        plan: &Plan,
+        sender: &Principal,
+        window: Window,
+    ) -> Result<Round, Problem> {
         let part = |push: Push| {
             let refusals =
                 if let Plan::Refuse(causes) = plan { Some(joint.refusals(push.shard, causes)) } else { None };
-            Arc::new(JointPart { push: Arc::new(push), rights: rights.clone(), refusals })
+            Arc::new(JointPart {
+                push: Arc::new(push),
+                rights: Rights::clone(&sender.rights),
+                user: sender.user().cloned(),
+                refusals,
+            })
         };
         let parts: Vec<_> = joint.prefix(plan.count()).into_iter().map(part).collect();
         let replies = match self.attempt_jointly(&parts, window).await? {

@@ -75,7 +75,7 @@ impl SyncService {
         let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching));
         let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
         let _latch = self.documents.hold(push_place(push)).await;
-        let evaluation = match self.conclude(shard, &context, push, judged).await? {
+        let evaluation = match self.conclude(shard, &context, push, part.user.as_ref(), judged).await? {
             Continue(evaluation) => evaluation,
             Break(PushStep::Answered(answer)) => return Ok(PartReply::Answered(answer)),
             Break(PushStep::OnlyFirst(ended)) => {
@@ -96,7 +96,7 @@ impl SyncService {
     }
 
     fn decode_part(&self, context: &Context, part: &JointPart) -> Result<DecodedBatch, Problem> {
-        let JointPart { push, rights, refusals } = part;
+        let JointPart { push, rights, refusals, .. } = part;
         let Some(refusals) = refusals else {
             let (decoded, catalog) = (self.decode_changes(context, push, rights)?, &context.catalog);
             let documents = decoded.groups.iter().flat_map(ByDocument::keys);

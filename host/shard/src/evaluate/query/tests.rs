@@ -168,8 +168,15 @@ impl TestShard {
             }
         };
         let (expected, versions) = (head.map(|head| head.version), totals.iter().map(version).collect());
-        let effect =
-            DocumentEffect { collection: COLLECTION, key, epoch: Epoch::new(0), expected, automerge: None, versions };
+        let effect = DocumentEffect {
+            collection: COLLECTION,
+            key,
+            epoch: Epoch::new(0),
+            expected,
+            automerge: None,
+            versions,
+            users: Vec::new(),
+        };
         Documents { catalog: self.catalog.version, documents: vec![effect], push: None }
     }
 

@@ -28,6 +28,7 @@ pub mod header;
 pub mod horizon;
 pub mod index;
 pub mod intent;
+pub mod issuers;
 pub mod landmark;
 pub mod link;
 pub mod plugin;
@@ -53,6 +54,7 @@ pub(super) enum RowKind {
     ReceiptSecret = 0x09,
     Audit = 0x0a,
     EdgeControl = 0x0b,
+    Issuers = 0x0c,
     Landmark = 0x0f,
     Head = 0x10,
     Version = 0x11,

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ciborium_ll::{Decoder, Header, simple};
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
+use skerry_channel::user::User;
 use skerry_model::document::Splice;
 use skerry_model::engine::Version as Seen;
 use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Origin, PluginDigest, Scn, VersionId};
@@ -32,6 +33,9 @@ pub struct Version {
     /// The epoch of `seen`. Early versions lack it.
     #[serde(default)]
     pub epoch: Epoch,
+    /// The user who wrote it. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<User>,
 }
 
 /// A view in its stored form.
@@ -185,6 +189,7 @@ mod tests {
                     fallback: Some("Whole".to_owned()),
                     seen: Some(Seen::default()),
                     epoch: Epoch::new(0),
+                    user: None,
                 });
                 assert_eq!(plain_view(&row).is_some(), body == whole && plugin.is_none());
                 assert_eq!(decode_body(&row).unwrap(), (body.clone(), plugin));

@@ -104,5 +104,5 @@ fn document(OldDocument { collection, key, epoch, expected, automerge, mut versi
     for version in &mut versions {
         version.merge = version.merge.take().map(|merge| merge_effect(merge.changes.into_deltas(), merge.seen));
     }
-    DocumentEffect { collection, key, epoch, expected, automerge, versions }
+    DocumentEffect { collection, key, epoch, expected, automerge, versions, users: Vec::new() }
 }

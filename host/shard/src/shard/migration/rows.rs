@@ -163,7 +163,8 @@ impl History {
         self.since_whole = self.since_whole.saturating_add(1);
         self.entry.previous = Some(id);
         batch.put(feed::key(id), feed::encode(&entry));
-        let converted = Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch };
+        let converted =
+            Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user: None };
         batch.put(key, version::encode(&converted));
         Ok(())
     }

@@ -87,8 +87,15 @@ impl TestShard {
             });
             history.push((VersionId { scn: Scn::at_millis(index), ordinal: Ordinal { index, position } }, view));
         }
-        let effect =
-            DocumentEffect { collection: COLLECTION, key, epoch: Epoch::new(0), expected, automerge: None, versions };
+        let effect = DocumentEffect {
+            collection: COLLECTION,
+            key,
+            epoch: Epoch::new(0),
+            expected,
+            automerge: None,
+            versions,
+            users: Vec::new(),
+        };
         self.log(Effect::Documents(vec![Documents {
             catalog: self.catalog.version,
             documents: vec![effect],

@@ -1,0 +1,137 @@
+//! Recognizes users by their tokens and tickets.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use futures::FutureExt as _;
+use skerry_api::access::{Principal, Proof, UserProof};
+use skerry_channel::edge_key::claimed_name;
+use skerry_channel::rights::Rights;
+use skerry_channel::user::{User, UserJwt};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{Secret, TokenName};
+
+use super::claims::{self, shown};
+use super::keys;
+use crate::access::edges::edge_of;
+use crate::access::limits::KEYS_ASK_PAUSE;
+use crate::access::{AccessService, no_ticket_secret};
+use crate::messages::access::IssuerChange;
+use crate::shard::keys::issuers::{Issuers, StoredIssuer};
+
+const TICKET_PREFIX: &str = "user.";
+
+fn invalid(reason: String) -> Problem {
+    Problem::new(ProblemKind::Unauthenticated, format!("the token is not accepted: {reason}"))
+}
+
+fn principal(proof: UserProof, rights: Rights) -> Principal {
+    Principal {
+        name: format!("the user {}", proof.user).into(),
+        proof: Proof::User(proof.into()),
+        rights: rights.into(),
+    }
+}
+
+fn issuer_of<'a>(jwt: &UserJwt<'_>, all: &'a Issuers) -> Result<(&'a TokenName, &'a StoredIssuer), Problem> {
+    let audience = &jwt.claims["aud"];
+    let mut reason = format!("its issuer {} is not trusted; see `skerry issuer list`", shown(&jwt.claims["iss"]));
+    for (name, issuer) in all.by_name.iter().filter(|(_, issuer)| issuer.settings.issuer == jwt.issuer) {
+        if claims::values(audience).iter().any(|one| *one == issuer.settings.audience) {
+            return Ok((name, issuer));
+        }
+        reason = format!("its audience is {}, but must include {:?}", shown(audience), issuer.settings.audience);
+    }
+    Err(invalid(reason))
+}
+
+/// The user of a token, and when it expires. `None` if its key is unknown.
+fn verify(jwt: &UserJwt<'_>, all: &Issuers, now_ms: u64) -> Result<Option<(Principal, u64)>, Problem> {
+    let (name, issuer) = issuer_of(jwt, all)?;
+    let expires_ms = claims::expiry(jwt, now_ms).map_err(invalid)?;
+    let Some(key) = keys::signer(jwt, &issuer.keys).map_err(invalid)? else { return Ok(None) };
+    let user = User::new(name, claims::text("sub", &jwt.claims["sub"]).map_err(invalid)?);
+    let rights = claims::rights(&issuer.settings.may, &jwt.claims).map_err(invalid)?;
+    let proof = UserProof { user, issuer: issuer.id, key: keys::fingerprint(key), expires_ms };
+    Ok(Some((principal(proof, rights), expires_ms)))
+}
+
+/// Hashes are compared in constant time.
+fn ticket_signature(secret: &Secret, content: &str) -> blake3::Hash {
+    blake3::hash(secret.prove("skerry sync, ticket of a user", &[content.as_bytes()]).as_bytes())
+}
+
+impl AccessService {
+    /// The user or edge that sends a JWT, and when that expires. `None` if the text is no JWT.
+    pub(in crate::access) async fn bearer(&self, text: &str, now_ms: u64) -> Result<Option<(Principal, u64)>, Problem> {
+        let Some(jwt) = UserJwt::decode(text) else { return self.signer(text, now_ms).await };
+        let mut all = self.cached_issuers()?;
+        if issuer_of(&jwt, &all).is_err() {
+            if !self.names_edge(text)? {
+                // It may have just been added at another node.
+                self.catch_up().await?;
+                all = self.stored_issuers()?.into();
+            }
+            // Other libraries may write `iss` into the JWT of an edge.
+            if issuer_of(&jwt, &all).is_err() && self.names_edge(text)? {
+                return self.signer(text, now_ms).await;
+            }
+        }
+        if let Some(found) = verify(&jwt, &all, now_ms)? {
+            return Ok(Some(found));
+        }
+        let (name, _) = issuer_of(&jwt, &all)?;
+        self.ask_for_keys(name).await;
+        let newer = self.cached_issuers()?;
+        let note = if issuer_of(&jwt, &newer)?.1.error.is_some() { ", and new keys cannot be fetched" } else { "" };
+        let unknown =
+            || invalid(format!("its key {} is unknown for the issuer {name}{note}", shown(&jwt.header["kid"])));
+        verify(&jwt, &newer, self.0.node.clock().now_ms())?.ok_or_else(unknown).map(Some)
+    }
+
+    fn names_edge(&self, jwt: &str) -> Result<bool, Problem> {
+        claimed_name(jwt).map_or(Ok(false), |name| Ok(edge_of(self.0.node.catalog_shard(), &name)?.is_some()))
+    }
+
+    async fn ask_for_keys(&self, name: &TokenName) {
+        let (service, issuer) = (self.clone(), name.clone());
+        let ask = async move {
+            if let Err(problem) = service.change_issuer(&issuer, IssuerChange::Refresh).await {
+                tracing::debug!(%issuer, %problem, "the leader has not fetched the keys");
+            }
+        };
+        self.0.issuers.asking.run(name, KEYS_ASK_PAUSE, ask.boxed()).await;
+    }
+
+    /// Whether the token is unexpired, its issuer unchanged, and its key still published.
+    pub(in crate::access) fn is_signed_in(&self, proof: &UserProof) -> Result<bool, Problem> {
+        let all = self.cached_issuers()?;
+        let issuer = all.by_name.values().find(|issuer| issuer.id == proof.issuer);
+        let has_key = issuer.is_some_and(|issuer| issuer.keys.iter().any(|key| keys::fingerprint(key) == proof.key));
+        Ok(has_key && self.0.node.clock().now_ms() < proof.expires_ms)
+    }
+
+    /// A ticket for streams, and its lifetime in milliseconds. It contains the rights, because no row has them.
+    pub(in crate::access) fn user_ticket(
+        &self,
+        proof: &UserProof,
+        rights: &Rights,
+        seconds: u64,
+    ) -> Result<(String, u64), Problem> {
+        let (secret, now_ms) = (self.ticket_secret()?.ok_or_else(no_ticket_secret)?, self.0.node.clock().now_ms());
+        let lifetime_ms = proof.expires_ms.saturating_sub(now_ms).min(seconds.saturating_mul(1_000));
+        let content = serde_json::to_vec(&(proof, rights, now_ms + lifetime_ms)).expect("plain data serializes");
+        let content = BASE64_URL_SAFE_NO_PAD.encode(content);
+        Ok((format!("{TICKET_PREFIX}{content}.{}", ticket_signature(&secret, &content)), lifetime_ms))
+    }
+
+    /// `None` unless this is a user's ticket that is valid now.
+    pub(in crate::access) fn ticket_user(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
+        let read = |secret: Secret| -> Option<(UserProof, Rights, u64)> {
+            let (content, signature) = ticket.strip_prefix(TICKET_PREFIX)?.split_once('.')?;
+            blake3::Hash::from_hex(signature).ok().filter(|given| *given == ticket_signature(&secret, content))?;
+            serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(content).ok()?).ok()
+        };
+        let Some((proof, rights, expires_ms)) = self.ticket_secret()?.and_then(read) else { return Ok(None) };
+        let is_valid = self.0.node.clock().now_ms() < expires_ms && self.is_signed_in(&proof)?;
+        Ok(is_valid.then(|| principal(proof, rights)))
+    }
+}

@@ -19,6 +19,8 @@ mod folders;
 #[cfg(test)]
 mod guarded;
 #[cfg(test)]
+mod issuers;
+#[cfg(test)]
 mod journals;
 #[cfg(test)]
 mod links;

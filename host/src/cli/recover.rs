@@ -43,7 +43,8 @@ pub(super) struct Recover {
     /// and no links, and edges do not take it for the old cluster
     #[arg(long, requires = "make_sole_member", conflicts_with = "replay_edges")]
     copy: bool,
-    /// Revoke all tokens without the right admin, and block all edges. Without this option, everybody who has access
+    /// Revoke all tokens without the right admin, remove all issuers, and block all edges.
+    /// Without this option, everybody who has access
     /// according to this folder keeps it, even if another node has revoked it since
     #[arg(long, requires = "make_sole_member")]
     only_admins: bool,

@@ -84,7 +84,8 @@ pub(super) struct Restore {
     /// send them again, or keep them as stranded changes until somebody decides [default: replay with --at end, else strand]
     #[arg(long, value_enum, requires = "data")]
     edges: Option<Edges>,
-    /// Revoke all tokens without the right admin, and block all edges. Without this option, everybody who had access at
+    /// Revoke all tokens without the right admin, remove all issuers, and block all edges.
+    /// Without this option, everybody who had access at
     /// that moment has it again, even if it was revoked later
     #[arg(long, requires = "data")]
     only_admins: bool,

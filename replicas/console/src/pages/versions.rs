@@ -3,7 +3,8 @@
 use axum::http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
-use skerry_api::bodies::{History, PastVersion};
+use skerry_api::bodies::PastVersion;
+use skerry_api::issuers::{HistoryWithUsers, VersionWithUser};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, ETag};
 
@@ -41,7 +42,7 @@ pub(super) fn section(api: &Api, link: &DocumentLink, writable: Option<Writable<
 
 fn content(api: &Api, link: &DocumentLink, writable: Option<Writable<'_>>) -> Result<Markup, Problem> {
     let list = VersionList::read(api, link)?;
-    let is_selected = |version: &PastVersion| link.version.as_ref().is_none_or(|etag| *etag == version.etag);
+    let is_selected = |version: &VersionWithUser| link.version.as_ref().is_none_or(|etag| *etag == version.etag);
     let selected = list.versions.iter().position(is_selected).ok_or_else(gone)?;
     let (version, after) = read(api, &link.at, &list.versions[selected].etag)?;
     let against = link.against.as_ref().or_else(|| list.before(selected).map(|before| &before.etag));
@@ -56,12 +57,12 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<Writable<'_>>) -> Re
     Ok(html! {
         @if last > 0 {
             input type="range" min="0" max=(last) value=(last - selected) aria-label="Version, from old to new"
-                aria-valuetext={ (list.cause(selected)) ", " (version.origin) };
+                aria-valuetext={ (list.cause(selected)) ", " (version.author()) };
         }
         div class="past" {
             div class="stack" {
                 p {
-                    strong { (list.cause(selected)) } " · " (version.origin) small { (time(version.time)) }
+                    strong { (list.cause(selected)) } " · " (version.author()) small { (time(version.time)) }
                     @if let (Some((other, _)), Some(_)) = (&against, &link.against) {
                         small { "Compared with " (time(other.time)) }
                     }
@@ -83,7 +84,7 @@ fn content(api: &Api, link: &DocumentLink, writable: Option<Writable<'_>>) -> Re
                             a href=(select(&listed.etag, None)) data-stays data-slider=(last - index) {
                                 (list.cause(index))
                             }
-                            " · " (listed.origin) small { (time(listed.time)) }
+                            " · " (listed.author()) small { (time(listed.time)) }
                             @if listed.fallback.is_some() { (conflicts::fallback_badge()) }
                         }
                         @if index != selected {
@@ -114,7 +115,7 @@ fn restore_button(present: Writable<'_>, ETag(version): &ETag) -> Markup {
 
 /// One page of versions, the newest first.
 struct VersionList {
-    versions: Vec<PastVersion>,
+    versions: Vec<VersionWithUser>,
     older: Older,
 }
 
@@ -122,13 +123,13 @@ struct VersionList {
 enum Older {
     Nothing,
     Deleted,
-    Kept(PastVersion),
+    Kept(VersionWithUser),
 }
 
 impl VersionList {
     fn read(api: &Api, link: &DocumentLink) -> Result<Self, Problem> {
         let as_of = parameter("as_of", link.until.as_ref().map(|until| until.0.as_str()));
-        let History { versions, cursor } = history(api, &link.at, &format!("limit={VERSIONS_MAX}{as_of}"))?;
+        let HistoryWithUsers { versions, cursor } = history(api, &link.at, &format!("limit={VERSIONS_MAX}{as_of}"))?;
         let Some(cursor) = cursor else { return Ok(Self { versions, older: Older::Nothing }) };
         let older = history(api, &link.at, &format!("limit=1&cursor={}", encoded(&cursor)))?.versions.pop();
         Ok(Self { versions, older: older.map_or(Older::Deleted, Older::Kept) })
@@ -136,7 +137,7 @@ impl VersionList {
 
     fn before(&self, index: usize) -> Option<&PastVersion> {
         let older = if let Older::Kept(older) = &self.older { Some(older) } else { None };
-        self.versions.get(index + 1).or(older)
+        self.versions.get(index + 1).or(older).map(|listed| &listed.version)
     }
 
     /// The log does not store why a version was written. This follows from the version before it.
@@ -161,16 +162,16 @@ impl VersionList {
     }
 }
 
-fn history(api: &Api, at: &Address, query: &str) -> Result<History, Problem> {
+fn history(api: &Api, at: &Address, query: &str) -> Result<HistoryWithUsers, Problem> {
     api.get(&format!("{}/history?{query}", document_path(at)))
 }
 
 /// A version, and its content unless it deleted the document.
-pub(super) fn read(api: &Api, at: &Address, etag: &ETag) -> Result<(PastVersion, Option<Value>), Problem> {
+pub(super) fn read(api: &Api, at: &Address, etag: &ETag) -> Result<(VersionWithUser, Option<Value>), Problem> {
     let found = history(api, at, &format!("limit=1&values=true&as_of={}", encoded(&etag.0)))?.versions.pop();
-    let mut version = found.filter(|found| found.etag == *etag).ok_or_else(gone)?;
-    let content = version.value.take().map(Value::Object);
-    Ok((version, content))
+    let mut listed = found.filter(|found| found.etag == *etag).ok_or_else(gone)?;
+    let content = listed.version.value.take().map(Value::Object);
+    Ok((listed, content))
 }
 
 fn gone() -> Problem {

@@ -108,6 +108,40 @@ fn a_table_goes_through_an_offline_edge_and_back() {
 }
 
 #[test]
+fn an_import_follows_the_schema_and_the_policy() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    for (name, policy) in [("beers", "strict"), ("counts", "counter"), ("tags", "set")] {
+        cluster.cli(&["collection", "create", name, "--policy", policy]).unwrap();
+    }
+    let schema = json!({"requried": ["name"], "x-owner": "Ann", "$defs": {"text": {"type": ["string", "null"]}},
+        "allOf": [{"properties": {"size": {"enum": ["33", "50"]}}}],
+        "properties": {"name": {"$ref": "#/$defs/text"}, "tags": {"type": "array", "maxitems": 3},
+            "sku": {"anyOf": [{"type": "integer"}, {"type": "null"}]}, "price": {"type": ["string", "number"]}}});
+    let set = ["schema", "set", "beers", &schema.to_string(), "--url", &cluster.url(0)];
+    let said = String::from_utf8(Command::new(BINARIES.skerry).args(set).output().unwrap().stderr).unwrap();
+    let unknown: Vec<_> = said.lines().filter_map(|line| line.split('"').nth(1)).collect();
+    assert_eq!(unknown, ["#/requried", "#/properties/tags/maxitems"], "{said}");
+
+    let file = cluster.folder().join("beers.csv").display().to_string();
+    std::fs::write(&file, "sku,name,size,tags,price\n7,1664,33,[1],2\n").unwrap();
+    let said = cluster.cli(&["import", "beers", &file, "--key-field", "sku", "--type", "name=number"]).unwrap_err();
+    assert!(said.contains("/name"), "{said}");
+    cluster.cli(&["import", "beers", &file, "--key-field", "sku"]).unwrap();
+    let beer = json!({"sku": 7, "name": "1664", "size": "33", "tags": [1], "price": 2});
+    assert_eq!(listed(&cluster.url(0), "beers")["7"], beer);
+
+    let edge = Edge::start(&cluster, "shop");
+    edge.synced();
+    let dry_run =
+        |url: &str, name: &str| run(BINARIES.skerry, url, &["import", name, &file, "--generate-keys", "--dry-run"]);
+    assert!(dry_run(&cluster.url(0), "beers").unwrap().contains("would import 1 document"));
+    for (url, name) in [(edge.url(), "beers"), (edge.url(), "tags"), (cluster.url(0), "counts")] {
+        let said = dry_run(&url, name).unwrap_err();
+        assert!(said.contains("takes no import"), "{said}");
+    }
+}
+
+#[test]
 fn a_misleading_file_name_gets_a_hint() {
     let cluster = Cluster::start(BINARIES, 1, 1);
     cluster.cli(&["collection", "create", "sales"]).unwrap();

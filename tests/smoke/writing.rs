@@ -50,7 +50,7 @@ fn a_transaction_that_is_repeated_under_its_key_counts_once() {
     let file = cluster.folder().join("delivery.json");
     std::fs::write(&file, json!({ "write": writes }).to_string()).unwrap();
     for key in ["monday", "monday", "tuesday"] {
-        cluster.cli(&["txn", file.to_str().unwrap(), "--key", key]).unwrap();
+        cluster.cli(&["txn", &format!("@{}", file.display()), "--key", key]).unwrap();
     }
     keys.iter().for_each(|key| until_shown(&cluster.url(0), key, &json!({ "value": 60 })));
 }

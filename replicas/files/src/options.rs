@@ -1,5 +1,6 @@
 //! The choices of the user. Each `None` is recognized from the file.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -18,6 +19,8 @@ pub struct Options {
     pub encoding: Option<Encoding>,
     /// The field with the list of documents in each JSON object, such as `data.items`.
     pub list: Option<String>,
+    /// The types that the collection expects. They apply to the columns of a table that get none from an option or an export.
+    pub field_types: BTreeMap<String, ColumnType>,
     /// Options that only tables have.
     pub table: TableOptions,
 }

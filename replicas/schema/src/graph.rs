@@ -7,8 +7,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 use skerry_model::document::pointer;
 
-use crate::Error;
-use crate::limits::{EXPANSION_DEPTH_MAX, EXPANSION_MAX, PATTERNS_MAX, SUBSCHEMAS_MAX};
+use crate::limits::{EXPANSION_DEPTH_MAX, EXPANSION_MAX, PATTERNS_MAX, SUBSCHEMAS_MAX, UNKNOWN_KEYWORDS_MAX};
+use crate::{Error, keywords};
 
 /// Subschemas by their number. The root has the number 0.
 pub(crate) struct Graph {
@@ -16,6 +16,8 @@ pub(crate) struct Graph {
     pub(crate) pattern_count: usize,
     /// Whether some subschema [repeats](Subschema::repeats) others.
     pub(crate) has_repeats: bool,
+    /// JSON Pointers into the schema.
+    pub(crate) unknown_keywords: Vec<String>,
 }
 
 #[derive(Default)]
@@ -50,7 +52,12 @@ impl Graph {
             builder.expansion(&subschemas, number, &mut Vec::new())?;
         }
         let has_repeats = subschemas.iter().any(|subschema| subschema.repeats);
-        Ok(Self { subschemas, pattern_count: builder.patterns.len(), has_repeats })
+        Ok(Self {
+            subschemas,
+            pattern_count: builder.patterns.len(),
+            has_repeats,
+            unknown_keywords: builder.unknown_keywords(),
+        })
     }
 }
 
@@ -115,6 +122,14 @@ impl<'a> GraphBuilder<'a> {
             }
         }
         Ok(Subschema { steps: new.steps.max(1), ..new })
+    }
+
+    fn unknown_keywords(&self) -> Vec<String> {
+        let unknown = self.found.iter().flat_map(|(at, value)| {
+            let names = value.as_object().into_iter().flat_map(Map::keys);
+            names.filter(|name| !keywords::is_known(name)).map(move |name| format!("{at}{}", pointer(&[name])))
+        });
+        unknown.take(UNKNOWN_KEYWORDS_MAX).collect()
     }
 
     /// The subschema that the reference at `at` names.

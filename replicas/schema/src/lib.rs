@@ -7,6 +7,7 @@
 //! | file | |
 //! |---|---|
 //! | graph.rs | which subschema applies to which value; refuses cycles and references to other files |
+//! | keywords.rs | the known keywords |
 //! | cost.rs | bounds the work of a check before it begins, because the validator cannot be interrupted |
 //! | findings.rs | the violations of a document, and whether a write has added one |
 //! | merged.rs | judges changes that were merged with concurrent ones |
@@ -14,6 +15,7 @@
 mod cost;
 mod findings;
 mod graph;
+mod keywords;
 pub mod limits;
 mod merged;
 #[cfg(test)]
@@ -112,6 +114,12 @@ impl Schema {
         let patterns = PatternOptions::regex().size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
         let options = jsonschema::options().offline().with_pattern_options(patterns).should_validate_formats(true);
         Ok(Self { validator: options.build(&root).map_err(|error| not_compiled(&error))?, graph })
+    }
+
+    /// The JSON Pointers of the keywords that no draft knows. They check nothing, and may be misspelled.
+    #[must_use]
+    pub fn unknown_keywords(&self) -> &[String] {
+        &self.graph.unknown_keywords
     }
 
     /// The violations of a document. Of a large document, only the first one.

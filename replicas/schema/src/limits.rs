@@ -24,3 +24,6 @@ pub const RUNS_MAX: usize = 256;
 pub const MESSAGE_CHARS_MAX: usize = 200;
 /// The memory for the fields that one object may not have, in bytes. Beyond this, they count as one violation.
 pub const UNEXPECTED_BYTES_MAX: usize = 1 << 20;
+
+/// The unknown keywords of a schema that are reported.
+pub const UNKNOWN_KEYWORDS_MAX: usize = 10;

@@ -20,7 +20,7 @@ use crate::transactions::{CommittedBody, TransactionBody};
 /// "accounts/bob", "value": {"balance": 70}, "if_match": "ETAG"}]}. A write is a put, patch, delete, operate or check.
 #[derive(Debug, Clone, Args)]
 pub struct Txn {
-    /// The file with the transaction as JSON, or - for standard input
+    /// The file with the transaction as JSON: FILE, @FILE, or - for standard input
     file: PathBuf,
     /// A name for this transaction. For 24 hours, the same command gets the same answer and changes nothing
     #[arg(long, value_name = "KEY")]
@@ -92,6 +92,9 @@ impl Txn {
     fn read(&self) -> Result<TransactionBody, Error> {
         let (source, file) = match self.file.to_str() {
             Some("-") => (Source::Stdin, "standard input".to_owned()),
+            Some(name) if name.starts_with('@') && !self.file.exists() => {
+                (Source::File(PathBuf::from(&name[1..])), name[1..].to_owned())
+            }
             _ => (Source::File(self.file.clone()), self.file.display().to_string()),
         };
         let parsed = TransactionBody::from_json(&source.read_json(TRANSACTION_BYTES_MAX)?);

@@ -67,12 +67,21 @@ pub(super) fn is_json(cell: &str) -> bool {
     cell.starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(cell).is_ok()
 }
 
+/// The digits of an id that `mongoexport` has written as `ObjectId(…)`.
+pub(super) fn object_id(cell: &str) -> Option<&str> {
+    let digits = cell.strip_prefix("ObjectId(")?.strip_suffix(')')?;
+    (digits.len() == 24 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(digits)
+}
+
 impl Column {
     pub(super) fn value(&self, cell: String, is_export: bool) -> Result<Value, RecordError> {
         let is_guarded = is_export && cell.starts_with(GUARD);
         let cell = if is_export { unescape(&cell) } else { cell };
         let kind = self.kind.unwrap_or(ColumnType::Text);
         let number = |mark| Numeral::parse(cell.trim(), mark).map(|number| number.to_json());
+        if let Some(id) = object_id(&cell).filter(|_| !is_export && kind == ColumnType::Text) {
+            return Ok(id.into());
+        }
         let mut expected = kind.name();
         let value = match (kind, self.mark) {
             (ColumnType::Json, _) if !is_guarded && is_json(&cell) => document::parse_value(cell.as_bytes()).ok(),

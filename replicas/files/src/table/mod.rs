@@ -50,6 +50,11 @@ impl<'a> TableReader<'a> {
         let first_field = usize::from(is_export && all.keys == Keys::Exported);
         let headings = header.row.as_ref().filter(|_| options.columns.is_empty());
         let mut columns = columns::named(headings.map_or(&options.columns, |row| &row.cells), is_export, first_field);
+        if !is_export {
+            for column in &mut columns {
+                column.kind = all.field_types.get(&column.name).copied();
+            }
+        }
         for (name, kind) in &options.types {
             let at = columns::find(&columns, name, "--type")?;
             columns[at].kind = Some(*kind);
@@ -208,7 +213,13 @@ impl<'a> TableReader<'a> {
     fn content(&self, row: Row) -> Content {
         self.check(&row)?;
         let key = self.key_column.map(|at| &row.cells[at]);
-        let key = key.map(|cell| if self.is_export { escape::unescape(cell) } else { cell.trim().to_owned() });
+        let key = key.map(|cell| {
+            if self.is_export {
+                escape::unescape(cell)
+            } else {
+                columns::object_id(cell).unwrap_or(cell.trim()).to_owned()
+            }
+        });
         let mut fields = Document::new();
         for (column, cell) in self.columns.iter().zip(row.cells).skip(self.first_field) {
             if !self.is_empty(&cell) {

@@ -126,3 +126,13 @@ fn options_and_other_columns_decide_about_numbers() {
     check("a;b;zip\n1.234;1;01\nNA;2;2", &options, &json!([{"a": 1234, "b": "1", "zip": 1}, {"b": "2", "zip": 2}]));
     check_refused("a;b;zip\n1;1;x", &options, "line 2: \"x\" in the column \"zip\" does not have the type number", &[]);
 }
+
+#[test]
+fn ids_of_mongodb_become_text_except_in_an_export_of_skerry() {
+    let (id, owner) = ("65a1f0c2e4b0a1b2c3d4e5f6", "650000000000000000000001");
+    let file = format!("_id,owner,note\nObjectId({id}),ObjectId({owner}),ObjectId(7)\n");
+    assert_eq!(check(file, &by("_id"), &json!([{"_id": id, "owner": owner, "note": "ObjectId(7)"}])).keys(), [id]);
+    let cell = format!("ObjectId({id})");
+    let export = check(format!("_key,a\n{cell},{cell}\n"), &Options::default(), &json!([{"a": cell}]));
+    assert_eq!(export.keys(), [cell.as_str()]);
+}

@@ -1,5 +1,7 @@
 //! The options that say how a file is read.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use skerry_files::{ColumnType, DecimalMark, Encoding, Format, Keys, Options, Separator, TableOptions};
 
@@ -58,12 +60,12 @@ fn typed_column(text: &str) -> Result<(String, ColumnType), &'static str> {
 }
 
 impl FileArguments {
-    pub(super) fn options(self) -> Options {
+    pub(super) fn options(self, field_types: BTreeMap<String, ColumnType>) -> Options {
         let Self { format, encoding, list, separator, decimal, header_line, columns, types, missing, all_rows, .. } =
             self;
         let keys = self.key_field.map(Keys::Field).or(self.generate_keys.map(Keys::Generated)).unwrap_or_default();
         let skipped_lines = self.skip_line;
         let table = TableOptions { separator, decimal, header_line, columns, types, missing, skipped_lines, all_rows };
-        Options { keys, key_prefix: self.key_prefix.unwrap_or_default(), format, encoding, list, table }
+        Options { keys, key_prefix: self.key_prefix.unwrap_or_default(), format, encoding, list, field_types, table }
     }
 }

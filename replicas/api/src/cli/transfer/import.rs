@@ -9,16 +9,18 @@ use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::json;
+use serde_json::{Value, json};
 use skerry_files::{Input, Record};
 use skerry_model::CollectionName;
 use skerry_model::document::View;
+use skerry_model::policy::EngineKind;
 use skerry_schema::Schema;
 use tokio::time::Instant;
 
 use super::Error;
 use super::arguments::FileArguments;
 use super::batches::Batcher;
+use super::field_types::field_types;
 use super::input::{Chunks, read_records};
 use super::limits::{PREVIEW_CHARS_MAX, PREVIEW_DOCUMENTS};
 use super::tally::{Tally, documents};
@@ -57,13 +59,22 @@ impl Import {
             _ => (self.file.display().to_string(), Input::open(&self.file)),
         };
         let input = input.map_err(|source| Error::Read { from: from.clone(), source })?;
-        let schema = if self.dry_run { self.schema(client).await } else { Ok(None) };
-        let schema = schema.unwrap_or_else(|reason| {
-            output.warn(&format!("only the file is checked, without a schema: {}", plain(&reason)));
-            None
-        });
+        let (schema, types) = match self.schema(client).await {
+            Ok(schema) => {
+                if self.dry_run {
+                    self.check_policy(client).await?;
+                }
+                schema.map(|(schema, root)| (schema, field_types(&root))).unzip()
+            }
+            // An older server has no schemas. The writes report any other cause.
+            Err(_) if !self.dry_run => (None, None),
+            Err(reason) => {
+                output.warn(&format!("only the file is checked, without a schema or policy: {}", plain(&reason)));
+                (None, None)
+            }
+        };
         let bar = progress_bar(input.bytes());
-        let chunks = read_records(input, self.reading.clone().options(), bar.clone(), output);
+        let chunks = read_records(input, self.reading.clone().options(types.unwrap_or_default()), bar.clone(), output);
         let mut tally = Tally::new(output, bar);
         if self.dry_run {
             check(chunks, schema.as_deref(), &mut tally).await;
@@ -78,10 +89,23 @@ impl Import {
         output.show(&report, |_| format!("{verb} {} into {}", documents(count), self.collection)).map_err(Error::Output)
     }
 
-    async fn schema(&self, client: &Client) -> Result<Option<Arc<Schema>>, String> {
-        let schema = patiently("asking", client.schema(&self.collection)).await.map_err(|error| error.to_string())?;
-        let text = schema.as_ref().map(View::of).transpose().map_err(|error| error.to_string())?;
-        text.as_ref().map(Schema::compiled).transpose().map_err(|error| error.to_string())
+    async fn schema(&self, client: &Client) -> Result<Option<(Arc<Schema>, Value)>, String> {
+        let root = patiently("asking", client.schema(&self.collection)).await.map_err(|error| error.to_string())?;
+        let Some(root) = root else { return Ok(None) };
+        let text = View::of(&root).map_err(|error| error.to_string())?;
+        Ok(Some((Schema::compiled(&text).map_err(|error| error.to_string())?, Value::Object(root))))
+    }
+
+    /// Fails if the collection would refuse every put.
+    async fn check_policy(&self, client: &Client) -> Result<(), Error> {
+        let collection = patiently("asking", client.collection(&self.collection)).await?;
+        let reason = match collection.spec.policy.engine(collection.world) {
+            EngineKind::State => "its policy changes documents only by operations",
+            // Only an edge has a sync status.
+            EngineKind::Strict if client.sync_status().await.is_ok() => "an edge can only read a strict collection",
+            EngineKind::Strict | EngineKind::Json => return Ok(()),
+        };
+        Err(Error::Policy { collection: collection.name, reason })
     }
 
     /// After an error it still waits for the batches in flight, so that it can tell how many documents were imported.

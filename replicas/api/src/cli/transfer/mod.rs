@@ -3,6 +3,7 @@
 mod arguments;
 mod batches;
 mod export;
+mod field_types;
 mod import;
 mod input;
 mod limits;
@@ -11,6 +12,8 @@ mod writer;
 
 use std::io;
 use std::path::PathBuf;
+
+use skerry_model::CollectionName;
 
 pub use self::export::Export;
 pub use self::import::Import;
@@ -37,6 +40,8 @@ pub enum Error {
     TooManyRefused { line: u64, refused: u64, outcome: String },
     #[error("stopped near line {line}, {outcome}, perhaps also from later lines: {source}")]
     Stopped { line: u64, outcome: String, source: client::Error },
+    #[error("{collection} takes no import: {reason}")]
+    Policy { collection: CollectionName, reason: &'static str },
     #[error("cannot write the output: {0}")]
     Output(#[source] io::Error),
 }

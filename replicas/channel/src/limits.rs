@@ -55,6 +55,10 @@ pub const JWT_LIFETIME_MAX: Duration = Duration::from_secs(10 * 60);
 pub const PULL_WAIT_MS_MAX: u32 = 30_000;
 /// Incarnations of one replica that a shard remembers. An edge takes a new one at each start.
 pub const RUNS_MAX: usize = 8;
+/// Ranges of equal verdicts that a shard remembers of one incarnation, besides the replica's last batch.
+pub const VERDICT_RANGES_MAX: usize = 64;
+/// The same with the last batch.
+pub const SENT_RANGES_MAX: usize = VERDICT_RANGES_MAX + PUSH_CHANGES_MAX;
 /// How far an incarnation's number may be ahead of the last one that the shard has seen from the replica.
 pub const INCARNATIONS_AHEAD_MAX: u32 = 1 << 20;
 /// The text of one refusal.

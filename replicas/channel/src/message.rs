@@ -24,13 +24,14 @@ use crate::change::{Chain, ChainMark};
 use crate::echo::Echo;
 use crate::limits::{
     DELTAS_MAX, LOOKUP_CHANGES_MAX, MANIFEST_ENTRIES_MAX, PULL_BYTES_MIN, PULL_BYTES_TARGET, PUSH_CHANGES_MAX,
-    RUNS_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
+    RUNS_MAX, SENT_RANGES_MAX, SHARDS_MAX, STATE_PATCHES_MAX,
 };
 use crate::patch::Patch;
 use crate::pull::{Cursor, Position};
 use crate::push::joint::JointPush;
 use crate::push::reapplied::Reapplied;
 use crate::push::sender::Confirmed;
+use crate::push::verdicts::{VerdictRange, refused_earlier};
 use crate::rights::Rights;
 use crate::subscription::Subscription;
 
@@ -303,6 +304,13 @@ pub struct SequenceRun {
         deserialize_with = "bounded::list::<PUSH_CHANGES_MAX, _, _>"
     )]
     pub refused: Vec<(u64, Refusal)>,
+    /// The latest verdicts. Cores before [`TREE_PROTOCOL`] send none.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounded::list::<SENT_RANGES_MAX, _, _>"
+    )]
+    pub ranges: Vec<VerdictRange>,
 }
 
 /// Which changes of a replica the core has in one shard. After a fork, the edge finds out from this which of its unsent
@@ -329,7 +337,19 @@ impl SequenceRuns {
         run.refused.iter().find(|(refused, _)| *refused == sequence).map(|(_, refusal)| refusal)
     }
 
-    /// Whether the core has a change, by the incarnation and the number under which it was first written.
+    /// The verdict on a change, which may have arrived as a reapplied one. `None` if the core knows of none.
+    #[must_use]
+    pub fn verdict(&self, incarnation: &Incarnation, sequence: u64) -> Option<Verdict> {
+        if let Some(refusal) = self.refusal(incarnation, sequence) {
+            let is_latest = self.taken.last().is_some_and(|run| run.incarnation == *incarnation);
+            return Some(if is_latest { Verdict::Refused(refusal.clone()) } else { refused_earlier(&refusal.kind) });
+        }
+        let taken = self.taken.iter().filter(|run| run.incarnation == *incarnation).flat_map(|run| &run.ranges);
+        let reapplied = self.reapplied.iter().filter(|run| run.incarnation == *incarnation).flat_map(|run| &run.ranges);
+        taken.chain(reapplied).find_map(|range| range.verdict(sequence))
+    }
+
+    /// Whether the core has passed a change, by the incarnation and the number under which it was first written.
     #[must_use]
     pub fn has(&self, incarnation: &Incarnation, sequence: u64) -> bool {
         let mut taken = self.taken.iter();

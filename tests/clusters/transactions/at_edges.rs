@@ -7,6 +7,7 @@ use skerry_tests::processes;
 use skerry_tests::tills::{Till, sync_all};
 
 use super::*;
+use crate::recover::copy;
 
 const ARTICLES: usize = 6;
 
@@ -136,4 +137,57 @@ fn a_repeated_key_follows_its_transaction_to_the_core() {
     send(&edge, "", "a", &order).is(422, "key-reused", "new key");
     ask("POST", &format!("{sold}?wait=core"), &[], &json!({ "write": [{ "operate": "0", "value": add }] })).ok();
     assert_eq!(read(&core, "sold", "0").unwrap()["value"], 4);
+}
+
+/// Six unsent orders are in a backup. The core refuses two, and the till goes on. Then the backup is restored.
+fn check_refusals_reach_a_backup(shards: u16, articles: &[&str]) {
+    let cluster = Cluster::start(BINARIES, 1, shards);
+    let (core, refused) = (cluster.url(0), [1, 3]);
+    create(&core, "orders", "lww");
+    create(&core, "sold", "counter");
+    let sell = |edge: &Edge, query: &str, number: usize| {
+        let mut writes = vec![json!({ "put": format!("orders/{number}"), "value": { "number": number } })];
+        writes.extend(articles.iter().map(|key| json!({ "operate": format!("sold/{key}"), "value": { "inc": 1 } })));
+        send(edge, query, &number.to_string(), &json!({ "write": writes }))
+    };
+    let mut edge = Edge::start(&cluster, "till");
+    let till = Till::new(&edge.url(), "sold");
+    till.sync();
+    till.set_online(false);
+    (0..6).for_each(|number| drop(sell(&edge, "", number).ok()));
+    edge.process().signal("STOP");
+    copy(&cluster.folder().join("till"), &cluster.folder().join("backup"));
+    edge.process().signal("CONT");
+    let schema = format!("{core}/v1/collections/orders/schema");
+    ask("PUT", &schema, &[], &json!({ "properties": { "number": { "not": { "enum": refused } } } })).ok();
+    till.set_online(true);
+    till.sync();
+    sell(&edge, "?wait=core", 6).ok();
+    edge.process().kill();
+
+    let edge = Edge::start_as(&cluster, "till", "backup");
+    let till = Till::new(&edge.url(), "sold");
+    till.set_online(true);
+    till.sync();
+    for number in 0..6 {
+        let answer = sell(&edge, "?wait=core", number);
+        assert_eq!(answer.status, if refused.contains(&number) { 409 } else { 200 }, "{number}: {answer:?}");
+        assert_eq!(read(&core, "orders", &number.to_string()).is_some(), answer.status == 200);
+    }
+    ask("DELETE", &schema, &[], &Value::Null).ok();
+    till.sync();
+    processes::run(BINARIES.edge, &edge.url(), &["stranded", "retry", "--all"]).unwrap();
+    till.sync();
+    (0..7).for_each(|number| assert_eq!(read(&core, "orders", &number.to_string()).unwrap()["number"], number));
+    articles.iter().for_each(|key| assert_eq!(read(&core, "sold", key).unwrap()["value"], 7));
+}
+
+#[test]
+fn a_restored_folder_strands_the_transactions_that_were_refused_since_its_backup() {
+    check_refusals_reach_a_backup(2, &["x", "y"]);
+}
+
+#[test]
+fn a_restored_folder_strands_the_single_writes_that_were_refused_since_its_backup() {
+    check_refusals_reach_a_backup(1, &[]);
 }

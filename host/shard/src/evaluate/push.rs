@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use skerry_channel::change::{ChainMark, Change};
+use skerry_channel::change::{ChainMark, Change, Original};
 use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
-use skerry_channel::push::reapplied::{self, Span};
+use skerry_channel::push::reapplied;
 use skerry_channel::push::receiver::Watermark;
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
@@ -23,6 +23,7 @@ use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
+use crate::shard::format::Format;
 use crate::shard::record::{Documents, PushEffect};
 
 /// The result of evaluating a push.
@@ -68,7 +69,7 @@ pub struct Judged {
     ended: Option<usize>,
     verdicts: Vec<(usize, Verdict)>,
     working_documents: Vec<WorkingDocument>,
-    reapplied: Vec<Span>,
+    originals: Vec<(usize, Original)>,
 }
 
 impl Judged {
@@ -83,12 +84,12 @@ impl Judged {
 /// Groups the changes of a push by document. Changes that are refused already get their verdicts.
 #[must_use]
 pub fn by_document(changes: Vec<Result<Change, Refusal>>) -> (ByDocument, Judged) {
-    let reapplied = reapplied::spans(changes.iter().flatten().filter_map(|change| change.original.as_ref()));
-    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents: Vec::new(), reapplied };
+    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents: Vec::new(), originals: Vec::new() };
     let mut by_document = ByDocument::new();
     for (at, change) in changes.into_iter().enumerate() {
         match change {
             Ok(change) => {
+                judged.originals.extend(change.original.clone().map(|original| (at, original)));
                 by_document.entry((change.collection, change.key.clone())).or_default().push((at, change));
             }
             Err(refusal) => judged.verdicts.push((at, Verdict::Refused(refusal))),
@@ -109,7 +110,7 @@ pub fn judge_documents(
 ) -> Result<Judged, Problem> {
     let authors = PushAuthors::new(context, push);
     let working_documents = Vec::with_capacity(documents.len());
-    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents, reapplied: Vec::new() };
+    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents, originals: Vec::new() };
     let mut engines = BTreeMap::new();
     for (mut working, changes) in documents {
         let (id, _) = working.place();
@@ -176,14 +177,22 @@ pub fn evaluate_push(
         return Err(ended);
     }
     let mut verdicts = vec![None; push.changes.len()];
-    let (mut working_documents, mut reapplied) = (Vec::new(), Vec::new());
+    let (mut working_documents, mut originals) = (Vec::new(), Vec::new());
     for part in parts {
         part.verdicts.into_iter().for_each(|(at, verdict)| verdicts[at] = Some(verdict));
         working_documents.extend(part.working_documents);
-        reapplied.extend(part.reapplied);
+        originals.extend(part.originals);
     }
     let verdicts = verdicts.into_iter().map(|verdict| verdict.expect("each change was judged")).collect();
-    let watermark = Watermark { judged_ms: context.now_ms, ..Watermark::after(known, push, end, verdicts) };
+    let mut watermark = Watermark { judged_ms: context.now_ms, ..Watermark::after(known, push, end, verdicts) };
+    let mut reapplied = reapplied::spans(originals.iter().map(|(_, original)| original));
+    if context.catalog.format < Format::QUERIES {
+        watermark.clear_ranges();
+    } else {
+        for (at, original) in &originals {
+            reapplied::add_verdict(&mut reapplied, original, &watermark.verdicts[*at]);
+        }
+    }
     let effect = PushEffect {
         replica: push.replica.clone(),
         expected: known.map(|known| (known.incarnation, known.mark)),

@@ -29,6 +29,7 @@ use skerry_model::ShardId;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::sender::UnsentChange;
+use super::verdicts::CHECK_BEFORE_RETRY;
 use crate::bounded;
 use crate::limits::{PUSH_BYTES_TARGET, PUSH_CHANGES_MAX, REFUSAL_CHARS_MAX, SHARDS_MAX, TRANSACTION_FRAMES_BYTES_MAX};
 use crate::message::{Push, Refusal};
@@ -190,7 +191,8 @@ impl JointPush {
         match run(true) {
             0 => Plan::Accept(run(false)),
             incomplete => {
-                let detail = "another change of its transaction could not be sent with it".to_owned();
+                let detail =
+                    format!("another change of its transaction could not be sent with it: {CHECK_BEFORE_RETRY}");
                 let refusal = Refusal { kind: TRANSACTION_INCOMPLETE.to_owned(), detail };
                 Plan::Refuse(vec![Cause::Whole(refusal); incomplete])
             }

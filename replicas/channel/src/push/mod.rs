@@ -57,7 +57,7 @@
 //! If the core's last answer allows it, the sender sends further batches *ahead*, before it has the verdicts on earlier
 //! ones. It handles the answers in the order of the batches.
 //!
-//! The watermark has only the verdicts of the last batch. So the receiver takes a batch that was sent ahead only if it
+//! Only the last batch keeps its whole verdicts. So the receiver takes a batch that was sent ahead only if it
 //! has accepted every change of the last one. An edge that lacks an older verdict therefore knows that it was `Accepted`.
 //!
 //! After any other answer than the acceptance of a whole batch, the sender treats the later batches as lost (go-back-N).
@@ -76,6 +76,7 @@
 //! that the core already has out of its outbox, begins a new incarnation, and reapplies the other changes to the
 //! documents that the core has published. Several copies of a folder may hold the same unsent change. So each reapplied
 //! change names its [original](crate::change::Original), and the core takes it only once (see [`reapplied`]).
+//! A mark also passes refused changes. So a change counts as accepted only if the core still has its [verdict](verdicts).
 //!
 //! A document may begin a new *epoch*, and then takes no changes of earlier ones. The core judges a batch only up to the
 //! first such change. If that is the first of the batch, it answers `EpochEnded`, and the edge reapplies its unsent
@@ -99,3 +100,4 @@ pub mod receiver;
 pub mod sender;
 #[cfg(test)]
 mod tests;
+pub mod verdicts;

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 use skerry_model::{Incarnation, Nonce};
 
+use super::verdicts::{VerdictRange, append, forget_oldest};
 use crate::change::{Chain, ChainMark};
 use crate::limits::RUNS_MAX;
 use crate::message::{Push, Pushed, SequenceRun, SequenceRuns, Verdict, owner};
@@ -35,6 +36,9 @@ pub struct Watermark {
     /// The user who has pushed under the replica id. No other user may.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<User>,
+    /// The latest verdicts of this incarnation before the last batch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ranges: Vec<VerdictRange>,
 }
 
 impl Watermark {
@@ -48,8 +52,12 @@ impl Watermark {
             run.refused
                 .iter_mut()
                 .for_each(|(_, refusal)| "the core refused the change".clone_into(&mut refusal.detail));
+            forget_oldest(&mut run.ranges);
             run
         }));
+        let continued = known.filter(|known| known.incarnation == push.incarnation);
+        let mut ranges = continued.map(Self::all_ranges).unwrap_or_default();
+        forget_oldest(&mut ranges);
         earlier.drain(..earlier.len().saturating_sub(RUNS_MAX - 1));
         let (batch_first, batch_before) = (push.first, push.before);
         let owner = known.and_then(|known| known.owner).or_else(|| push.secret.as_ref().map(owner));
@@ -64,7 +72,22 @@ impl Watermark {
             judged_ms,
             owner,
             user,
+            ranges,
         }
+    }
+
+    /// Leaves out what the formats of earlier releases lack.
+    pub fn clear_ranges(&mut self) {
+        self.ranges.clear();
+        self.earlier.iter_mut().for_each(|run| run.ranges.clear());
+    }
+
+    fn all_ranges(&self) -> Vec<VerdictRange> {
+        let mut ranges = self.ranges.clone();
+        for (sequence, verdict) in (self.batch_first..).zip(&self.verdicts) {
+            append(&mut ranges, VerdictRange::single(sequence, verdict));
+        }
+        ranges
     }
 
     /// The answer to the last batch, without `published`.
@@ -78,7 +101,12 @@ impl Watermark {
             Verdict::Refused(refusal) => Some((sequence, refusal.clone())),
             Verdict::Accepted | Verdict::Repeated => None,
         });
-        SequenceRun { incarnation: self.incarnation, mark: self.mark, refused: refused.collect() }
+        SequenceRun {
+            incarnation: self.incarnation,
+            mark: self.mark,
+            refused: refused.collect(),
+            ranges: self.all_ranges(),
+        }
     }
 
     /// What the core has of the replica, without `reapplied` and `published`.

@@ -285,13 +285,16 @@ impl Sender {
         let Some(confirmed) = place.filter(|place| place.incarnation == *sent) else {
             return (self, Some(Effect::Fork));
         };
+        // An older core keeps no ranges. If only its answers were lost, it has accepted all batches before the last one.
+        let has_forgotten = runs.taken.last().is_some_and(|run| run.ranges.len() >= limits::VERDICT_RANGES_MAX);
         let verdict = |waiting: &UnsentChange| {
-            let refusal = runs.refusal(&waiting.incarnation, waiting.sequence).cloned();
-            refusal.map_or(Verdict::Accepted, Verdict::Refused)
+            runs.verdict(&waiting.incarnation, waiting.sequence)
+                .or_else(|| (!has_forgotten).then_some(Verdict::Accepted))
         };
-        match self.reached(outbox, &confirmed) {
-            0 => (self, Some(Effect::Fork)),
-            taken => self.settle(confirmed, outbox[..taken].iter().map(verdict).collect()),
+        let verdicts: Option<Vec<_>> = outbox[..self.reached(outbox, &confirmed)].iter().map(verdict).collect();
+        match verdicts.filter(|verdicts| !verdicts.is_empty()) {
+            Some(verdicts) => self.settle(confirmed, verdicts),
+            None => (self, Some(Effect::Fork)),
         }
     }
 

@@ -32,7 +32,7 @@ impl ResponseAges {
 
 impl Replica {
     /// Like [`Replica::transact`], with an idempotency key that belongs to `sender`. For [`limits::RESPONSE_KEPT_MS`], the
-    /// same transaction gets the first response, also a refusal, and has no second effect. A transaction without writes
+    /// same transaction gets the first response, also a final refusal, and has no second effect. A transaction without writes
     /// ignores the key.
     ///
     /// # Errors
@@ -131,7 +131,10 @@ pub(crate) fn has_writes(transaction: &Transaction) -> bool {
 
 /// Whether the same request may succeed later.
 fn is_temporary(problem: &Problem) -> bool {
-    matches!(problem.kind, ProblemKind::Internal | ProblemKind::Overloaded | ProblemKind::Unavailable)
+    matches!(
+        problem.kind,
+        ProblemKind::Internal | ProblemKind::NotWritableHere | ProblemKind::Overloaded | ProblemKind::Unavailable
+    )
 }
 
 fn hash(value: &impl Serialize) -> Nonce {

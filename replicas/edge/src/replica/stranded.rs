@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::push::joint::TRANSACTION_REFUSED;
+use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, ShardId};
 use skerry_store::{Direction, Limit};
@@ -23,6 +24,12 @@ use crate::limits::STRANDED_PAGE_BYTES;
 pub(super) const COLLECTION_GONE: &str = "collection-gone";
 /// The kind of the refusal of a change that a restored core lacks.
 pub(super) const RESTORED: &str = "restored";
+
+/// The reason for a change whose verdict nobody knows.
+pub(super) fn in_doubt() -> Refusal {
+    let detail = format!("the core no longer knows whether it has this change: {CHECK_BEFORE_RETRY}");
+    refusal(ProblemKind::Refused.name(), &detail)
+}
 
 pub(super) type StrandedRow = (OutboxSlot, Stranded);
 

@@ -140,6 +140,7 @@ mod tests {
             earlier: Vec::new(),
             judged_ms: 0,
             owner: None,
+            ranges: Vec::new(),
         };
         view(vec![ShardView { watermarks: vec![(shop(), watermark)], ..ShardView::default() }])
     }

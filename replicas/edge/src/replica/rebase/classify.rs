@@ -14,7 +14,7 @@ use crate::keys::identity::Identity;
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
 use crate::keys::stranded::Stranded;
 use crate::keys::{DocumentId, OutboxSlot};
-use crate::replica::stranded::RESTORED;
+use crate::replica::stranded::{RESTORED, in_doubt};
 
 /// Identifies a change of this edge by its position and its incarnation.
 pub type ChangeId = (u64, Incarnation);
@@ -64,7 +64,9 @@ pub(crate) enum Evidence<'a> {
 pub(crate) enum BeforeRestore {
     /// It has no verdict, and the core's mark is not behind it on its chain.
     Unsent,
-    /// A core has judged it.
+    /// The core's mark is behind it, but the verdict was lost or went to another copy of the folder.
+    Unanswered,
+    /// A core has accepted it.
     Judged,
     /// A core had accepted it, and a restore has stranded it.
     Stranded,
@@ -121,9 +123,9 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
         Evidence::Restore(core, before) => core.fate(local, before),
         Evidence::Notes => match entry.withdrawn {
             Some(Withdrawal::Renumbered) => Fate::Renumbered,
-            Some(Withdrawal::Forgotten) => Fate::Unknown,
             // A number proves nothing. Such a change is reapplied, and the core recognizes its original.
-            None if entry.covered && !is_by_number => Fate::InCore,
+            _ if entry.covered && !is_by_number => Fate::InCore,
+            Some(Withdrawal::Forgotten) => Fate::Unknown,
             None => Fate::Missing,
         },
         Evidence::Stranded(row, published) => {
@@ -134,9 +136,13 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
     }
 }
 
-/// The fate of a change that the core has judged under this number.
+/// The fate of a change whose number the core has passed.
 fn judged(runs: &SequenceRuns, number: &Original) -> Fate {
-    runs.refusal(&number.incarnation, number.sequence).cloned().map_or(Fate::InCore, Fate::Refused)
+    match runs.verdict(&number.incarnation, number.sequence) {
+        Some(Verdict::Accepted | Verdict::Repeated) => Fate::InCore,
+        Some(Verdict::Refused(refusal)) => Fate::Refused(refusal),
+        None => Fate::Unknown,
+    }
 }
 
 impl LocalChange<'_> {
@@ -203,15 +209,30 @@ impl RestoredCore<'_> {
     /// frame of an unsent change.
     fn by_each_number(&self, local: &LocalChange<'_>, before: BeforeRestore) -> Vec<(Original, Fate)> {
         let mut numbers = Vec::new();
-        if before != BeforeRestore::Unsent {
+        if matches!(before, BeforeRestore::Judged | BeforeRestore::Stranded) {
             numbers.push((local.number(), before == BeforeRestore::Judged));
             numbers.extend(local.change.original.clone().map(|original| (original, false)));
         }
         numbers.extend(local.entry.retry_of.clone().map(|retried| (retried, false)));
-        numbers
+        let unanswered = (before == BeforeRestore::Unanswered).then(|| (local.number(), self.by_verdict(local)));
+        let others = numbers
             .into_iter()
-            .map(|(number, was_in_core)| (number.clone(), self.by_number(local, &number, was_in_core)))
-            .collect()
+            .map(|(number, was_in_core)| (number.clone(), self.by_number(local, &number, was_in_core)));
+        unanswered.into_iter().chain(others).collect()
+    }
+
+    /// The fate of a change that the core's mark has passed, which it also does after a refusal.
+    fn by_verdict(&self, local: &LocalChange<'_>) -> Fate {
+        let (number, shard) = (local.number(), local.slot.shard);
+        let fate = self.by_number(local, &number, true);
+        let verdict = self.chains.get(&shard).and_then(|chain| chain.verdict(&number.incarnation, number.sequence));
+        if fate != Fate::InCore || verdict.is_some() {
+            return fate;
+        }
+        match self.findings.runs.get(&(number.replica.clone(), shard)).map(|runs| judged(runs, &number)) {
+            Some(Fate::Unknown) => Fate::Refused(in_doubt()),
+            probed => probed.unwrap_or(Fate::Unknown),
+        }
     }
 
     /// `was_in_core` says that the core had the change under this number whenever this folder sent a later one.
@@ -239,8 +260,11 @@ impl RestoredCore<'_> {
             }
         }
         let Some(runs) = self.findings.runs.get(&(replica.clone(), shard)) else { return Fate::Unknown };
+        if let Some(Verdict::Refused(refusal)) = runs.verdict(incarnation, *sequence) {
+            return Fate::Refused(refusal);
+        }
         if runs.taken.iter().any(|run| run.incarnation == *incarnation && *sequence <= run.mark.sequence) {
-            return judged(runs, number);
+            return Fate::InCore;
         }
         match runs.has(incarnation, *sequence) {
             true if was_in_core && self.replay => Fate::InCore,

@@ -38,13 +38,13 @@ mod whole;
 use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::change::{Change, Original};
-use skerry_model::problem::ProblemKind;
+use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_model::{Incarnation, Nonce, ShardId, VersionId};
 
 use self::classify::{Evidence, Fate, LocalChange, classify};
 use self::strategy::{EarlierChanges, ReapplyOn, ReapplyResult};
 use super::outbox::EVERYTHING;
-use super::stranded::{RESTORED, refusal};
+use super::stranded::{RESTORED, in_doubt, refusal};
 use super::{Error, PendingChange, PendingPhase, PushOutcome, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
@@ -223,13 +223,18 @@ impl Replica {
                 self.keep_entry(place, slot, entry)?;
                 return Ok(ReapplyResult::Moot);
             }
-            Fate::Unknown => {
-                let detail = "The core no longer knows whether it has this change: repeat it if it is missing.";
-                ReapplyResult::Stranded(refusal(ProblemKind::Refused.name(), detail))
-            }
+            Fate::Unknown => ReapplyResult::Stranded(in_doubt()),
             Fate::Refused(refusal) => ReapplyResult::Stranded(refusal),
             Fate::Moot => ReapplyResult::Moot,
-            Fate::Missing | Fate::NumberUsed => self.reapply(place, &local, ReapplyOn::Seen(earlier))?,
+            Fate::Missing | Fate::NumberUsed => match self.reapply(place, &local, ReapplyOn::Seen(earlier))? {
+                // The cause may be this very transaction, which another copy of the folder has sent.
+                ReapplyResult::Stranded(cause) if entry.ties.transaction.is_some() => {
+                    let detail =
+                        format!("{}; if this folder was copied or restored, {CHECK_BEFORE_RETRY}", cause.detail);
+                    ReapplyResult::Stranded(refusal(&cause.kind, &detail))
+                }
+                result => result,
+            },
         };
         if matches!(result, ReapplyResult::Moot) {
             // Another edge may still send the creation of the document again.

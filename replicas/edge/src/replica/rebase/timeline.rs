@@ -196,7 +196,13 @@ impl Replica {
             let judged =
                 replayed.len() + chains.get(id).map_or(0, |chain| shard.sender.reached(&unsent, &chain.confirmed));
             for (at, (slot, entry)) in replayed.into_iter().chain(written).enumerate() {
-                let before = if at < judged { BeforeRestore::Judged } else { BeforeRestore::Unsent };
+                let before = if entry.replayed {
+                    BeforeRestore::Judged
+                } else if at < judged {
+                    BeforeRestore::Unanswered
+                } else {
+                    BeforeRestore::Unsent
+                };
                 changes.push(StoredChange { slot, entry, row: StoredAs::Waiting(before) });
             }
             for (slot, Stranded { entry, .. }) in self.stranded_by_restore(*id)? {

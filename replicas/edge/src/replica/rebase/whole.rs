@@ -97,7 +97,7 @@ impl Replica {
         Ok(())
     }
 
-    /// After a fork, members can seem accepted because their shard no longer remembers the refusal.
+    /// After a fork, one shard may remember the verdict that another one has forgotten.
     fn strand_acknowledged(&mut self, transaction: Positions, reason: &Refusal) -> Result<(), Error> {
         let (rows, mut members) = (keys::change::ROWS, Vec::new());
         for shard in self.shards.keys() {

@@ -314,7 +314,7 @@ impl Core {
                     Some(ended) => return self.push(&Push { changes: push.changes[..ended].to_vec(), ..push.clone() }),
                     None => {}
                 }
-                let spans = reapplied::spans(changes.iter().filter_map(|change| change.original.as_ref()));
+                let mut spans = reapplied::spans(changes.iter().filter_map(|change| change.original.as_ref()));
                 let firsts = spans.iter().map(|span| (&span.replica, span.incarnation, span.first));
                 for (replica, incarnation, first) in firsts.chain([(&push.replica, push.incarnation, push.first)]) {
                     let runs = self.runs(replica, push.shard);
@@ -322,15 +322,20 @@ impl Core {
                         return Pushed::Fork { incarnation: push.incarnation, runs };
                     }
                 }
-                for span in spans {
-                    let known = self.reapplied.entry((span.replica.clone(), push.shard)).or_default();
-                    *known = reapplied::after(known.clone(), &span);
-                }
                 self.judged += 1;
                 let verdicts: Vec<_> = match refusals {
                     Some(refusals) => refusals.into_iter().map(Verdict::Refused).collect(),
                     None => push.changes.iter().map(|change| self.verdict(push, change)).collect(),
                 };
+                for (change, verdict) in changes.iter().zip(&verdicts) {
+                    if let Some(original) = &change.original {
+                        reapplied::add_verdict(&mut spans, original, verdict);
+                    }
+                }
+                for span in spans {
+                    let known = self.reapplied.entry((span.replica.clone(), push.shard)).or_default();
+                    *known = reapplied::after(known.clone(), &span);
+                }
                 let watermark = Watermark::after(self.watermarks.get(&who), push, mark, verdicts.clone());
                 self.watermarks.insert(who, watermark);
                 Pushed::Judged { mark, verdicts, published: self.newest(push.shard), takes_ahead: false }

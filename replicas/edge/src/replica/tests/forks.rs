@@ -1,11 +1,13 @@
 //! Two running copies of one folder.
 
 use serde_json::json;
-use skerry_channel::limits::PUSH_BYTES_TARGET;
+use skerry_channel::limits::{PUSH_BYTES_TARGET, VERDICT_RANGES_MAX};
+use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_model::request::VersionState;
 
 use super::super::PushOutcome;
 use super::core::Core;
+use super::script::connect;
 use super::{Machine, enrolled};
 
 /// Two machines with the same folder, which write under the same incarnation.
@@ -179,4 +181,34 @@ fn a_change_refused_before_a_fork_is_stranded_and_not_visible() {
     one.check_gone("refused-rope");
     one.check("lamp", json!({"n": 2}), VersionState::Committed);
     assert_eq!(one.replica().stranded(None, 10).unwrap()[0].key.as_str(), "refused-rope");
+}
+
+/// The core's mark is on the chain of the copy, which has seen none of the answers.
+#[test]
+fn a_copy_strands_the_refused_changes_of_earlier_batches_also_if_the_core_has_forgotten_them() {
+    for (refused, forgotten, is_restored) in [(2, 0, false), (2, 0, true), (VERDICT_RANGES_MAX / 2 + 2, 2, false)] {
+        let mut core = Core::new(1);
+        let (mut one, mut other) = copies(&mut core);
+        core.refuses = Some("bad");
+        for number in 0..refused {
+            for key in [format!("bad-{number}"), format!("good-{number}")] {
+                one.put(&key, json!({}));
+                other.put(&key, json!({}));
+                one.push(&mut core);
+            }
+        }
+        if is_restored {
+            core = core.restored(3, false);
+            connect(&mut other, &mut core).unwrap();
+        }
+        other.pull(&mut core);
+        other.sync(&mut core);
+        let stranded = other.replica().stranded(None, usize::MAX).unwrap();
+        assert_eq!(stranded.len(), refused, "{stranded:?}");
+        for (at, change) in stranded.iter().enumerate() {
+            assert_eq!(change.key.as_str(), format!("bad-{at}"));
+            assert!(change.refusal.detail.contains(CHECK_BEFORE_RETRY), "{change:?}");
+            assert_eq!(change.refusal.detail.contains("no longer knows"), at < forgotten, "{change:?}");
+        }
+    }
 }

@@ -287,10 +287,12 @@ fn an_older_core_gets_no_member() {
     edge.replica().welcomed(welcome, 0).unwrap();
     assert_eq!(edge.replica().ready_shards(), []);
     assert!(answer(edge.replica().next_joint_push(PUSH_BYTES_TARGET)).unwrap_err().detail.contains("upgrade the core"));
-    let refused = answer(edge.replica().transact(&Transaction::new(order("b")).unwrap())).unwrap_err();
+    let (key, second) = ("b".parse().unwrap(), Transaction::new(order("b")).unwrap());
+    let refused = answer(edge.replica().transact_once("ann", &key, &second)).unwrap_err();
     assert_eq!(refused.kind, ProblemKind::NotWritableHere);
     edge.sync_transactions(&mut core);
     edge.check_stock(&core, &json!({"a": 1}));
+    assert!(!edge.replica().transact_once("ann", &key, &second).unwrap().is_repeated);
 }
 
 #[test]

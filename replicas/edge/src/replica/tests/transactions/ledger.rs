@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_model::testing::CountingRandom;
 
 use super::*;
@@ -16,11 +17,13 @@ struct Shop {
     tills: Vec<Machine>,
     /// Each order with its articles.
     ledger: Vec<(String, Vec<&'static str>)>,
+    /// The orders in the folder of each till.
+    receipts: Vec<(usize, String, Receipt)>,
 }
 
 impl Shop {
     fn step(&mut self, number: u8) {
-        let Self { seed, walk, core, backup, tills, ledger } = self;
+        let Self { seed, walk, core, backup, tills, ledger, receipts } = self;
         let chosen = walk.below(tills.len());
         let (till, bytes) = (&mut tills[chosen], [1, 2_000, PUSH_BYTES_TARGET][walk.below(3)]);
         connect(till, core).unwrap();
@@ -44,13 +47,16 @@ impl Shop {
                 if walk.below(2) == 0 {
                     copy.enrol_as(format!("copy-{number}").leak());
                 }
+                let held: Vec<_> = receipts.iter().filter(|(holder, ..)| *holder == chosen).cloned().collect();
+                receipts.extend(held.into_iter().map(|(_, name, receipt)| (tills.len(), name, receipt)));
                 tills.push(copy);
             }
             _ => {
                 let name = format!("{}-{number}", if walk.below(5) == 0 { "bad" } else { "good" });
                 let articles: Vec<_> = STOCK.into_iter().filter(|_| walk.below(3) == 0).collect();
                 let sale = |key| (at(key), Action::Write(Write::Operation(json!({"inc": 1})).into()));
-                till.transact(articles.iter().copied().chain([name.as_str()]).map(sale).collect());
+                let receipt = till.transact(articles.iter().copied().chain([name.as_str()]).map(sale).collect());
+                receipts.push((chosen, name.clone(), receipt));
                 ledger.push((name, articles));
             }
         }
@@ -78,6 +84,20 @@ impl Shop {
         self.check_whole();
     }
 
+    /// No copy of a folder calls an order accepted that the core lacks, or lists one that it has without a warning.
+    fn check_verdicts(&mut self) {
+        for (till, name, receipt) in &self.receipts {
+            let is_in_core = self.count(name) == 1;
+            match self.tills[*till].replica().verdict(receipt).unwrap() {
+                CoreVerdict::Stranded { refusal, .. } => {
+                    let is_warned = refusal.detail.contains(CHECK_BEFORE_RETRY);
+                    assert!(!is_in_core || is_warned, "{name} at till {till}: {refusal:?}");
+                }
+                verdict => assert!(is_in_core, "{name} at till {till}: {verdict:?}"),
+            }
+        }
+    }
+
     /// Copies of a folder can list the same order. So only those are retried that the core lacks, as a person would.
     fn retry_missing(&mut self, till: usize) {
         self.tills[till].pull(&mut self.core);
@@ -103,12 +123,14 @@ fn the_core_never_has_half_an_order() {
         core.set_collection(1, "items", Policy::Counter, None);
         core.refuses = Some("bad");
         let tills = ["a", "b", "c"].map(|name| enrolled(name, &mut core)).into();
-        let mut shop = Shop { seed, walk, backup: core.restored(0, false), core, tills, ledger: Vec::new() };
+        let mut shop =
+            Shop { seed, walk, backup: core.restored(0, false), core, tills, ledger: Vec::new(), receipts: Vec::new() };
         for number in 0..60 {
             shop.step(number);
             shop.check_whole();
         }
         shop.sync();
+        shop.check_verdicts();
         shop.core.refuses = None;
         for till in 0..shop.tills.len() {
             shop.retry_missing(till);

@@ -149,6 +149,30 @@ fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
     assert_eq!((&view.object().unwrap()["text"], conflicts), (&json!("the lighthouse"), 0));
 }
 
+#[test]
+fn text_that_two_copies_of_a_folder_reapply_appears_once() {
+    let mut world = World::with_text(&[("boards", "lww")], "/text");
+    world.core.write(&board(), Write::Put(object(json!({"text": ""})))).unwrap();
+    world.settle();
+    let insert =
+        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    world.edges[0].write(&board(), insert(0, "rope")).unwrap();
+    world.edges[1] = world.edges[0].copy(9);
+    world.edges[0].write(&board(), insert(4, " long")).unwrap();
+    world.edges[1].write(&board(), insert(4, " net")).unwrap();
+    world.core.write(&board(), insert(0, "tide")).unwrap();
+    churn(&mut world, 40);
+    world.edges[1].push(&mut world.core, false, false);
+    for _ in 0..3 {
+        world.edges[0].push(&mut world.core, false, false);
+        while world.edges[0].pull(&world.core, false, false) {}
+    }
+    world.settle();
+    let fields = world.core.view(&board()).unwrap().0.object().unwrap();
+    let text = fields["text"].as_str().unwrap();
+    assert_eq!(["tide", "rope", "long", "net"].map(|word| text.matches(word).count()), [1; 4], "{text:?}");
+}
+
 /// An offline edge makes `writes` to a document. Meanwhile the core gets the patch `others` and begins a new epoch. Returns
 /// the document after the sync, and the reasons for stranded changes.
 fn across_an_epoch(policy: &str, first: Value, writes: Vec<Write>, others: Value) -> (Value, Vec<String>) {

@@ -114,7 +114,7 @@ use self::original::{Original, Parts, Source};
 pub use self::replay::three_way::merged;
 pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
-pub use self::splice::{splices_between, texts};
+pub use self::splice::{merged_by_character, splices_between, texts};
 use self::walk::Reader;
 use super::{
     Author, Basis, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,

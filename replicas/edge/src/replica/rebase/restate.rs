@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{splices_between, texts};
+use skerry_model::engine::json::{merged_by_character, splices_between, texts};
 use skerry_model::engine::rebase::{self, LateWrite, named_fields, restated_patch, without_equal_lists};
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::{Chooser, Conflict};
@@ -50,6 +50,8 @@ pub(super) struct PresentVersion<'a> {
     engine: &'a dyn Engine,
     decider: Decider,
     pub(super) view: Option<View>,
+    /// Whether the operation has seen a change twice, which this version has once.
+    pub(super) follows_duplicate: bool,
     is_decided: bool,
     has_legacy_core: bool,
     now_ms: i64,
@@ -69,6 +71,7 @@ impl Replica {
         PresentVersion {
             key,
             text: &collection.text,
+            follows_duplicate: false,
             engine,
             decider: self.decider(collection),
             view,
@@ -158,6 +161,12 @@ impl PresentVersion<'_> {
             Ok((rebase::decided(&merged)?.unwrap_or_default(), !losers.is_empty()))
         };
         let fields = shown.object()?;
+        // By lines, a splice into the duplicate's text would bring that text back.
+        if let (Operation::Put { document, seen: Some(seen) }, true) = (operation, *spliced && self.follows_duplicate)
+            && let Some(merged) = merged_by_character([&seen.object()?, &document.object()?], fields.clone(), self.text)
+        {
+            return Ok(Operation::Put { document: View::of(&merged)?, seen: Some(shown.clone()) });
+        }
         Ok(match operation {
             Operation::Put { document, seen: Some(seen) } => {
                 let (mut merged, has_losers) = merge(seen.object()?, Write::Put(document.object()?), &fields)?;

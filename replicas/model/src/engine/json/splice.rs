@@ -128,6 +128,24 @@ pub fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, t
     (!splices.is_empty()).then(|| json!({ "splice": splices }))
 }
 
+/// `present` with the characters that `wanted` has inserted into the texts of `seen`, and without those that it has removed.
+/// Unlike a merge by lines, this brings back no text that `present` lacks. `None` if an edited text is missing somewhere.
+#[must_use]
+pub fn merged_by_character(
+    [seen, wanted]: [&Map<String, Value>; 2],
+    mut present: Map<String, Value>,
+    text: &[String],
+) -> Option<Map<String, Value>> {
+    for steps in BTreeSet::from_iter(text).into_iter().map(|path| document::steps(path)) {
+        let [old, new] = [seen, wanted].map(|fields| text_at(fields, &steps));
+        if old != new {
+            let field = at(&mut present, &steps)?;
+            *field = super::text::merge_characters(old?, field.as_str()?, new?).into();
+        }
+    }
+    Some(present)
+}
+
 /// The value at a path that leads only through objects. There are no text fields inside arrays.
 fn at<'v>(fields: &'v mut Map<String, Value>, steps: &[String]) -> Option<&'v mut Value> {
     let (first, rest) = steps.split_first()?;

@@ -53,7 +53,8 @@ impl Generator {
     }
 
     fn object(&mut self, depths: &[(&str, usize)]) -> Value {
-        depths.iter().filter_map(|(name, depth)| (self.below(5) > 0).then(|| (*name, self.value(*depth)))).collect()
+        let present: Vec<_> = depths.iter().filter(|_| self.below(5) > 0).collect();
+        present.into_iter().map(|(name, depth)| (*name, self.value(*depth))).collect()
     }
 
     fn operand(&mut self) -> Value {

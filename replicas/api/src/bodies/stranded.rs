@@ -1,0 +1,88 @@
+//! JSON bodies of the routes for stranded changes at an edge.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use skerry_model::{CollectionName, DocumentKey};
+
+use super::Wanted;
+
+/// A stranded change: the core refused it, and it waits at the edge for a person.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedWork {
+    /// The id of the change, which stays the same at this edge.
+    pub id: String,
+    /// The collection; `None` if its name is no longer known.
+    pub collection: Option<CollectionName>,
+    /// The key of the document.
+    pub key: DocumentKey,
+    /// When the change was written, in milliseconds since 1970.
+    pub time: i64,
+    /// The write.
+    pub wanted: Wanted,
+    /// The kind of the reason for the refusal, for programs.
+    pub kind: String,
+    /// The reason for the refusal, in one sentence.
+    pub detail: String,
+}
+
+/// Answer of `GET /v1/stranded?limit=&after=` at an edge.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedPage {
+    /// Stranded changes, ordered by shard and then by the order in which they were written.
+    pub stranded: Vec<StrandedWork>,
+    /// The id to pass as `after` for the next page; `None` at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// A page of stranded changes, with all changes of each transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedEntries {
+    /// Ordered by shard and then by the order in which they were written.
+    pub stranded: Vec<StrandedEntry>,
+    /// The id to pass as `after` for the next page; `None` at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// A stranded write or transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedEntry {
+    /// The write, or the change that has caused the refusal of the transaction.
+    #[serde(flatten)]
+    pub change: StrandedWork,
+    /// All changes of the transaction. They are retried or discarded together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transaction: Vec<StrandedWork>,
+}
+
+/// Body of `POST /v1/stranded` at an edge: the decision about one stranded change, by its id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum StrandedAction {
+    /// Reapply the change to the document as it is now.
+    Retry(String),
+    /// Delete the change for good.
+    Discard(String),
+}
+
+/// Answer of `POST /v1/stranded` at an edge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedDone {
+    /// The id of the change.
+    pub id: String,
+    /// The result.
+    pub outcome: StrandedOutcome,
+}
+
+/// The result of a decision about a stranded change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum StrandedOutcome {
+    /// The change was reapplied as a new write and waits for the core.
+    MadeAgain,
+    /// Nothing was written: the document already reads as the change wanted.
+    Moot,
+    /// The change was deleted.
+    Discarded,
+}

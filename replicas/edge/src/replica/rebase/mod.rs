@@ -220,7 +220,6 @@ impl Replica {
         let local = self.local(slot, entry)?;
         let result = match classify(&local, Evidence::Notes) {
             Fate::InCore | Fate::Renumbered => {
-                earlier.had_duplicate |= local.change.original.is_some();
                 self.keep_entry(place, slot, entry)?;
                 return Ok(ReapplyResult::Moot);
             }

@@ -50,8 +50,6 @@ pub(super) struct PresentVersion<'a> {
     engine: &'a dyn Engine,
     decider: Decider,
     pub(super) view: Option<View>,
-    /// Whether the operation has seen a change twice, which this version has once.
-    pub(super) follows_duplicate: bool,
     is_decided: bool,
     has_legacy_core: bool,
     now_ms: i64,
@@ -71,7 +69,6 @@ impl Replica {
         PresentVersion {
             key,
             text: &collection.text,
-            follows_duplicate: false,
             engine,
             decider: self.decider(collection),
             view,
@@ -142,7 +139,7 @@ impl PresentVersion<'_> {
     /// The operation as if its writer had seen this version. `losers` gets the values of others that it replaces.
     fn restated(
         &self,
-        OutboxEntry { operation, spliced, .. }: &OutboxEntry,
+        entry @ OutboxEntry { operation, spliced, .. }: &OutboxEntry,
         overlap: Overlap,
         context: &WriteContext<'_>,
         losers: &mut Vec<Conflict>,
@@ -161,12 +158,6 @@ impl PresentVersion<'_> {
             Ok((rebase::decided(&merged)?.unwrap_or_default(), !losers.is_empty()))
         };
         let fields = shown.object()?;
-        // By lines, a splice into the duplicate's text would bring that text back.
-        if let (Operation::Put { document, seen: Some(seen) }, true) = (operation, *spliced && self.follows_duplicate)
-            && let Some(merged) = merged_by_character([&seen.object()?, &document.object()?], fields.clone(), self.text)
-        {
-            return Ok(Operation::Put { document: View::of(&merged)?, seen: Some(shown.clone()) });
-        }
         Ok(match operation {
             Operation::Put { document, seen: Some(seen) } => {
                 let (mut merged, has_losers) = merge(seen.object()?, Write::Put(document.object()?), &fields)?;
@@ -176,6 +167,16 @@ impl PresentVersion<'_> {
                     if let Some(splices) = splices_between(&seen, &document.object()?, self.text) {
                         (merged, _) = merge(seen, Write::Operation(splices), &fields)?;
                     }
+                }
+                // An earlier rebase may have doubled text that another copy of the folder had sent. A splice into that
+                // text must not bring it back.
+                if *spliced
+                    && entry.change().is_ok_and(|change| change.original.is_some())
+                    && let Some(typed) =
+                        merged_by_character([&seen.object()?, &document.object()?], fields.clone(), self.text)
+                    && visible_characters(&typed, self.text) < visible_characters(&merged, self.text)
+                {
+                    merged = typed;
                 }
                 Operation::Put { document: View::of(&merged)?, seen: Some(shown.clone()) }
             }
@@ -248,6 +249,12 @@ pub(super) fn apply_operation(
         }
     };
     Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
+}
+
+fn visible_characters(fields: &Map<String, Value>, text: &[String]) -> usize {
+    let document = Value::Object(fields.clone());
+    let texts = text.iter().filter_map(|path| document.pointer(path)?.as_str());
+    texts.flat_map(str::chars).filter(|character| !character.is_whitespace()).count()
 }
 
 fn conflict_changed() -> Problem {

@@ -48,8 +48,6 @@ pub(super) struct EarlierChanges {
     pub(super) numbers: Renumbering,
     /// Set once a change belongs to an earlier document with this key. All later changes are then stranded too.
     replaced: Option<Problem>,
-    /// Whether one of them was reapplied before, although another copy of the folder had sent it.
-    pub(super) had_duplicate: bool,
     /// See [`OutboxEntry::lost_creation`].
     pub(super) lost_creation: Option<u64>,
     /// The position of the last unsent change to the document.
@@ -105,8 +103,7 @@ impl Replica {
             None => self.scratch(place, engine.as_ref())?,
         };
         let (entry, head) = (local.entry, self.head(place)?);
-        let mut present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
-        present.follows_duplicate = earlier.as_ref().is_some_and(|earlier| earlier.had_duplicate);
+        let present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some() };
         // The document of a covered change may be its own. Then the core decides.

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::format::Format;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::policy::Policy;
@@ -74,6 +75,7 @@ impl World {
     /// Plays the events, then lets all machines sync with the core. `write` makes the next write to a document.
     fn after(policy: Policy, push_bytes: usize, events: &[Event], write: impl Fn(usize) -> Write) -> Self {
         let mut core = Core::new(2, bundled());
+        core.step(&CatalogStep::RaiseFormat(Format::newest()));
         let name = "items".parse().unwrap();
         let text = if policy == Policy::Json { vec!["/body".to_owned()] } else { Vec::new() };
         let is_text = !text.is_empty();
@@ -212,6 +214,7 @@ fn a_removal_waits_for_the_addition_that_another_copy_has_sent() {
 #[test]
 fn a_put_after_a_patch_keeps_what_others_have_typed() {
     let mut core = Core::new(1, bundled());
+    core.step(&CatalogStep::RaiseFormat(Format::newest()));
     let (name, text) = ("items".parse().unwrap(), vec!["/body".to_owned()]);
     core.step(&CatalogStep::CreateCollection {
         name,

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 use skerry_channel::subscription::Subscription;
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::format::Format;
 use skerry_model::Epoch;
 use skerry_model::document::View;
 use skerry_model::engine::{Settled, Settlement, Write};
@@ -152,6 +153,7 @@ fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
 #[test]
 fn text_that_two_copies_of_a_folder_reapply_appears_once() {
     let mut world = World::with_text(&[("boards", "lww")], "/text");
+    world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
     world.core.write(&board(), Write::Put(object(json!({"text": ""})))).unwrap();
     world.settle();
     let insert =

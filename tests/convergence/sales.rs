@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use skerry_edge::replica::Resolvers;
 use skerry_host::shard::catalog::{CatalogStep, PluginVersion};
+use skerry_host::shard::format::Format;
 use skerry_model::PluginDigest;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
@@ -107,6 +108,7 @@ impl Shop {
     /// Three tills, of which the last ones have no plugins.
     fn open(component: &[u8], first: i64, settle: bool, without_plugins: u64) -> Self {
         let mut core = Core::new(1, bundled());
+        core.step(&CatalogStep::RaiseFormat(Format::newest()));
         let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
         let version = PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false };
         core.step(&CatalogStep::ActivatePlugin { name: "stock".parse().unwrap(), world: World::Resolver, version });

@@ -43,6 +43,14 @@ fn a_collection_changes_only_if_the_condition_holds() {
     assert_eq!(ask("DELETE", ("if-match", &second), "").0, 412);
 }
 
+#[test]
+fn a_schema_changes_only_if_the_condition_on_its_collection_holds() {
+    let core = Guarded::of(Cluster::start(BINARIES, 1, 1), Trust::Nobody);
+    let (_, etag) = core.runtime.block_on(ask(&core, "PUT", "/v1/collections/notes", ABSENT, "json"));
+    let change = |method| ask(&core, method, "/v1/collections/notes/schema", ("if-match", &etag), "json");
+    assert_eq!(["PUT", "PUT", "DELETE"].map(|method| core.runtime.block_on(change(method)).0), [204, 412, 412]);
+}
+
 /// The requests go to the leader and to both followers.
 #[test]
 fn one_of_many_concurrent_changes_of_a_collection_meets_its_condition() {

@@ -1,0 +1,36 @@
+// Chromium from PATH, or from the setting CHROMIUM.
+
+import { existsSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { chromium } from "playwright-core";
+import { defer, temporaryFolder } from "./scope.js";
+
+const NAMES = ["chromium", "chromium-browser", "google-chrome"];
+const FLAGS = [
+  "--disable-gpu",
+  "--disable-quic",
+  "--disable-background-networking",
+  "--disable-component-update",
+  "--disable-sync",
+];
+
+/**
+ * Starts Chromium with a profile on disk, and returns Playwright's context. Pass the same `profile` folder again to
+ * restart a browser. Other options are those of `launchPersistentContext`.
+ */
+export async function launchChromium(owner, { profile, args = [], ...options } = {}) {
+  const context = await chromium.launchPersistentContext(profile ?? (await temporaryFolder(owner)), {
+    executablePath: findChromium(),
+    args: [...FLAGS, ...args],
+    ...options,
+  });
+  defer(owner, () => context.close());
+  return context;
+}
+
+function findChromium() {
+  const paths = NAMES.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => join(folder, name)));
+  const found = process.env.CHROMIUM ?? paths.find((path) => existsSync(path));
+  if (found === undefined) throw new Error(`none of ${NAMES.join(", ")} is on PATH: install one, or set CHROMIUM`);
+  return found;
+}

@@ -6,7 +6,7 @@ import { chromium } from "playwright-core";
 import { defer, temporaryFolder } from "./scope.js";
 
 const NAMES = ["chromium", "chromium-browser", "google-chrome"];
-const FLAGS = [
+export const CHROMIUM_FLAGS = [
   "--disable-gpu",
   "--disable-quic",
   "--disable-background-networking",
@@ -21,16 +21,21 @@ const FLAGS = [
 export async function launchChromium(owner, { profile, args = [], ...options } = {}) {
   const context = await chromium.launchPersistentContext(profile ?? (await temporaryFolder(owner)), {
     executablePath: findChromium(),
-    args: [...FLAGS, ...args],
+    args: [...CHROMIUM_FLAGS, ...args],
     ...options,
   });
   defer(owner, () => context.close());
   return context;
 }
 
-function findChromium() {
-  const paths = NAMES.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => join(folder, name)));
-  const found = process.env.CHROMIUM ?? paths.find((path) => existsSync(path));
+/** The path of the first of these programs that is on PATH. */
+export function findProgram(names) {
+  const paths = names.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => join(folder, name)));
+  return paths.find((path) => existsSync(path));
+}
+
+export function findChromium() {
+  const found = process.env.CHROMIUM ?? findProgram(NAMES);
   if (found === undefined) throw new Error(`none of ${NAMES.join(", ")} is on PATH: install one, or set CHROMIUM`);
   return found;
 }

@@ -43,11 +43,11 @@ export async function listen(owner, handler) {
 }
 
 /**
- * Serves a folder, and lets the browser cache nothing. Returns `{ url, requested, isReachable }`: `requested` lists
- * the paths that were served, and a test can replace `isReachable(path)` to break connections.
+ * Serves a folder, and lets the browser cache nothing. Returns `{ url, folder, requested, isReachable }`: `requested`
+ * lists the paths that were served, and a test can replace `isReachable(path)` to break connections.
  */
 export async function serveFolder(owner, folder) {
-  const site = { requested: [], isReachable: () => true };
+  const site = { folder, requested: [], isReachable: () => true };
   site.url = await listen(owner, async (request, response) => {
     const path = new URL(request.url, site.url).pathname.replace(/\/$/, "/index.html");
     if (!site.isReachable(path)) return response.destroy();

@@ -1,0 +1,17 @@
+// The entry point of the worker thread in Node.
+
+import { readFile } from "node:fs/promises";
+import { parentPort } from "node:worker_threads";
+import type { ToWorker } from "../messages.js";
+import { MODULE_URLS } from "../worker/modules.js";
+import { Server } from "../worker/server.js";
+import { openFile } from "./file.js";
+
+const server = new Server({
+  openFile,
+  loadModule: async (name, initialise) => {
+    await initialise(await readFile(MODULE_URLS[name]));
+  },
+  post: (message) => parentPort?.postMessage(message),
+});
+parentPort?.on("message", (message: ToWorker) => server.receive(message));

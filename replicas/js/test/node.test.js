@@ -1,0 +1,109 @@
+// What only Node has: processes that are killed, the folder and its lock.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { test } from "node:test";
+import { gunzipSync } from "node:zlib";
+import { open } from "@skerry/edge";
+import { defer, fileScope, PACKAGE, startCore, temporaryFolder, until } from "./support/index.js";
+
+const core = await startCore(fileScope());
+await core.createCollection("counts", "counter");
+
+async function openFor(t, name, options) {
+  const edge = await open({ name, cores: [core.url], ...options });
+  defer(t, () => edge.close());
+  return edge;
+}
+
+/** Starts programs/count.js, and enters its output in the ledger. Returns a function that kills it. */
+function startCounting(t, folder, run, ledger) {
+  const command = [join(PACKAGE, "test/programs/count.js"), folder, core.url, run];
+  const child = spawn(process.execPath, command, { stdio: ["ignore", "pipe", "inherit"] });
+  createInterface(child.stdout).on("line", (line) => {
+    const [column, key] = line.split(" ");
+    ledger[column].add(key);
+  });
+  const ended = once(child, "close");
+  const kill = () => {
+    child.kill("SIGKILL");
+    return ended;
+  };
+  defer(t, kill);
+  return kill;
+}
+
+test("a killed process loses and doubles nothing, and leaves no lock", async (t) => {
+  const folder = await temporaryFolder(t);
+  const ledger = { begun: new Set(), acknowledged: new Set() };
+  for (let run = 1; run <= 5; run++) {
+    const goal = ledger.acknowledged.size + 30 * run;
+    const kill = startCounting(t, folder, run, ledger);
+    await until(() => ledger.acknowledged.size >= goal);
+    await assert.rejects(openFor(t, folder), { type: "in-use", message: new RegExp(folder) });
+    await kill();
+  }
+
+  // The application repeats the writes whose outcome it has not learnt.
+  const edge = await openFor(t, folder);
+  for (const idempotencyKey of ledger.begun) {
+    if (ledger.acknowledged.has(idempotencyKey)) continue;
+    await edge.collection("counts").operate("killed", { inc: 1 }, { idempotencyKey });
+  }
+  await edge.sync();
+  assert.deepEqual(await core.get("counts", "killed"), { value: ledger.begun.size });
+  await edge.close();
+  assert.deepEqual(await readdir(folder), ["edge.redb"]);
+});
+
+test("one of several simultaneous opens gets a folder, also a deep one", async (t) => {
+  const parent = await temporaryFolder(t);
+  const folder = join(parent, "long ".repeat(30), "ü".repeat(100));
+  const results = await Promise.allSettled([1, 2, 3].map(() => openFor(t, folder)));
+  assert.deepEqual(results.map(({ reason }) => reason?.type ?? "open").sort(), ["in-use", "in-use", "open"]);
+  await openFor(t, `${folder}2`);
+  assert.deepEqual(await readdir(parent), ["long ".repeat(30)]);
+});
+
+test("destroy removes the folder, but no file of the application", async (t) => {
+  const parent = await temporaryFolder(t);
+  await (await openFor(t, join(parent, "own"))).destroy();
+  assert.equal(existsSync(join(parent, "own")), false);
+  await writeFile(join(parent, "settings.json"), "{}");
+  await (await openFor(t, parent)).destroy();
+  assert.deepEqual(await readdir(parent), ["settings.json"]);
+});
+
+test("a file that is no database is refused, and stays as it is", async (t) => {
+  const folder = await temporaryFolder(t);
+  const content = "something else ".repeat(1000);
+  await writeFile(join(folder, "edge.redb"), content);
+  await assert.rejects(openFor(t, folder), { name: "SkerryError" });
+  assert.equal(await readFile(join(folder, "edge.redb"), "utf8"), content);
+});
+
+// programs/store-format.js has written these files.
+for (const file of await readdir(join(PACKAGE, "test/formats"))) {
+  test(`the database in ${file} opens with its unsent changes`, async (t) => {
+    const folder = await temporaryFolder(t);
+    await writeFile(join(folder, "edge.redb"), gunzipSync(await readFile(join(PACKAGE, "test/formats", file))));
+    const edge = await openFor(t, folder, { online: false });
+    await edge.ready();
+    assert.deepEqual([edge.status.current.replica, edge.status.current.unsent], ["stored", 2]);
+    const { documents } = await edge.collection("notes").find();
+    assert.deepEqual(
+      documents.map(({ key, state, value }) => [key, state, value]),
+      [
+        ["copied", "committed", { by: "core" }],
+        ["unsent", "provisional", { by: "edge" }],
+      ],
+    );
+    await edge.collection("counts").operate("visits", { inc: 1 });
+    assert.deepEqual((await edge.collection("counts").get("visits")).value, { value: 4 });
+  });
+}

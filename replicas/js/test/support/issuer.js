@@ -1,0 +1,24 @@
+// A minimal identity provider on loopback: it publishes one key, and signs tokens with it.
+
+import { generateKeyPairSync, sign } from "node:crypto";
+import { listen } from "./site.js";
+import { until } from "./wait.js";
+
+/** Makes `core` trust a new issuer, whose users have the rights `may`. Returns `tokenFor(user, seconds)`. */
+export async function startIssuer(owner, core, may) {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "only", alg: "EdDSA", use: "sig" }];
+  const issuer = await listen(owner, (_, response) => {
+    response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify({ keys }));
+  });
+  const tokenFor = (sub, seconds = 600) => {
+    const claims = { iss: issuer, aud: "skerry", sub, exp: Math.ceil(Date.now() / 1000) + seconds };
+    const parts = [{ alg: "EdDSA", kid: "only" }, claims];
+    const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${signed}.${sign(null, Buffer.from(signed), privateKey).toString("base64url")}`;
+  };
+  await core.must("PUT", "/v1/issuers/app", { issuer, audience: "skerry", jwks: `${issuer}/keys`, may });
+  const headers = { authorization: `Bearer ${tokenFor("probe")}` };
+  await until(async () => (await core.call("GET", "/v1/collections", undefined, headers)).status, 200);
+  return tokenFor;
+}

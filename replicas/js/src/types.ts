@@ -16,7 +16,7 @@ export interface OpenOptions {
   /** The URLs of the core nodes. */
   cores: string[];
   /** Gives the token for the core. It is called again after a 401. */
-  token?: () => string | undefined | Promise<string | undefined>;
+  token?: () => string | null | undefined | Promise<string | null | undefined>;
   /** Replaces the stored subscription. A new database holds all documents by default. */
   subscription?: Subscription;
   /** A database in `"memory"` belongs to one `open`, and is lost at `close`. The default is `"disk"`. */

@@ -14,7 +14,7 @@ const core = await startCore(fileScope());
 const plugins = [];
 for (const [name, cases] of Object.entries(await read("corpus.json"))) {
   await core.deploy(name);
-  const digest = (await core.must("GET", `/v1/plugins/${name}`)).active.digest;
+  const digest = (await core.must("GET", `/v1/plugins/${name}`)).active;
   const path = `/v1/plugins/${name}?${new URLSearchParams({ digest, target: "pulley32-48" })}`;
   const bytecode = await core.must("GET", path, undefined, { accept: "application/wasm" });
   plugins.push({ name, digest, cases, bytecode: bytecode.toString("base64") });

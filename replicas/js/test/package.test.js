@@ -83,7 +83,7 @@ test("the package works in Node, and the process ends after close", async (t) =>
 
 test("a server can import the package, also its form for browsers", async () => {
   for (const options of [[], ["--conditions=browser"]]) {
-    assert.equal(await run(process.execPath, ...options, "--import=@skerry/edge", "--eval="), "");
+    assert.equal(await run(process.execPath, ...options, "--import=@skerry/edge", "--eval=0"), "");
   }
   assert.equal(await run(process.execPath, "server-rendering.js"), "loading\n");
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inChromium, inNode, startSite } from "./support/app.js";
-import { documentPath, fileScope, startCore, until } from "./support/index.js";
+import { documentPath, fileScope, freeze, startCore, until } from "./support/index.js";
 import { startIssuer } from "./support/issuer.js";
 
 const scope = fileScope();
@@ -113,15 +113,14 @@ for (const isSignedInAgain of [false, true]) {
     for (const tab of [leaver, sleeper]) await tab.openReady(optionsOf(user));
     await leaver.edge.setOnline(false);
     await leaver.collection("notes").put(`${user}/discarded`, {});
-    const session = await sleeper.page.context().newCDPSession(sleeper.page);
-    await session.send("Page.setWebLifecycleState", { state: "frozen" });
+    const resume = await freeze(sleeper.page);
     await leaver.edge.destroy({ discardUnsent: true });
     if (isSignedInAgain) {
       await leaver.openReady(optionsOf(user));
       assert.equal(await leaver.value("notes", `${user}/discarded`), null);
     }
 
-    await session.send("Page.setWebLifecycleState", { state: "active" });
+    await resume();
     await assert.rejects(sleeper.collection("notes").put(`${user}/late`, {}), { type: "destroyed" });
     assert.equal(await storedFolders(leaver), foldersBefore + Number(isSignedInAgain));
   });

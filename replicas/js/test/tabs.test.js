@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { inChromium, startSite, TEST_PAGE } from "./support/app.js";
-import { buildPage, fileScope, listen, startCore, until } from "./support/index.js";
+import { buildPage, fileScope, freeze, listen, startCore, until } from "./support/index.js";
 
 const CORS_FOR_ALL = { "access-control-allow-origin": "*", "access-control-allow-headers": "*" };
 
@@ -43,13 +43,6 @@ function setVisibility(tab, value) {
     Object.defineProperty(document, "visibilityState", { value, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   }, value);
-}
-
-/** Returns a function that resumes the tab. */
-async function freeze(tab) {
-  const session = await tab.page.context().newCDPSession(tab.page);
-  await session.send("Page.setWebLifecycleState", { state: "frozen" });
-  return () => session.send("Page.setWebLifecycleState", { state: "active" });
 }
 
 /**
@@ -114,7 +107,7 @@ test("no increment is lost or doubled while owners are closed, reloaded and froz
     await untilProgress(owner, `owner-${at}`);
     if (ways[at] === "close") await owner.page.close();
     if (ways[at] === "reload") await owner.page.reload();
-    if (ways[at] === "freeze") frozen.push({ owner, key: `owner-${at}`, resume: await freeze(owner) });
+    if (ways[at] === "freeze") frozen.push({ owner, key: `owner-${at}`, resume: await freeze(owner.page) });
     if (ways[at] === "crash") await owner.page.goto("chrome://crash").catch(() => undefined);
     await untilProgress(survivor, "survivor");
   }

@@ -17,7 +17,7 @@ export interface HostServices {
 
 export class Host implements FileOperations {
   /** The first error of a file operation. */
-  fileError: unknown;
+  fileError: Error | undefined;
   #file: FileOperations | undefined;
   readonly #services: HostServices;
 
@@ -89,7 +89,7 @@ export class Host implements FileOperations {
       return operation(this.#file);
     } catch (error) {
       if (this.fileError === undefined) {
-        this.fileError = error;
+        this.fileError = error as Error;
         this.#services.fileFailed(error);
       }
       throw error;

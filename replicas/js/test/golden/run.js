@@ -35,7 +35,7 @@ function resolve(call, set) {
     const { path, candidates } = set.conflicts[at];
     if (choice !== "remove") decided[path] = ("candidate" in choice ? candidates[choice.candidate] : choice).value;
   });
-  return Object.keys(resolution.notes ?? {}).length > 0 ? { decided, notes: resolution.notes } : { decided };
+  return resolution.notes.length > 0 ? { decided, notes: Object.fromEntries(resolution.notes) } : { decided };
 }
 
 function operate(call, steps) {

@@ -1,5 +1,6 @@
 // Chromium from PATH, or from the setting CHROMIUM.
 
+import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { chromium } from "playwright-core";
@@ -32,6 +33,23 @@ export async function launchChromium(owner, { profile, args = [], ...options } =
 export function findProgram(names) {
   const paths = names.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => join(folder, name)));
   return paths.find((path) => existsSync(path));
+}
+
+/** Freezes a page as the browser freezes a background tab. Returns a function that resumes it. */
+export async function freeze(page) {
+  await page.evaluate(() => {
+    globalThis.hasResumed = false;
+    document.addEventListener("resume", () => (globalThis.hasResumed = true));
+  });
+  // Playwright keeps every page visible, and Chromium silently refuses to freeze a visible page. Only Playwright's own
+  // session can undo that, and no public method gives that session.
+  const session = page._connection.toImpl(page).delegate._mainFrameSession._client;
+  await session.send("Emulation.setFocusEmulationEnabled", { enabled: false });
+  await session.send("Page.setWebLifecycleState", { state: "frozen" });
+  return async () => {
+    await session.send("Page.setWebLifecycleState", { state: "active" });
+    assert.ok(await page.evaluate(() => globalThis.hasResumed), "the page was not frozen");
+  };
 }
 
 export function findChromium() {

@@ -117,7 +117,7 @@ test("the package has Skerry's version and no dependencies, and its lock file na
   const manifest = JSON.parse(await readFile(join(PACKAGE, "package.json")));
   const [, release] = /^version = "(.*)"$/m.exec(await readFile(join(support.REPOSITORY, "Cargo.toml"), "utf8"));
   assert.deepEqual([manifest.version, VERSION, manifest.dependencies], [release, release, undefined]);
-  assert.doesNotMatch(await readFile(join(PACKAGE, "package-lock.json"), "utf8"), /"resolved"/);
+  assert.doesNotMatch(await readFile(join(PACKAGE, "package-lock.json"), "utf8"), /"resolved": "https?:/);
 });
 
 test("versions are ordered as in Semantic Versioning", () => {

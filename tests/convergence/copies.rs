@@ -192,6 +192,17 @@ fn an_increment_does_not_build_on_another_one_with_the_same_number() {
     assert_eq!(world.shown(0), vec![json!({"value": 4}); 5]);
 }
 
+/// The first increment was written under a former name, and the second under the name of the copy. The original gets a third
+/// name, and sends both.
+#[test]
+fn a_copy_learns_the_verdict_on_a_change_of_a_former_name() {
+    let (write, enrol) = (Event::Write { who: 0, key: 0 }, Event::Enrol { who: 0 });
+    let events = [write.clone(), enrol.clone(), write, Event::Copy { who: 0 }, enrol];
+    let mut world = World::after(Policy::Counter, 4_000, &events, |_| Write::Operation(json!({"inc": 1})));
+    assert_eq!(world.stranded(), Vec::<String>::new());
+    assert_eq!(world.shown(0), vec![json!({"value": 2}); 3]);
+}
+
 /// Another copy has sent the addition under a new number. This copy gets a name of its own before its feed brings the item.
 #[test]
 fn a_removal_waits_for_the_addition_that_another_copy_has_sent() {

@@ -335,6 +335,8 @@ impl Sender {
                 _ if !differs && run.is_some_and(|run| change.sequence <= run.mark.sequence) => ForkedChange::Taken,
                 Some(original) if runs.has(&original.incarnation, original.sequence) => ForkedChange::Renumbered,
                 _ if differs => ForkedChange::Apart,
+                // The core has the verdict under the former name, and tells it when the change is sent again.
+                Some(original) if original.replica != self.replica => ForkedChange::Missing,
                 _ if runs.has(&change.incarnation, change.sequence) => ForkedChange::Renumbered,
                 _ => ForkedChange::Missing,
             }));
@@ -373,6 +375,7 @@ mod tests {
 
     use super::*;
     use crate::message::Refusal;
+    use crate::push::reapplied::Reapplied;
     use crate::push::receiver::{Judgement, Watermark, judge};
 
     const TIMELINE: Timeline = Timeline::from_bytes([9; 16]);
@@ -538,6 +541,18 @@ mod tests {
         let written = |sequence| Original { replica: sender().replica, incarnation: waiting[0].incarnation, sequence };
         let again = |sequence| UnsentChange { original: Some(written(sequence)), ..waiting[5].clone() };
         assert_eq!(sender().find(&[again(4), again(5)], &runs, &third), [ForkedChange::Renumbered, missing]);
+    }
+
+    /// A copy under a third name has reapplied both changes. The core has noted only the second one under the present name.
+    #[test]
+    fn the_numbers_of_the_present_name_say_nothing_about_a_change_of_a_former_one() {
+        let mut waiting = outbox(2, 1..3);
+        let (present, first) = (waiting[0].incarnation, outbox(1, 1..2)[0].incarnation);
+        waiting[0].original =
+            Some(Original { replica: Origin::new("former").unwrap(), incarnation: first, sequence: 1 });
+        let reapplied = vec![Reapplied { incarnation: present, sequence: 2, ranges: Vec::new() }];
+        let runs = SequenceRuns { reapplied, ..SequenceRuns::default() };
+        assert_eq!(sender().find(&waiting, &runs, &present), [ForkedChange::Missing, ForkedChange::Renumbered]);
     }
 
     fn push(outbox: &[UnsentChange]) -> Push {

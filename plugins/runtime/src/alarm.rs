@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use wasmtime::{Engine, EngineWeak};
+use wasmtime::{Engine, EngineWeak, Store};
 
 use crate::limits::ALARM_TICK_MS;
 
@@ -39,19 +39,15 @@ impl Alarm {
         Ok(Self(shared))
     }
 
-    /// Keeps the epoch increasing until the guard is dropped.
-    pub(crate) fn watch(&self) -> Running<'_> {
+    /// Interrupts the store after this time. Keeps the epoch increasing until the guard is dropped.
+    pub(crate) fn watch(&self, store: &mut Store<impl Sized>, alarm_ms: u64) -> Running<'_> {
+        store.set_epoch_deadline(alarm_ms.div_ceil(ALARM_TICK_MS).max(1));
         let mut state = self.0.state.lock();
         state.running += 1;
         if state.asleep {
             self.0.changed.notify_one();
         }
         Running(&self.0)
-    }
-
-    /// The number of epochs in this time, rounded up, at least 1.
-    pub(crate) fn epochs(alarm_ms: u64) -> u64 {
-        alarm_ms.div_ceil(ALARM_TICK_MS).max(1)
     }
 }
 

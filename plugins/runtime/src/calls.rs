@@ -40,6 +40,7 @@ impl Calls {
     }
 
     /// Like [`Self::fuel`], but with the calls in which a resolver returned an error.
+    #[cfg(not(target_family = "wasm"))]
     pub(crate) fn fuel_with_errors(&self) -> u64 {
         self.fuel() + self.error_fuel.load(Ordering::Relaxed)
     }

@@ -1,10 +1,9 @@
-//! Compiles a component, refuses what may not run here, and finds out which kind of plugin it is.
+//! Finds out which kind of plugin a compiled component is.
 
 use std::sync::Arc;
 
 use skerry_model::PluginDigest;
 use skerry_model::policy::{MergePolicy, Resolver, World};
-use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker};
 
 use crate::calls::Calls;
@@ -13,7 +12,6 @@ use crate::error::Error;
 use crate::instance::Limiter;
 use crate::policy::CompiledPolicy;
 use crate::resolver::CompiledResolver;
-use crate::weight;
 
 /// The function that only a field resolver exports.
 pub(crate) const OF_A_RESOLVER: &str = "resolve";
@@ -86,19 +84,16 @@ impl CompiledPlugin {
 }
 
 impl Runtime {
-    /// Compiles a component and finds out which world it exports. Takes tens of milliseconds for a plugin in Rust, and
-    /// seconds for one that contains a JavaScript engine.
+    /// Finds out which world a compiled component exports, and asks the plugin to describe itself.
     ///
     /// # Errors
-    /// [`Error`], for example if the component is too large, imports a function, or exports none of the worlds.
-    pub fn compile(&self, component: &[u8]) -> Result<CompiledPlugin, Error> {
-        let digest = PluginDigest::of(component);
-        let compiled = self.compile_component(component)?;
+    /// [`Error`], for example if the component exports none of the worlds.
+    pub fn plugin_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledPlugin, Error> {
         let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
         let resolves = [OF_A_RESOLVER, OF_A_DOCUMENT_RESOLVER].into_iter().find(|name| exports(*name));
         match (resolves, exports(OF_A_POLICY)) {
-            (Some(_), false) => Ok(CompiledPlugin::Resolver(Arc::new(self.resolver_of(digest, &compiled)?))),
-            (None, true) => Ok(CompiledPlugin::MergePolicy(Arc::new(self.policy_of(digest, &compiled)?))),
+            (Some(_), false) => Ok(CompiledPlugin::Resolver(Arc::new(self.resolver_of(digest, compiled)?))),
+            (None, true) => Ok(CompiledPlugin::MergePolicy(Arc::new(self.policy_of(digest, compiled)?))),
             (Some(name), true) => Err(Error::World { reason: format!("it exports `{name}` and `{OF_A_POLICY}`") }),
             (None, false) => Err(Error::World {
                 reason: format!(
@@ -116,46 +111,4 @@ impl Runtime {
         crate::noise::link(&mut linker).expect("nothing else is linked");
         linker
     }
-
-    pub(crate) fn compile_component(&self, component: &[u8]) -> Result<Component, Error> {
-        let max = self.profile.binary_bytes;
-        if component.len() > max {
-            return Err(Error::TooLarge { bytes: component.len(), max });
-        }
-        if component.starts_with(CORE_MODULE) {
-            let reason =
-                "it is a core module: make a component of it with `skerry plugin build` or `wasm-tools component new`";
-            return Err(Error::Invalid { reason: reason.to_owned() });
-        }
-        weight::check(component, self.profile.wasm_features(), self.profile.core_instances)?;
-        let compiled = Component::from_binary(&self.engine, component);
-        let compiled = compiled.map_err(|error| Error::Invalid { reason: format!("{error:#}") })?;
-        refuse_imports(&compiled)?;
-        Ok(compiled)
-    }
-}
-
-/// The first bytes of a core module, which is not a component (WebAssembly Core Specification, 5.5.16).
-const CORE_MODULE: &[u8] = b"\0asm\x01\0\0\0";
-
-/// If a world has `use` of an interface, the component imports an instance that exports only types. All other imports
-/// are refused.
-fn refuse_imports(component: &Component) -> Result<(), Error> {
-    let engine = component.engine();
-    for (name, import) in component.component_type().imports(engine) {
-        match import.ty {
-            ComponentItem::Type(_) => {}
-            #[cfg(feature = "noise")]
-            ComponentItem::ComponentInstance(_) if name == crate::noise::INTERFACE => {}
-            ComponentItem::ComponentInstance(instance) => {
-                let beyond_types =
-                    instance.exports(engine).find(|(_, item)| !matches!(item.ty, ComponentItem::Type(_)));
-                if let Some((item, _)) = beyond_types {
-                    return Err(Error::Import { import: format!("`{item}` of `{name}`") });
-                }
-            }
-            _ => return Err(Error::Import { import: format!("`{name}`") }),
-        }
-    }
-    Ok(())
 }

@@ -8,7 +8,6 @@ use memchr::memmem;
 use wasmtime::error::OutOfMemory;
 use wasmtime::{Error, ResourceLimiter, Store, Trap, WasmCoreDump};
 
-use crate::alarm::Alarm;
 use crate::engine::Runtime;
 use crate::error::{Failure, beginning};
 use crate::limits::{ANSWER_OVERHEAD_BYTES, REASON_BYTES_MAX};
@@ -113,16 +112,14 @@ pub(crate) fn call<I, T>(
     store.limiter(|limiter| limiter);
     store.set_hostcall_fuel(output_bytes + ANSWER_OVERHEAD_BYTES);
     store.set_fuel(profile.instantiation_fuel.unwrap_or(profile.fuel)).expect("the engine counts fuel");
-    store.set_epoch_deadline(Alarm::epochs(profile.alarm_ms));
 
-    let running = runtime.alarm.watch();
+    let _running = runtime.alarm.watch(&mut store, profile.alarm_ms);
     let bounds = Bounds { profile, output_bytes };
     let instance = instantiate(&mut store).map_err(|error| failure(&error, &store, Stage::Instantiation, bounds))?;
     if profile.instantiation_fuel.is_some() {
         store.set_fuel(profile.fuel).expect("the engine counts fuel");
     }
     let answer = work(&instance, &mut store);
-    drop(running);
     let answer = answer.map_err(|error| failure(&error, &store, Stage::Call, bounds))?;
     let fuel_left = store.get_fuel().expect("the engine counts fuel");
     Ok((answer, profile.fuel - fuel_left))

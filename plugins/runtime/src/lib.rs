@@ -9,35 +9,51 @@
 //!
 //! Only the stack depends on the host: a plugin with deeply nested calls can fail on one processor architecture and
 //! work on another.
+//!
+//! Inside WebAssembly the crate has no compiler. It runs the byte code that a core has made (bytecode.rs).
 
 #![allow(missing_docs, reason = "nobody else builds on this crate, and most names speak for themselves")]
 #![forbid(unsafe_code)]
 
+#[cfg_attr(target_family = "wasm", path = "without_alarm.rs")]
 mod alarm;
+#[cfg(not(target_family = "wasm"))]
+mod backend;
 mod bindings;
+mod bytecode;
 mod calls;
+#[cfg(not(target_family = "wasm"))]
+mod compile;
 mod component;
 mod engine;
 mod error;
 mod instance;
+#[cfg(not(target_family = "wasm"))]
 mod laws;
 pub mod limits;
 #[cfg(feature = "noise")]
 pub mod noise;
+#[cfg(not(target_family = "wasm"))]
 mod plugins;
 mod policy;
 mod profile;
 mod resolver;
+#[cfg(not(target_family = "wasm"))]
 pub mod standard;
+#[cfg(not(target_family = "wasm"))]
 mod weight;
 
+#[cfg(not(target_family = "wasm"))]
+pub use backend::Backend;
 pub use calls::Calls;
 pub use component::CompiledPlugin;
-pub use engine::{Backend, Runtime};
+pub use engine::Runtime;
 pub use error::{Error, FAILURE_MARK};
+#[cfg(not(target_family = "wasm"))]
 pub use laws::{
     Candidate, CheckedPlugin, LawChecker, Refused, Samples, guest_conflicts, guest_resolution, handed, model_conflicts,
 };
+#[cfg(not(target_family = "wasm"))]
 pub use plugins::Plugins;
 pub use policy::CompiledPolicy;
 pub use profile::{Feature, OperatorCosts, RuntimeProfile};

@@ -39,6 +39,8 @@ pub const ALARM_TICK_MS: u64 = 50;
 pub const AMPLE_ADDRESS_SPACE_BYTES: u64 = 256 << 30;
 /// The guard around a memory that reserves only the profile's limit.
 pub const SMALL_GUARD_BYTES: u64 = 64 << 10;
+/// The room behind a memory of byte code, into which it grows without being copied.
+pub(crate) const BYTECODE_GROWTH_BYTES: u64 = 256 << 10;
 
 /// What wasmtime counts for the lists in the largest valid answer, in addition to their text.
 pub(crate) const ANSWER_OVERHEAD_BYTES: usize =

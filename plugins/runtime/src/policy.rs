@@ -39,14 +39,6 @@ pub struct CompiledPolicy {
 }
 
 impl Runtime {
-    /// Compiles a merge policy and asks for the version of its state encoding.
-    ///
-    /// # Errors
-    /// [`Error`], for example if the component is not a merge policy, or if state-version() failed.
-    pub fn compile_policy(&self, component: &[u8]) -> Result<CompiledPolicy, Error> {
-        self.policy_of(PluginDigest::of(component), &self.compile_component(component)?)
-    }
-
     pub(crate) fn policy_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledPolicy, Error> {
         let unlike = |error: wasmtime::Error| Error::World { reason: format!("{error:#}") };
         let instance = self.linker().instantiate_pre(compiled).map_err(unlike)?;

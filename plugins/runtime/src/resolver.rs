@@ -42,15 +42,6 @@ pub struct ResolverOutcome {
 }
 
 impl Runtime {
-    /// Compiles a resolver and calls its `describe()`. Takes tens of milliseconds for a plugin in Rust, and seconds for
-    /// one that contains a JavaScript engine.
-    ///
-    /// # Errors
-    /// [`Error`], for example if the component is not a resolver, or if describe() failed.
-    pub fn compile_resolver(&self, component: &[u8]) -> Result<CompiledResolver, Error> {
-        self.resolver_of(PluginDigest::of(component), &self.compile_component(component)?)
-    }
-
     pub(crate) fn resolver_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledResolver, Error> {
         let unlike = |error: wasmtime::Error| Error::World { reason: format!("{error:#}") };
         let instance = self.linker().instantiate_pre(compiled).map_err(unlike)?;

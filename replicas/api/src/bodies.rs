@@ -1,6 +1,7 @@
 //! JSON bodies of all routes except the document routes.
 
 mod stranded;
+mod subscription;
 mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use skerry_model::{
 pub use self::stranded::{
     StrandedAction, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome, StrandedPage, StrandedWork,
 };
+pub use self::subscription::{All, Holds, SubscriptionBody};
 pub use self::trials::{DocumentTrial, DocumentTrialResult, LastMerge, Trial, TrialResult};
 
 /// Body of `PUT /v1/collections/{c}`: the settings of a collection. Template, text fields and inbox cannot change after
@@ -773,34 +775,6 @@ pub struct FrameReceived {
     pub received: usize,
 }
 
-/// Body of `GET` and `PUT /v1/sync/subscription` at an edge: `{"subscription": "all"}`, or a list of `COLLECTION` and
-/// `COLLECTION/PREFIX`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[serde(expecting = "expected {\"subscription\": \"all\"}, or a list of \"COLLECTION\" and \"COLLECTION/PREFIX\"")]
-pub struct SubscriptionBody {
-    /// The documents that the edge holds.
-    pub subscription: Holds,
-}
-
-/// The documents that an edge holds.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected \"all\", or a list of \"COLLECTION\" and \"COLLECTION/PREFIX\"")]
-pub enum Holds {
-    /// All documents, also those of collections created later.
-    All(All),
-    /// Only these collections, and parts of collections: the documents whose keys begin with a prefix.
-    Only(Vec<String>),
-}
-
-/// The word `all`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum All {
-    /// `all`.
-    #[serde(rename = "all")]
-    All,
-}
-
 /// The write that a stranded change was made from.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -925,4 +899,8 @@ pub struct RestorePoint {
 pub struct RestorePoints {
     /// All restore points of this timeline, oldest first.
     pub restore_points: Vec<RestorePoint>,
+}
+
+pub(crate) fn push_json(body: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(body, value).expect("a vector takes every byte, and plain data serializes");
 }

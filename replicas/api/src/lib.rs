@@ -37,7 +37,6 @@ pub mod openapi;
 pub mod origin;
 #[cfg(feature = "http")]
 pub mod payload;
-#[cfg(feature = "http")]
 pub mod problem;
 pub mod queries;
 #[cfg(feature = "http")]
@@ -51,11 +50,12 @@ pub mod routes;
 pub mod schemas;
 #[cfg(feature = "http")]
 pub mod serve;
+mod settle;
+pub mod tasks;
 #[cfg(feature = "http")]
 mod tcp;
 #[cfg(feature = "http")]
 pub mod tickets;
-#[cfg(feature = "http")]
 pub mod transactions;
 #[cfg(feature = "http")]
 pub mod wait;

@@ -20,9 +20,10 @@ use skerry_channel::rights::Right;
 use skerry_model::problem::ProblemKind;
 
 use crate::access::{Access, Needed, Rule};
+use crate::problem::ProblemBody;
 use crate::problem::{status, title};
 use crate::routes;
-use crate::wire::{ProblemBody, media};
+use crate::wire::media;
 
 /// Problems that every route can answer with.
 const OF_ALL_ROUTES: [ProblemKind; 8] = [

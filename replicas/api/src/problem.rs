@@ -1,52 +1,23 @@
 //! Problems as HTTP responses: problem documents (RFC 9457). Each kind of problem has one status and one title.
 
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+mod body;
+#[cfg(feature = "http")]
+mod response;
+
 use skerry_model::problem::ProblemKind;
 // Programs for release 0.1.0 import these from here.
 #[doc(hidden)]
 pub use skerry_model::problem::{Outcome, Problem};
 
-use crate::limits::RETRY_AFTER_SECONDS;
-use crate::wire::{ProblemBody, media};
+#[cfg(feature = "http")]
+pub(crate) use self::body::ProblemBody;
+pub use self::body::{from_json, to_json};
+#[cfg(feature = "http")]
+pub use self::response::ProblemResponse;
 
 /// The earlier name of [`ProblemKind`].
 #[deprecated(note = "use `ProblemKind`")]
 pub type Kind = ProblemKind;
-
-/// A [`Problem`] as the response to a request. Middleware finds the problem in the extensions of the response.
-#[derive(Debug)]
-pub struct ProblemResponse(
-    /// The problem.
-    pub Problem,
-);
-
-impl<E: Into<Problem>> From<E> for ProblemResponse {
-    fn from(error: E) -> Self {
-        Self(error.into())
-    }
-}
-
-impl IntoResponse for ProblemResponse {
-    fn into_response(self) -> Response {
-        let Self(problem) = self;
-        if problem.kind == ProblemKind::Internal {
-            tracing::error!(detail = %problem.detail, "answering with an internal problem");
-        }
-        let status = StatusCode::from_u16(status(problem.kind)).expect("every kind has a valid status");
-        let body = serde_json::to_vec(&ProblemBody::from(&problem)).expect("plain data serializes");
-        let mut response = (status, [(CONTENT_TYPE, media::PROBLEM)], body).into_response();
-        if matches!(problem.kind, ProblemKind::Overloaded | ProblemKind::Locked | ProblemKind::Unavailable) {
-            response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS.into());
-        }
-        if problem.kind == ProblemKind::Unauthenticated {
-            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        response.extensions_mut().insert(problem);
-        response
-    }
-}
 
 /// The HTTP status for a kind of problem.
 #[must_use]

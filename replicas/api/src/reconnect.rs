@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 
 use crate::access::{AUTOMERGE, has_events, ticket_in};
 use crate::limits::{RECONNECT_PAUSE, REFUSED_WEBSOCKETS_MAX, SILENCE_MAX};
+use crate::problem::ProblemBody;
 use crate::problem::status;
 use crate::websocket::{Handshake, SocketLimits};
-use crate::wire::ProblemBody;
 
 /// The media type of server-sent events.
 pub const EVENTS: &str = "text/event-stream";

@@ -11,6 +11,7 @@ use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conflicts, DocumentChange, ETag, Listed, Page, Read, Stamp, VersionState, Written};
 
+use crate::bodies::push_json;
 use crate::cbor;
 use crate::conditions::quoted;
 use crate::extract::Format;
@@ -203,8 +204,4 @@ fn fallback_value(reason: &str) -> HeaderValue {
     let end = (0..=reason.len().min(FALLBACK_BYTES_MAX)).rev().find(|&at| reason.is_char_boundary(at)).unwrap_or(0);
     let text = utf8_percent_encode(&reason[..end], ESCAPED).to_string();
     HeaderValue::from_str(&text).expect("only visible ASCII and spaces are left")
-}
-
-pub(crate) fn push_json(body: &mut Vec<u8>, value: &impl Serialize) {
-    serde_json::to_writer(body, value).expect("a vector takes every byte, and plain data serializes");
 }

@@ -1,6 +1,5 @@
 //! The document routes, the same on core nodes and edges, for any implementation of [`Documents`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -16,13 +15,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use skerry_channel::user::User;
-use skerry_model::engine::{Settled, Settlement, Write};
+use skerry_model::engine::Write;
 use skerry_model::limits::KEY_BYTES_MAX;
-use skerry_model::policy::Choice;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
-    Address, Conditions, Conflicts, Consistency, DocumentChange, Match, Moment, OpenConflict, Page, SCAN_LIMIT_DEFAULT,
-    SCAN_LIMIT_MAX, Scan, WriteRequest, Written,
+    Address, Conditions, Conflicts, Consistency, DocumentChange, Moment, Page, SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX,
+    Scan, WriteRequest, Written,
 };
 use skerry_model::transaction::{Action, Committed, Transaction};
 use skerry_model::{CollectionName, document};
@@ -477,8 +475,6 @@ async fn conflicts<D: Documents>(
     respond::conflicts(&conflicts, Format::wanted(&headers, DOCUMENT_FORMATS))
 }
 
-/// Settles open conflicts by hand. The request may name a candidate by its position. The position is looked up in the
-/// current version, and the write demands this same version, so it can never mean another candidate.
 async fn settle<D: Documents>(
     State(served): State<Arc<Served<D>>>,
     AtDocument(at): AtDocument,
@@ -489,43 +485,12 @@ async fn settle<D: Documents>(
 ) -> Result<Response, ProblemResponse> {
     let malformed = |error| Problem::new(ProblemKind::Malformed, format!("the body is not valid: {error}"));
     let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
-    let Settle { settle } = serde_json::from_value(value).map_err(malformed)?;
+    let settle: Settle = serde_json::from_value(value).map_err(malformed)?;
     let conditions = conditions::parse(&headers)?;
     let documents = &served.documents;
     let open = documents.conflicts(at.clone(), Consistency::Linearizable).await?;
-    if !conditions.hold(Some(&open.etag)) {
-        let detail = format!("the document is now at version {}: read its open conflicts again", open.etag.0);
-        return Err(Problem::new(ProblemKind::PreconditionFailed, detail).into());
-    }
-    let conflicts = settle.into_iter().map(|(path, choice)| {
-        let conflict = open.conflicts.iter().map(|open| &open.conflict).find(|conflict| conflict.path == path);
-        let conflict = conflict.ok_or_else(|| {
-            Problem::new(
-                ProblemKind::Refused,
-                format!("there is no open conflict at {path:?}: `conflicts show` lists the open ones"),
-            )
-        })?;
-        let settled = match choice {
-            Choice::Remove => Settled::Removed,
-            Choice::Value(value) => Settled::Value(value),
-            Choice::Candidate(place) => {
-                let chosen = usize::try_from(place).ok().and_then(|place| conflict.candidates.get(place));
-                let there = conflict.candidates.len();
-                let detail = || format!("{path} has no candidate {place}: it has {there}, counted from 0");
-                Settled::Value(chosen.ok_or_else(|| Problem::new(ProblemKind::Refused, detail()))?.value.clone())
-            }
-        };
-        Ok((path, settled))
-    });
-    let conflicts = conflicts.collect::<Result<BTreeMap<_, _>, Problem>>()?;
-    // The notes of a resolver stay if all its decisions stay.
-    let is_kept = |open: &OpenConflict| conflicts.get(&open.conflict.path) == Some(&open.shown.clone().into());
-    let notes =
-        if open.conflicts.iter().filter(|open| open.by_plugin).all(is_kept) { open.notes } else { BTreeMap::new() };
-    let settlement = Settlement { conflicts, notes };
-    let conditions = Conditions { if_match: Some(Match::Tags(vec![open.etag])), if_none_match: None };
+    let request = settle.into_write(open, &conditions)?;
     let waiter = served.clusters.prepare(wait, [&at]).await?;
-    let request = WriteRequest { conditions, ..WriteRequest::new(Write::Settle(settlement)) };
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,
         None => documents.write_as(user_of(&sender), at, request).await?,

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use skerry_model::DocumentKey;
 use skerry_model::automerge_id::AutomergeId;
-use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::problem::Problem;
 use skerry_model::request::{DocumentChange, ETag, Written};
-use skerry_model::violation::Violation;
 
 use crate::limits::BULK_WRITES_MAX;
-use crate::problem::{status, title};
+use crate::problem::ProblemBody;
+pub use crate::problem::from_json as problem_in;
 use crate::transactions::WriteBody;
 
 /// The headers that describe the version of a document, in addition to `ETag`, and the header of repeatable requests.
@@ -48,59 +48,6 @@ pub(crate) mod media {
     pub(crate) const PROBLEM: &str = "application/problem+json";
     /// The WebAssembly component of a plugin.
     pub(crate) const WASM: &str = "application/wasm";
-}
-
-const PROBLEM_TYPE_PREFIX: &str = "urn:skerry:problem:";
-
-/// A problem document (RFC 9457).
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct ProblemBody {
-    r#type: String,
-    #[serde(default)]
-    title: String,
-    #[serde(default)]
-    status: u16,
-    #[serde(default)]
-    detail: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    outcome: Option<Outcome>,
-    /// If a schema has refused the write: the JSON Pointer of the value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    path: Option<String>,
-    /// If a schema has refused the write: the keyword that the value breaks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    rule: Option<String>,
-}
-
-impl From<&Problem> for ProblemBody {
-    fn from(problem: &Problem) -> Self {
-        let violation = Violation::in_detail(&problem.detail).filter(|_| problem.kind == ProblemKind::Refused);
-        let (path, rule) = violation.map(|violation| (violation.path, violation.rule)).unzip();
-        Self {
-            r#type: format!("{PROBLEM_TYPE_PREFIX}{}", problem.kind.name()),
-            title: title(problem.kind).to_owned(),
-            status: status(problem.kind),
-            detail: problem.detail.clone(),
-            outcome: problem.outcome,
-            path,
-            rule,
-        }
-    }
-}
-
-/// The problem in the body of an answer. `None` if the body is no problem document of Skerry.
-#[must_use]
-pub fn problem_in(body: &[u8]) -> Option<Problem> {
-    serde_json::from_slice::<ProblemBody>(body).ok()?.into_problem()
-}
-
-impl ProblemBody {
-    /// `None` when the type is not one of the problem types of Skerry.
-    pub(crate) fn into_problem(self) -> Option<Problem> {
-        let name = self.r#type.strip_prefix(PROBLEM_TYPE_PREFIX)?.to_owned();
-        let kind: ProblemKind = serde_json::from_value(Value::String(name)).ok()?;
-        Some(Problem { kind, detail: self.detail, outcome: self.outcome })
-    }
 }
 
 /// Response to a write. The headers say more about the new version.

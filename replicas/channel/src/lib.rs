@@ -9,6 +9,7 @@ pub mod change;
 pub mod checked;
 mod compact;
 pub mod echo;
+#[cfg(not(target_family = "wasm"))]
 pub mod edge_key;
 pub mod enrolment;
 pub mod frame;

@@ -14,7 +14,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::builder::EdgeBuilder;
 use crate::changes::{ChangeEvent, Changes};
-use crate::edge::{self, EdgeOptions, OpenError};
+use crate::edge::folder::EdgeOptions;
+use crate::edge::{self, OpenError};
 use crate::limits::BLOCKING_THREADS;
 use crate::owner::Stopped;
 use crate::replica::{Answer, CoreVerdict, FeedPage, FeedRequest, Progress, Receipt, Transacted};

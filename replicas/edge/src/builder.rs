@@ -7,7 +7,8 @@ use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 use skerry_store::disk::FolderDisk;
 
 use crate::blocking;
-use crate::edge::{Edge, EdgeOptions, OpenError};
+use crate::edge::folder::EdgeOptions;
+use crate::edge::{Edge, OpenError};
 
 /// Opens an edge with further options. See [`Edge::builder`].
 #[derive(Debug, Clone)]

@@ -32,7 +32,8 @@ use tokio_util::sync::CancellationToken;
 use self::stranded::Stranded;
 use self::subscription::Holding;
 use self::token::Token;
-use crate::edge::{self, CoreTrust, Edge, EdgeOptions, OpenError};
+use crate::edge::folder::{self, CoreTrust, EdgeOptions};
+use crate::edge::{Edge, OpenError};
 use crate::enrolment::{self, Enrolment};
 use crate::http::{self, TokenStore};
 use crate::limits;
@@ -223,7 +224,7 @@ impl Enrol {
         }
         let (subscription, trust, new_name) = (None, CoreTrust::default(), replica.clone());
         let options = EdgeOptions { replica: replica.clone(), cores, data: self.data.clone(), subscription, trust };
-        let renaming = tokio::task::spawn_blocking(move || edge::enrol(options));
+        let renaming = tokio::task::spawn_blocking(move || folder::enrol(options));
         match patiently("renaming", renaming).await.map_err(|_| OpenError::Stopping)? {
             // The edge had this name before it got a key.
             Err(OpenError::Replica(replica::Error::SameReplica { .. })) if self.enrolment_token.is_some() => {}
@@ -389,7 +390,7 @@ impl Serve {
     fn check(&self, settings: &Parsed, remote: &Remote) -> Result<(), Error> {
         self.http.options(None, "")?.check()?;
         self.memory.budget(ServerKind::Edge)?;
-        edge::check_folder(&self.data)?;
+        folder::check_folder(&self.data)?;
         if let Some(url) = self.core.iter().find(|url| client::base_url(url).is_err()) {
             return Err(OpenError::Core(crate::core_client::Error::Url { url: url.clone() }).into());
         }

@@ -31,6 +31,7 @@ pub enum Error {
         max: usize,
     },
     /// The certificates of authorities cannot be used.
+    #[cfg(not(target_family = "wasm"))]
     #[error(transparent)]
     Tls(#[from] skerry_tls::Error),
     /// The token has characters that a header cannot carry.
@@ -48,6 +49,7 @@ pub enum Error {
     #[error("{0}")]
     Credential(String),
     /// The HTTP client cannot start.
+    #[cfg(not(target_family = "wasm"))]
     #[error("the HTTP client cannot start: {0}")]
     Client(#[source] reqwest::Error),
     /// The node cannot be reached, or the connection broke.
@@ -109,16 +111,7 @@ impl CoreClient {
         if found == 0 || found > max {
             return Err(Error::Urls { found, max });
         }
-        let base = |url: &String| {
-            let refused = || Error::Url { url: url.clone() };
-            let parsed = reqwest::Url::parse(url).map_err(|_| refused())?;
-            let plain = matches!(parsed.scheme(), "http" | "https") && parsed.path() == "/" && parsed.query().is_none();
-            if plain && parsed.has_host() {
-                Ok(parsed.as_str().trim_end_matches('/').to_owned())
-            } else {
-                Err(refused())
-            }
-        };
+        let base = |url: &String| base_url(url).ok_or_else(|| Error::Url { url: url.clone() });
         let urls = urls.iter().map(base).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { wire, urls: urls.into(), preferred: Arc::default() })
     }
@@ -171,15 +164,29 @@ impl CoreClient {
     }
 }
 
+#[cfg(not(target_family = "wasm"))]
+fn base_url(url: &str) -> Option<String> {
+    let parsed = reqwest::Url::parse(url).ok()?;
+    let plain = matches!(parsed.scheme(), "http" | "https") && parsed.path() == "/" && parsed.query().is_none();
+    (plain && parsed.has_host()).then(|| parsed.as_str().trim_end_matches('/').to_owned())
+}
+
+/// A parser for URLs would be a tenth of the module. A page may reach the core through a path of its own server.
+#[cfg(target_family = "wasm")]
+fn base_url(url: &str) -> Option<String> {
+    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.trim_end_matches('/');
+    (!rest.is_empty() && !rest.contains(['?', '#', ' '])).then(|| url.trim_end_matches('/').to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::edge::CoreTrust;
-    use crate::wire::Http;
+    use crate::CoreTrust;
+    use crate::wire::{HttpWire, NativeClient};
 
     fn client(urls: &[&str]) -> Result<CoreClient, Error> {
         let urls: Vec<String> = urls.iter().map(|url| (*url).to_owned()).collect();
-        CoreClient::new(Arc::new(Http::new(&urls, &CoreTrust::default(), 0).unwrap()), &urls)
+        CoreClient::new(Arc::new(HttpWire::new(NativeClient::new(&urls, &CoreTrust::default(), 0).unwrap())), &urls)
     }
 
     #[track_caller]

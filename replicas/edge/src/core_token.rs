@@ -9,21 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
-use serde::{Deserialize, Serialize};
 use skerry_channel::user::UserJwt;
 use tokio::task::spawn_blocking;
 
+use crate::account::Account;
 use crate::core_client::Error;
 use crate::credential::bearer;
 use crate::enrolment;
 
 const USER_FILE: &str = "user.json";
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Account {
-    issuer: String,
-    subject: String,
-}
 
 #[derive(Debug)]
 pub(crate) struct Token {
@@ -63,10 +57,8 @@ impl CoreToken {
     }
 
     pub(crate) fn set(&self, text: &str) -> Result<(), Error> {
-        let (header, jwt) = (bearer(text).map_err(|_| Error::Token)?, UserJwt::decode(text.trim()));
-        let expires_ms = jwt.as_ref().and_then(|jwt| jwt.time_ms("exp"));
-        let account =
-            jwt.and_then(|jwt| Some(Account { subject: jwt.claims["sub"].as_str()?.to_owned(), issuer: jwt.issuer }));
+        let (header, account) = (bearer(text).map_err(|_| Error::Token)?, Account::of(text));
+        let expires_ms = UserJwt::decode(text.trim()).and_then(|jwt| jwt.time_ms("exp"));
         let token = Token { header, account, expires_ms, is_refused: AtomicBool::new(false) };
         check(self.owner.lock().as_ref(), &token)?;
         *self.current.lock() = Some(Arc::new(token));
@@ -112,11 +104,7 @@ impl CoreToken {
 }
 
 fn check(owner: Option<&Account>, token: &Token) -> Result<(), Error> {
-    let name = |Account { issuer, subject }: &Account| format!("{subject:?} of {issuer}");
-    match owner.zip(token.account.as_ref()) {
-        Some((own, other)) if own != other => Err(Error::OtherUser { own: name(own), other: name(other) }),
-        _ => Ok(()),
-    }
+    owner.zip(token.account.as_ref()).map_or(Ok(()), |(own, other)| own.check_is(other))
 }
 
 fn unusable(error: enrolment::Error) -> Error {

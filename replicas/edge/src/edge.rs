@@ -2,77 +2,47 @@
 //! applications that embed the library.
 
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::stream::{self, BoxStream, StreamExt as _};
 use skerry_api::bodies::{Collection, CollectionSpec, Collections, SyncStatus};
 use skerry_api::documents::Documents;
 use skerry_api::queries::LiveQueries;
+use skerry_api::tasks::{Instant, sleep, spawn, timeout};
 use skerry_channel::message;
 use skerry_channel::subscription::Subscription;
-use skerry_model::env::{SystemClock, SystemRandom};
-use skerry_model::memory::{MemoryBudget, ServerKind, Share};
+use skerry_model::memory::{MemoryBudget, ServerKind};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
-use skerry_model::{CollectionName, DocumentKey, Origin};
-use skerry_store::disk::{DiskMonitor, DiskProbe, FolderDisk};
-use skerry_store::fjall::FjallLog;
-use skerry_store::limits::DISK_LOOK_INTERVAL;
+use skerry_model::{CollectionName, DocumentKey};
+use skerry_store::disk::DiskMonitor;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
 
-use crate::builder::EdgeBuilder;
 use crate::changes::Changes;
 use crate::core_client::{self, CoreClient};
-use crate::core_token::CoreToken;
-use crate::credential::Signer;
-use crate::enrolment::{self, Enrolment};
+use crate::limits;
 use crate::owner::{Owner, RunsOn, Stopped};
 use crate::pace::LineSpeed;
-use crate::replica::{
-    self, Answer, Counts, Progress, Reader, Replica, RequestError, Retried, StrandedChange, StrandedId,
-};
+use crate::replica::{self, Answer, Counts, Progress, Reader, Replica, RequestError};
 use crate::scheduler::{Memoized, Scheduler};
 use crate::sync::{self, Exchange};
 use crate::sync_loop::{LinkState, SyncLoop};
-use crate::wire::{Http, Wire};
-use crate::{limits, plugins};
+use crate::wire::Wire;
 
 mod bulk;
 mod feed;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod folder;
+#[cfg(not(target_family = "wasm"))]
 mod memory;
 mod queries;
+mod stranded;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
 pub use feed::Feed;
-
-/// How to open an edge. [`Edge::builder`] has further options.
-#[derive(Debug, Clone)]
-pub struct EdgeOptions {
-    /// The name of this edge: unique in the cluster, and the same at every start on this folder.
-    pub replica: Origin,
-    /// The base URLs of core nodes. When one is down, the edge tries the next.
-    pub cores: Vec<String>,
-    /// The folder for the data of this edge. It is created if it does not exist.
-    pub data: PathBuf,
-    /// The documents to hold from now on. `None` keeps the subscription of the folder; a new folder holds everything.
-    pub subscription: Option<Subscription>,
-    /// How the edge and the core trust each other.
-    pub trust: CoreTrust,
-}
-
-/// How an edge and its core trust each other. The default is for a core that trusts everybody who reaches it, and for an
-/// edge that was enrolled: see [`Enrolment`].
-#[derive(Debug, Clone, Default)]
-pub struct CoreTrust {
-    /// The edge's token, if the core asks for one.
-    pub token: Option<String>,
-    /// PEM file of the authority that signs the certificates of core nodes. `None` for the public ones that the system
-    /// trusts.
-    pub authority: Option<PathBuf>,
-}
 
 /// Why an edge does not open.
 #[derive(Debug, thiserror::Error)]
@@ -104,8 +74,9 @@ pub enum OpenError {
         path: PathBuf,
     },
     /// The enrolment of the edge cannot be used.
+    #[cfg(not(target_family = "wasm"))]
     #[error(transparent)]
-    Enrolment(#[from] enrolment::Error),
+    Enrolment(#[from] crate::enrolment::Error),
     /// The data in the database cannot be used.
     #[error(transparent)]
     Replica(#[from] replica::Error),
@@ -122,7 +93,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the disk has damaged or lost the journal of the database. See [`EdgeBuilder::cut_damaged_journal`].
+    /// Whether the disk has damaged or lost the journal of the database. See [`crate::EdgeBuilder::cut_damaged_journal`].
     #[must_use]
     pub fn is_damaged_journal(&self) -> bool {
         matches!(self, Self::Store(error) if error.damaged_journal().is_some())
@@ -133,7 +104,7 @@ impl OpenError {
 pub struct Parts {
     /// How to open the replica.
     pub replica: replica::Options,
-    /// The base URLs of core nodes, as in [`EdgeOptions`].
+    /// The base URLs of core nodes, as in `EdgeOptions`.
     pub cores: Vec<String>,
     /// Sends the requests to the core.
     pub wire: Arc<dyn Wire>,
@@ -162,30 +133,6 @@ pub struct Edge {
 }
 
 impl Edge {
-    /// Opens the data folder and starts to sync. Call this within a tokio runtime. Every write that was answered before
-    /// a crash is still there. The edge begins a new incarnation at each start.
-    ///
-    /// # Errors
-    /// [`OpenError`].
-    pub async fn open(options: EdgeOptions) -> Result<Self, OpenError> {
-        Self::builder(options).open().await
-    }
-
-    pub(crate) async fn open_on(builder: EdgeBuilder, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
-        let disk = Arc::new(DiskMonitor::new(space));
-        let (looking, memory) = (Arc::clone(&disk), builder.memory);
-        // This reads the database and compiles stored plugins, so it may block.
-        let opening = tokio::task::spawn_blocking(move || {
-            let parts = parts(builder, Arc::clone(&looking))?;
-            looking.look();
-            Self::assemble_within(parts, memory)
-        });
-        let edge = opening.await.map_err(|_| OpenError::Stopping)??;
-        tokio::spawn(watch_disk(disk, edge.owner.clone()));
-        tokio::spawn(memory::limit(edge.owner.clone(), memory));
-        Ok(edge)
-    }
-
     /// Like [`Edge::open`], with parts that the caller provides. Reads the database, so it may block.
     ///
     /// # Errors
@@ -216,8 +163,9 @@ impl Edge {
             link: link.clone(),
             online: online.subscribe(),
             retry: retry.subscribe(),
+            disk: Arc::clone(&disk),
         };
-        tokio::spawn(sync_loop.run());
+        spawn(sync_loop.run());
         let (looked, looking) = (watch::Sender::default(), Arc::new(Semaphore::new(1)));
         Ok(Self {
             owner,
@@ -259,7 +207,7 @@ impl Edge {
             return;
         }
         self.looked.send_replace(Some(Instant::now()));
-        match tokio::time::timeout(limits::CATALOG_TIMEOUT, self.exchange.hello()).await {
+        match timeout(limits::CATALOG_TIMEOUT, self.exchange.hello()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::debug!(%error, %collection, "the core did not say whether this collection exists")
@@ -322,7 +270,7 @@ impl Edge {
         describe(self.reader.known().collection(name)?)
     }
 
-    /// See [`EdgeBuilder::memory`].
+    /// See [`crate::EdgeBuilder::memory`].
     #[must_use]
     pub fn memory(&self) -> MemoryBudget {
         self.memory
@@ -357,6 +305,46 @@ impl Edge {
         }
     }
 
+    /// Yields the state of the sync at once, and again whenever it has changed. Ends when the edge stops.
+    #[must_use]
+    pub fn watch_status(&self) -> BoxStream<'static, SyncStatus> {
+        let watching = (self.clone(), self.owner.counts(), self.link.subscribe(), None);
+        let statuses = stream::unfold(watching, |(edge, mut counts, mut link, last)| async move {
+            loop {
+                let status = edge.status();
+                if last.as_ref() != Some(&status) {
+                    return Some((status.clone(), (edge, counts, link, Some(status))));
+                }
+                tokio::select! {
+                    biased;
+                    () = edge.owner.stopped().cancelled() => return None,
+                    _ = counts.changed() => {}
+                    _ = link.changed() => {}
+                }
+            }
+        });
+        statuses.boxed()
+    }
+
+    /// Yields whenever the collections or their settings may have changed. Ends when the edge stops.
+    #[must_use]
+    pub fn watch_catalog(&self) -> BoxStream<'static, ()> {
+        let watching = (self.clone(), self.owner.commits(), self.reader.known().catalog);
+        let changes = stream::unfold(watching, |(edge, mut commits, last)| async move {
+            let has_changed = commits.wait_for(|_| edge.reader.known().catalog != last);
+            edge.owner.stopped().run_until_cancelled(has_changed).await?.ok()?;
+            let catalog = edge.reader.known().catalog;
+            Some(((), (edge, commits, catalog)))
+        });
+        changes.boxed()
+    }
+
+    /// Whether any collection has a JSON Schema.
+    #[must_use]
+    pub fn has_schemas(&self) -> bool {
+        self.reader.known().collections().any(|collection| collection.schema.is_some())
+    }
+
     /// Notifies of every document that changes from now on, also when another node has written it.
     #[must_use]
     pub fn changes(&self) -> Changes {
@@ -376,52 +364,6 @@ impl Edge {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.owner.counts().borrow().enrolled && !self.owner.stopped().is_cancelled()
-    }
-
-    /// Lists stranded changes: changes that the core refused and that wait for a person. They are ordered by shard and
-    /// position, and begin behind `after`. The list has at most `limit` changes and a few MiB. It is empty only at the
-    /// end. A transaction is listed once: see [`Edge::stranded_transaction`].
-    ///
-    /// # Errors
-    /// [`Stopped`].
-    pub async fn stranded(&self, after: Option<StrandedId>, limit: usize) -> Result<Vec<StrandedChange>, Stopped> {
-        self.owner.run(move |replica| replica.stranded(after, limit)).await
-    }
-
-    /// Reads one stranded change.
-    ///
-    /// # Errors
-    /// A [`Problem`]; its kind is `stranded-not-found` when no stranded change has this id.
-    pub async fn stranded_one(&self, id: StrandedId) -> Answer<StrandedChange> {
-        self.owner.answer(move |replica| replica.stranded_one(id)).await
-    }
-
-    /// Reads all changes of the transaction to which a stranded change belongs. The list is empty for a single write.
-    ///
-    /// # Errors
-    /// As for [`Edge::stranded_one`].
-    pub async fn stranded_transaction(&self, id: StrandedId) -> Answer<Vec<StrandedChange>> {
-        self.owner.answer(move |replica| replica.stranded_transaction(id)).await
-    }
-
-    /// Reapplies a stranded change, or its whole transaction, to the documents as this edge shows them now.
-    ///
-    /// # Errors
-    /// A [`Problem`] that says why not. The change then stays stranded.
-    pub async fn retry_stranded(&self, id: StrandedId) -> Answer<Retried> {
-        self.check_disk()?;
-        let (one, members) = (self.stranded_one(id).await?, self.stranded_transaction(id).await?);
-        let address = |change: StrandedChange| Some(Address { collection: change.collection?, key: change.key });
-        let documents = members.into_iter().chain([one]).filter_map(address).collect();
-        self.exchange.scheduler.answer_for(documents, move |replica| replica.retry_stranded(id)).await
-    }
-
-    /// Deletes a stranded change, or its whole transaction, for good.
-    ///
-    /// # Errors
-    /// A [`Problem`]; its kind is `stranded-not-found` when no stranded change has this id.
-    pub async fn discard_stranded(&self, id: StrandedId) -> Answer<()> {
-        self.owner.answer(move |replica| replica.discard_stranded(id)).await
     }
 
     /// The documents that this edge holds, or will hold once they are copied.
@@ -467,7 +409,7 @@ impl Edge {
             _ = online.wait_for(|online| !*online) => Err(sync::Error::Offline),
             () = self.owner.stopped().cancelled() => Err(self.owner.stopped_error().into()),
             synced = self.exchange.everything(is_in_touch) => synced,
-            () = tokio::time::sleep(after) => Err(sync::Error::TimedOut { after }),
+            () = sleep(after) => Err(sync::Error::TimedOut { after }),
         };
         match outcome {
             Ok(()) => {
@@ -480,11 +422,13 @@ impl Edge {
     }
 
     /// Connects to the core (`true`, as after [`Edge::open`]) or stays offline (`false`). While offline, the edge reads
-    /// and writes as if the core could not be reached.
+    /// and writes as if the core could not be reached. If it is online already, `true` ends the pause after a failed attempt.
     pub fn set_online(&self, wanted: bool) {
         if self.online.send_if_modified(|online| std::mem::replace(online, wanted) != wanted) {
             // The reason for the last interruption no longer applies.
             self.link.send_replace(LinkState::default());
+        } else if wanted {
+            self.retry.send_modify(|attempts| *attempts += 1);
         }
     }
 
@@ -573,83 +517,6 @@ fn check_is_newest(consistency: &Consistency) -> Result<(), Problem> {
             Err(Problem::new(ProblemKind::Malformed, detail))
         }
     }
-}
-
-/// Measures the free disk space periodically until the edge stops.
-async fn watch_disk(disk: Arc<DiskMonitor>, owner: Owner) {
-    let every = async {
-        loop {
-            tokio::time::sleep(DISK_LOOK_INTERVAL).await;
-            let looking = Arc::clone(&disk);
-            if owner.blocking(move || looking.look()).await.is_err() {
-                return;
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        () = owner.stopped().cancelled() => {}
-        () = every => {}
-    }
-}
-
-/// Gives the folder of a stopped edge another name. Use this for a copy of a folder. Unsent changes are then sent under
-/// the new name. Blocks.
-///
-/// # Errors
-/// [`OpenError`].
-pub fn enrol(options: EdgeOptions) -> Result<(), OpenError> {
-    let path = options.data.join("edge");
-    if !path.exists() {
-        return Err(OpenError::NoFolder { path: options.data });
-    }
-    let disk = Arc::new(DiskMonitor::new(Arc::new(FolderDisk::new(options.data.clone()))));
-    Ok(Replica::enrol(parts(Edge::builder(options), disk)?.replica)?.close()?)
-}
-
-/// Checks that an edge can use a data folder, or create it.
-pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
-    if data.join("state").exists() {
-        return Err(OpenError::CoreFolder { path: data.to_owned() });
-    }
-    skerry_store::folder::check(data).map_err(|source| OpenError::Folder { path: data.to_owned(), source })
-}
-
-/// The parts of an edge on a real machine.
-fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
-    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory, token_file } = builder;
-    let EdgeOptions { replica, cores, data, subscription, trust } = options;
-    skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
-    if cut_damaged_journal {
-        FjallLog::cut_damaged_journal(&data.join("edge"))?;
-    }
-    check_folder(&data)?;
-    let database = Arc::new(FjallLog::open_within(&data.join("edge"), memory.share(Share::Database))?);
-    let token = Arc::new(CoreToken::open(&data, trust.token.as_deref(), token_file)?);
-    let wire = Arc::new(wire(&data, &cores, trust, replica::stored_time(&database)?)?.with_token(token));
-    let core = CoreClient::new(Arc::clone(&wire) as _, &cores)?.url();
-    let replica = replica::Options {
-        replica,
-        core,
-        subscription,
-        database,
-        clock: Arc::new(SystemClock),
-        random: Arc::new(SystemRandom),
-        resolvers: plugins::start(plugin_backend),
-    };
-    Ok(Parts { replica, cores, wire, runs: RunsOn::InThread, disk })
-}
-
-/// The connection to the core. An enrolled edge uses its own key, unless it is given a token.
-fn wire(data: &Path, cores: &[String], mut trust: CoreTrust, heard_ms: u64) -> Result<Http, OpenError> {
-    trust.authority = trust.authority.or_else(|| Enrolment::authority(data));
-    let enrolment = Enrolment::of(data)?.filter(|_| trust.token.is_none());
-    let Some((enrolment, accepted)) = enrolment.and_then(|known| Some((known.clone(), known.accepted?))) else {
-        return Ok(Http::new(cores, &trust, heard_ms)?);
-    };
-    let key = enrolment.key().map_err(enrolment::Error::from)?;
-    let signer = Signer::new(enrolment.replica, key, accepted.cluster, accepted.receipt);
-    Ok(Http::new(cores, &trust, heard_ms.max(enrolment.heard_ms))?.signed_by(signer))
 }
 
 fn describe(collection: &message::Collection) -> Answer<Collection> {

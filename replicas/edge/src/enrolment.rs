@@ -13,8 +13,8 @@ use skerry_channel::enrolment::{BadEnrolmentToken, EdgeNames, EnrolmentToken};
 use skerry_model::{ClusterId, Origin};
 
 use crate::core_client;
-use crate::edge::CoreTrust;
-use crate::wire::Http;
+use crate::edge::folder::CoreTrust;
+use crate::wire::NativeClient;
 
 const FILE: &str = "enrolment.json";
 const AUTHORITY: &str = "core-ca.pem";
@@ -132,7 +132,8 @@ impl Enrolment {
         let (pkcs8, heard_ms) = (hex::encode(key.as_pkcs8()), token.created_ms);
         let mut enrolment = Self { replica, cores: token.cores, key: pkcs8, heard_ms, accepted: None };
         enrolment.save(&attempt)?;
-        let http = Http::new(&enrolment.cores, &CoreTrust { token: None, authority: authority.clone() }, heard_ms)?;
+        let http =
+            NativeClient::new(&enrolment.cores, &CoreTrust { token: None, authority: authority.clone() }, heard_ms)?;
         let proof = token.secret.reveal();
         let request = Enrol { replica: enrolment.replica.clone(), key: key.public(), proof };
         let Enrolled { cluster, receipt, linked, .. } = http.enrol_at_any(&enrolment.cores, &request).await?;

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use futures::FutureExt as _;
 use skerry_api::access::{Access, Needed, of_shared_routes, part_in_query, segments};
-use skerry_api::bodies::{All, Collection, Collections, Holds, SubscriptionBody, SyncStatus};
+use skerry_api::bodies::{Collection, Collections, SubscriptionBody, SyncStatus};
 use skerry_api::dispatch::Dispatcher;
 use skerry_api::extract::Named;
 use skerry_api::guard::{Allowed, Guard};
@@ -24,7 +24,6 @@ use skerry_api::routes::{self, DocumentRoutes};
 use skerry_api::schemas::{CollectionSchema, SCHEMA};
 use skerry_api::serve;
 use skerry_channel::rights::Right;
-use skerry_channel::subscription::{BadEntry, Subscription};
 use skerry_console::{Console, Server};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
@@ -32,7 +31,6 @@ use skerry_model::{CollectionName, DocumentKey, TokenName};
 
 use crate::edge::Edge;
 use crate::limits;
-use crate::sync;
 
 mod changes;
 mod deprecated;
@@ -191,40 +189,19 @@ async fn sync_now(State(edge): State<Edge>, RawBody(body): RawBody) -> Result<Js
         let detail = "this is an edge, which accepts no frames of other replicas: send an empty body to make it sync";
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let synced = edge.sync_now().await.map_err(|error| match error {
-        sync::Error::Stopped(stopped) => stopped.into(),
-        error => Problem::unavailable(Outcome::NotProposed, crate::sync_loop::sentence(&error)),
-    });
-    Ok(Json(synced?))
+    Ok(Json(edge.sync_now().await?))
 }
 
 async fn subscription(State(edge): State<Edge>) -> Json<SubscriptionBody> {
-    Json(describe(&edge.subscription()))
+    Json(edge.subscription().into())
 }
 
 async fn subscribe(
     State(edge): State<Edge>,
     JsonBody(SubscriptionBody { subscription }): JsonBody<SubscriptionBody>,
 ) -> Result<Json<SubscriptionBody>, ProblemResponse> {
-    let malformed = |detail: String| Problem::new(ProblemKind::Malformed, detail);
-    let wanted = match subscription {
-        Holds::All(All::All) => Subscription::All,
-        Holds::Only(entries) => {
-            let entries = entries.iter().map(|entry| entry.parse()).collect::<Result<_, BadEntry>>();
-            Subscription::only(entries.map_err(|error| malformed(error.to_string()))?)
-                .map_err(|error| malformed(error.to_string()))?
-        }
-    };
-    edge.subscribe(wanted).await?;
-    Ok(Json(describe(&edge.subscription())))
-}
-
-fn describe(subscription: &Subscription) -> SubscriptionBody {
-    let subscription = match subscription {
-        Subscription::All => Holds::All(All::All),
-        Subscription::Only(entries) => Holds::Only(entries.iter().map(ToString::to_string).collect()),
-    };
-    SubscriptionBody { subscription }
+    edge.subscribe(subscription.try_into()?).await?;
+    Ok(Json(edge.subscription().into()))
 }
 
 async fn healthy() -> &'static str {

@@ -32,6 +32,8 @@
 //! - `http` is the HTTP API of an edge.
 //! - `cli` is the command line.
 //!
+//! For WebAssembly the crate has no threads, files or sockets. The caller provides the [`Parts`], as `replicas/js` does.
+//!
 //! # Design
 //!
 //! [`replica`] is the edge as a pure state machine. Around it are one thread that owns the replica (owner.rs), the
@@ -41,15 +43,21 @@
 
 #![forbid(unsafe_code)]
 
+mod account;
+#[cfg(not(target_family = "wasm"))]
 pub mod blocking;
+#[cfg(not(target_family = "wasm"))]
 mod builder;
 mod changes;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod core_client;
+#[cfg(not(target_family = "wasm"))]
 mod core_token;
+#[cfg(not(target_family = "wasm"))]
 mod credential;
 mod edge;
+#[cfg(not(target_family = "wasm"))]
 mod enrolment;
 #[cfg(feature = "http")]
 pub mod http;
@@ -57,6 +65,7 @@ mod keys;
 pub mod limits;
 mod owner;
 mod pace;
+#[cfg(not(target_family = "wasm"))]
 #[cfg_attr(not(feature = "plugins"), path = "without_plugins.rs")]
 mod plugins;
 pub mod replica;
@@ -66,10 +75,15 @@ mod sync_loop;
 mod table;
 pub mod wire;
 
+pub use account::Account;
+#[cfg(not(target_family = "wasm"))]
 pub use builder::{EdgeBuilder, PluginBackend};
 pub use changes::{ChangeEvent, Changes};
 pub use core_client::Error as CoreError;
-pub use edge::{CoreTrust, Edge, EdgeOptions, Feed, OpenError, Parts, enrol};
+#[cfg(not(target_family = "wasm"))]
+pub use edge::folder::{CoreTrust, EdgeOptions, enrol};
+pub use edge::{Edge, Feed, OpenError, Parts};
+#[cfg(not(target_family = "wasm"))]
 pub use enrolment::{Enrolment, Error as EnrolmentError};
 pub use keys::Error as RowError;
 pub use keys::outbox::Operation;

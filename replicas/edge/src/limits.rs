@@ -66,6 +66,8 @@ pub const FEED_PAUSE: Duration = Duration::from_millis(10);
 pub const SYNC_BODY_BYTES_MAX: usize = 64 << 10;
 /// The longest plugin component that is fetched from the core, in bytes.
 pub const COMPONENT_BYTES_MAX: usize = skerry_model::limits::PLUGIN_BYTES_MAX;
+/// The longest byte code of a plugin that is fetched, in bytes. It is about three times as long as the component.
+pub const BYTECODE_BYTES_MAX: usize = 8 * COMPONENT_BYTES_MAX;
 /// How many plugins an edge remembers that cannot be compiled.
 pub const PLUGIN_FAILURES_MAX: usize = 32;
 /// How long a pull asks the core to wait for news, in milliseconds.

@@ -1,19 +1,22 @@
-//! The owner of the replica: a thread, or a task in simulations. It runs the queued work in groups, commits each group
+//! The owner of the replica: a thread, or a task in simulations and in JavaScript. It runs the queued work in groups, commits each group
 //! with one fsync, and only then answers. If the database fails, nobody knows what was stored. Then the owner answers
 //! nobody and stops the edge.
 
+#[cfg_attr(target_family = "wasm", path = "owner/event_loop.rs")]
+mod executor;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use skerry_api::tasks::JoinError;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_store::Readers;
-use tokio::runtime;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::executor::Executor;
+pub(crate) use self::executor::HAS_THREADS;
 use crate::limits;
 use crate::replica::{self, Answer, Counts, Replica, RequestError};
 
@@ -35,7 +38,7 @@ impl From<Stopped> for Problem {
 pub enum RunsOn {
     /// On its own thread.
     InThread,
-    /// In a tokio task, for simulations, whose databases do not block.
+    /// In a task: for simulations, whose databases do not block, and for WebAssembly, which has no threads.
     InTask,
 }
 
@@ -56,19 +59,16 @@ pub(crate) struct Owner {
 }
 
 struct Shared {
-    runs: RunsOn,
+    executor: Executor,
     counts: watch::Sender<Counts>,
     verdicts: watch::Sender<u64>,
     changes: broadcast::Sender<Address>,
     commits: watch::Sender<u64>,
     outdated: Mutex<BTreeSet<Address>>,
     has_outdated: Notify,
-    readers: Readers,
-    runtime: runtime::Handle,
     stopped: CancellationToken,
     /// Why the edge stopped; not set if it was closed.
     failure: OnceLock<Stopped>,
-    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Owner {
@@ -79,54 +79,36 @@ impl Owner {
     pub(crate) fn start(replica: Replica, runs: RunsOn) -> std::io::Result<Self> {
         let (queue, queued) = mpsc::channel(limits::QUEUE_COMMANDS_MAX);
         let shared = Arc::new(Shared {
-            runs,
+            executor: Executor::new(runs),
             counts: watch::Sender::new(replica.counts()),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
             verdicts: watch::Sender::default(),
             commits: watch::Sender::new(replica.commits()),
             outdated: Mutex::default(),
             has_outdated: Notify::new(),
-            readers: Readers::default(),
-            runtime: runtime::Handle::current(),
             stopped: CancellationToken::new(),
             failure: OnceLock::new(),
-            thread: Mutex::new(None),
         });
-        let work = work(replica, queued, Arc::clone(&shared));
-        match runs {
-            RunsOn::InThread => {
-                let runtime = runtime::Builder::new_current_thread().build()?;
-                let named = std::thread::Builder::new().name("skerry-edge".to_owned());
-                *shared.thread.lock() = Some(named.spawn(move || runtime.block_on(work))?);
-            }
-            RunsOn::InTask => drop(tokio::spawn(work)),
-        }
+        shared.executor.start_owner(work(replica, queued, Arc::clone(&shared)))?;
         Ok(Self { queue, shared })
     }
 
-    /// Runs work that blocks and needs no replica. In a simulation it runs at once, because a thread would
-    /// finish at a moment that the seed does not determine.
+    /// Starts a task of the edge, also for a caller on another runtime.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.shared.executor.spawn(task);
+    }
+
+    /// Runs work that blocks and needs no replica.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, tokio::task::JoinError> {
-        match self.shared.runs {
-            RunsOn::InThread => tokio::task::spawn_blocking(work).await,
-            RunsOn::InTask => Ok(work()),
-        }
+    ) -> Result<T, JoinError> {
+        self.shared.executor.blocking(work).await
     }
 
     /// Like [`Owner::blocking`], for short reads of the database. `None` after a panic, or if the runtime is stopping.
     pub(crate) async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-        let reading = match self.shared.runs {
-            RunsOn::InThread => {
-                // Callers on other runtimes share batches.
-                let _own_runtime = self.shared.runtime.enter();
-                self.shared.readers.read(read)
-            }
-            RunsOn::InTask => return Some(read()),
-        };
-        reading.await.ok()?.ok()
+        self.shared.executor.read(read).await
     }
 
     /// Runs `work`, and returns when the rows that it staged are on the disk. Waits while the queue is full.
@@ -222,12 +204,8 @@ impl Owner {
         // If the queue is closed, the owner has stopped or is about to.
         drop(self.queue.send(Message::Close).await);
         self.shared.stopped.cancelled().await;
-        let thread = self.shared.thread.lock().take();
-        if let Some(thread) = thread {
-            let joined = tokio::task::spawn_blocking(move || thread.join()).await;
-            if !matches!(joined, Ok(Ok(()))) {
-                return Err(Stopped { reason: "its owner panicked".to_owned() });
-            }
+        if !self.shared.executor.join_owner().await {
+            return Err(Stopped { reason: "its owner panicked".to_owned() });
         }
         self.shared.failure.get().cloned().map_or(Ok(()), Err)
     }
@@ -280,6 +258,9 @@ async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &
             (upkeep, groups) = (replica.upkeep()?, 0);
             replica.commit()?;
             publish(&mut replica, shared);
+            if upkeep {
+                shared.executor.admit_requests().await;
+            }
             continue;
         }
         let closing = match queue.recv().await {

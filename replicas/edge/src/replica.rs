@@ -78,6 +78,7 @@ use skerry_channel::message::Catalog;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::push::sender::{Acknowledged, Sender};
 use skerry_channel::subscription::Subscription;
+use skerry_model::document::View;
 use skerry_model::engine::{self, Author, Engine};
 use skerry_model::env::{Clock, Random};
 use skerry_model::policy::{MergePolicy, Resolver};
@@ -87,7 +88,6 @@ use skerry_model::{
     CatalogVersion, CollectionId, DocumentKey, Incarnation, Nonce, Origin, PluginDigest, Secret, ShardId, Timeline,
 };
 use skerry_store::LogDb;
-use skerry_store::fjall::FjallLog;
 
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::{Identity, KnownCluster};
@@ -255,7 +255,7 @@ impl From<engine::Error> for RequestError {
 /// The answer to a caller: the outcome, or a problem that changed nothing.
 pub type Answer<T> = Result<T, Problem>;
 
-/// Provides compiled plugins.
+/// Provides compiled plugins, and the validator for schemas.
 pub trait Resolvers: Send + Sync + 'static {
     /// The resolver with this digest. `component` reads the plugin's component from the edge's database, and returns
     /// `None` if it is not stored yet.
@@ -281,6 +281,19 @@ pub trait Resolvers: Send + Sync + 'static {
     /// The provider for plugins that were deployed under this runtime profile. `None` if this one serves all profiles.
     fn for_profile(&self, _profile: &str) -> Option<Arc<dyn Resolvers>> {
         None
+    }
+
+    /// Whether this provider can run these bytes as the plugin with this digest. The edge fetches the plugin again if not.
+    fn accepts(&self, digest: PluginDigest, component: &[u8]) -> bool {
+        PluginDigest::of(component) == digest
+    }
+
+    /// Checks a write against a JSON Schema, by the document before and after it. Returns `false` if only the core can check.
+    ///
+    /// # Errors
+    /// The problem for a write that the schema refuses.
+    fn check_write(&self, schema: &View, before: Option<&View>, after: Option<&View>) -> Answer<bool> {
+        schema::check(schema, before, after)
     }
 }
 
@@ -435,8 +448,9 @@ fn stored_value<K: KeyPart, V: Serialize + DeserializeOwned>(
 ///
 /// # Errors
 /// [`Error`].
-pub(crate) fn stored_time(database: &Arc<FjallLog>) -> Result<u64, Error> {
-    let mut table = Table::new(Arc::clone(database) as _);
+#[cfg(not(target_family = "wasm"))]
+pub(crate) fn stored_time(database: Arc<dyn LogDb>) -> Result<u64, Error> {
+    let mut table = Table::new(database);
     migration::begin(&mut table)?;
     let stored = stored_value(&table, &keys::time::ROWS, ())?;
     Ok(stored.and_then(|time| u64::try_from(time).ok()).unwrap_or_default())

@@ -26,7 +26,6 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use skerry_model::request::{Address, WriteRequest, Written};
 use skerry_model::{CollectionId, CollectionName};
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
 use tracing::Dispatch;
@@ -35,7 +34,7 @@ use tracing::subscriber::NoSubscriber;
 use self::calls::CallResults;
 pub(crate) use self::calls::Memoized;
 use crate::limits::{DRY_RUN_STEPS_MAX, DRY_RUNS_MAX, QUEUE_COMMANDS_MAX};
-use crate::owner::{self, Owner, Stopped, Work};
+use crate::owner::{self, HAS_THREADS, Owner, Stopped, Work};
 use crate::replica::{self, Answer, Reader, Replica, RequestError};
 
 /// Clones share the same queues.
@@ -45,7 +44,6 @@ pub(crate) struct Scheduler(Arc<Shared>);
 struct Shared {
     owner: Owner,
     reader: Reader,
-    runtime: Handle,
     tasks: TaskTracker,
     sync_latch: Arc<Semaphore>,
     queues: Mutex<Queues>,
@@ -90,9 +88,9 @@ impl DocumentStep {
 impl Scheduler {
     /// The replica must get its plugins from [`Memoized`]. Call this within a tokio runtime.
     pub(crate) fn start(owner: Owner, reader: Reader) -> Self {
-        let (runtime, tasks, sync_latch) = (Handle::current(), TaskTracker::new(), Arc::new(Semaphore::new(1)));
-        let scheduler = Self(Arc::new(Shared { owner, reader, runtime, tasks, sync_latch, queues: Mutex::default() }));
-        tokio::spawn(scheduler.clone().recompute_views());
+        let (tasks, sync_latch) = (TaskTracker::new(), Arc::new(Semaphore::new(1)));
+        let scheduler = Self(Arc::new(Shared { owner, reader, tasks, sync_latch, queues: Mutex::default() }));
+        scheduler.0.owner.spawn(scheduler.clone().recompute_views());
         scheduler
     }
 
@@ -102,7 +100,7 @@ impl Scheduler {
         at: Address,
         step: impl Fn(&mut Replica, &Address) -> Result<T, RequestError> + Send + Sync + 'static,
     ) -> Answer<T> {
-        if !self.has_plugin(&at.collection) {
+        if !self.needs_dry_run(&at.collection) {
             return self.0.owner.answer(move |replica| step(replica, &at)).await;
         }
         self.admit(&at.collection)?;
@@ -157,7 +155,7 @@ impl Scheduler {
             let attempt = owner.stage(move |replica, finishes| {
                 let next = match changed {
                     _ if dry_runs == DRY_RUNS_MAX => None,
-                    None if !replica.may_call_plugins(&collections) => None,
+                    None if !HAS_THREADS || !replica.may_call_plugins(&collections) => None,
                     None => replica.copy().map(|copy| BeforeSync::DryRun(Box::new(copy))),
                     Some(changed) => {
                         let others = others.lock();
@@ -207,13 +205,14 @@ impl Scheduler {
         self.0.tasks.wait().await;
     }
 
-    pub(crate) fn has_plugin(&self, collection: &CollectionName) -> bool {
-        self.0.reader.known().collection(collection).is_ok_and(|collection| collection.plugin.is_some())
+    /// Without threads, a dry run would only do the work twice.
+    pub(crate) fn needs_dry_run(&self, collection: &CollectionName) -> bool {
+        HAS_THREADS && self.0.reader.known().collection(collection).is_ok_and(|collection| collection.plugin.is_some())
     }
 
     fn with_plugins<'a>(&self, documents: impl IntoIterator<Item = &'a Address>) -> BTreeSet<CollectionName> {
         let all: BTreeSet<_> = documents.into_iter().map(|at| &at.collection).collect();
-        all.into_iter().filter(|collection| self.has_plugin(collection)).cloned().collect()
+        all.into_iter().filter(|collection| self.needs_dry_run(collection)).cloned().collect()
     }
 
     fn admit(&self, collection: &CollectionName) -> Answer<()> {
@@ -238,7 +237,7 @@ impl Scheduler {
     fn push_step(&self, collection: CollectionName, step: DocumentStep) {
         let mut queues = self.0.queues.lock();
         let queue = queues.by_collection.entry(collection).or_insert_with_key(|collection| {
-            self.0.tasks.spawn_on(self.clone().work(collection.clone()), &self.0.runtime);
+            self.0.owner.spawn(self.0.tasks.track_future(self.clone().work(collection.clone())));
             Queue::default()
         });
         queue.waiting.push_back(step);

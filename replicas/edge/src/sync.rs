@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
+use skerry_api::tasks::{Instant, sleep, timeout};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request,
@@ -17,9 +18,9 @@ use skerry_channel::message::{
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::env::Clock;
+use skerry_model::problem::{Outcome, Problem};
 use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
@@ -28,6 +29,7 @@ use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
 use crate::replica::{ChangeId, Counts, Findings, Installed, Replica, Resolvers, Welcomed};
 use crate::scheduler::Scheduler;
+use crate::sync_loop::sentence;
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +106,15 @@ pub enum Error {
         /// The time limit.
         after: Duration,
     },
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Stopped(stopped) => stopped.into(),
+            error => Self::unavailable(Outcome::NotProposed, sentence(&error)),
+        }
+    }
 }
 
 /// Exchanges messages between one replica and its core.
@@ -309,7 +320,7 @@ impl Exchange {
         let counts = *self.owner.counts().borrow();
         if !round.has_news && (counts.joining || counts.returning) {
             // This node has not applied as much as the one where the copy began.
-            tokio::time::sleep(limits::COPY_PAUSE).await;
+            sleep(limits::COPY_PAUSE).await;
         }
         // While two feeds take turns, an empty answer of one says nothing about the other.
         round.has_news |= counts.joining;
@@ -324,7 +335,7 @@ impl Exchange {
         }
         let is_short = |counts: &Counts| counts.unsent <= PUSH_CHANGES_MAX as u64 || counts.returning || !counts.copied;
         let mut counts = self.owner.counts();
-        drop(tokio::time::timeout(limits::PULL_PAUSE_DURING_PUSHES, counts.wait_for(is_short)).await);
+        drop(timeout(limits::PULL_PAUSE_DURING_PUSHES, counts.wait_for(is_short)).await);
     }
 
     /// Adds the wanted size and the report to a pull, and sends it.

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::stream::{FuturesUnordered, StreamExt};
+use skerry_api::tasks::{Instant, sleep};
 use skerry_model::env::Random;
 use skerry_model::problem::ProblemKind;
+use skerry_store::disk::DiskMonitor;
+use skerry_store::limits::DISK_LOOK_INTERVAL;
 use tokio::sync::watch;
 
 use crate::core_client;
@@ -54,6 +57,7 @@ pub(crate) struct SyncLoop {
     pub(crate) retry: watch::Receiver<u64>,
     /// Changes when the application sets a token.
     pub(crate) renewed: watch::Sender<()>,
+    pub(crate) disk: Arc<DiskMonitor>,
 }
 
 impl Drop for SyncLoop {
@@ -80,7 +84,7 @@ impl SyncLoop {
     async fn sessions(&mut self) {
         let mut pauses = pauses(&*self.random);
         while self.online.wait_for(|online| *online).await.is_ok() {
-            let began = tokio::time::Instant::now();
+            let began = Instant::now();
             let mut renewed = self.renewed.subscribe();
             let ended = tokio::select! {
                 biased;
@@ -120,7 +124,7 @@ impl SyncLoop {
             _ = retry.changed() => {}
             _ = renewed.changed() => {}
             _ = online.wait_for(|online| !*online) => {}
-            () = tokio::time::sleep(pause) => {}
+            () = sleep(pause) => {}
         }
     }
 
@@ -189,7 +193,7 @@ impl SyncLoop {
         let pushed = match self.exchange.push(ready).await {
             Err(error) if only_pauses(&error) => {
                 self.link.send_replace(LinkState::down(&error));
-                tokio::time::sleep(limits::PUSH_RETRY_DELAY).await;
+                sleep(limits::PUSH_RETRY_DELAY).await;
                 Ok(())
             }
             Ok(()) => {
@@ -203,17 +207,26 @@ impl SyncLoop {
 
     /// Pulls in a loop and waits for news in between.
     async fn pull(&self) -> Result<std::convert::Infallible, Error> {
+        self.wait_for_space().await;
         self.exchange.fetch_components().await?;
         let mut counts = self.exchange.owner.counts();
         // A long poll ends early when documents join the subscription, or when unsent changes must be reapplied.
         let is_urgent = |counts: &Counts| counts.joining || counts.returning;
         loop {
+            self.wait_for_space().await;
             let was_urgent = is_urgent(&counts.borrow_and_update());
             tokio::select! {
                 biased;
                 pulled = self.exchange.pull(limits::PULL_WAIT_MS) => drop(pulled?),
                 _ = counts.wait_for(is_urgent), if !was_urgent => {}
             }
+        }
+    }
+
+    /// A failed commit would stop the edge, and with it the pushes that save its unsent changes.
+    async fn wait_for_space(&self) {
+        while self.disk.space().is_some_and(|space| space.free == 0) {
+            sleep(DISK_LOOK_INTERVAL).await;
         }
     }
 }

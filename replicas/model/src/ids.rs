@@ -545,11 +545,27 @@ impl Writer {
     }
 }
 
+const TRANSIENT_PREFIX: &str = "web-";
+const TRANSIENT_DIGITS: usize = 24;
+
 impl Origin {
     /// The core cluster.
     #[must_use]
     pub fn core() -> Self {
         Self("core".to_owned())
+    }
+
+    /// The name of a *transient* edge: one of many that come and go, such as the database of a browser.
+    #[must_use]
+    pub fn transient(random: Nonce) -> Self {
+        Self(format!("{TRANSIENT_PREFIX}{random:.TRANSIENT_DIGITS$}"))
+    }
+
+    /// Whether this is a name of [`Self::transient`], or that of its copy. Nobody expects such an edge to return.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        let digits = self.0.strip_prefix(TRANSIENT_PREFIX).and_then(|rest| rest.split('.').next());
+        digits.is_some_and(|digits| digits.len() == TRANSIENT_DIGITS && digits.bytes().all(|it| it.is_ascii_hexdigit()))
     }
 
     /// This name without the dot and the four hexadecimal digits that the copy of an edge adds. `None` if it has none.
@@ -701,6 +717,16 @@ mod tests {
         let again = Incarnation { number: 1, nonce: Nonce::from_bytes([1; 16]) };
         assert_ne!(first.actor(&shop), again.actor(&shop));
         assert_ne!(first.actor(&shop), first.actor(&Writer::new("core").unwrap()));
+    }
+
+    #[test]
+    fn only_random_names_are_transient() {
+        let name = Origin::transient(Nonce::from_bytes([0xab; 16]));
+        assert_eq!(name.as_str(), "web-abababababababababababab");
+        assert!(name.is_transient() && Origin::new(format!("{name}.0c1f")).unwrap().is_transient());
+        assert!(
+            ["web-1", "web-shop-in-the-old-harbours"].iter().all(|name| !Origin::new(*name).unwrap().is_transient())
+        );
     }
 
     #[test]

@@ -11,6 +11,7 @@
 
 pub mod archive;
 pub mod automerge_id;
+pub mod bytecode;
 pub mod causes;
 pub mod cbor;
 pub mod document;

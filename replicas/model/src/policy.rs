@@ -191,7 +191,7 @@ impl Wants {
 }
 
 /// Why a call to a plugin returned no result.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum PluginError {
     /// The plugin refused its input. Every replica gets the same refusal.
     #[error("{reason}")]

@@ -173,6 +173,15 @@ impl Schema {
     }
 }
 
+/// Like [`Schema::check_write`], for the schema with this text. Returns `false` if it does not compile here: a newer core may
+/// accept more schemas than this release, and then only the core checks.
+///
+/// # Errors
+/// The same as [`Schema::check_write`].
+pub fn check_at_edge(text: &View, before: Option<&View>, after: Option<&View>) -> Result<bool, Problem> {
+    Schema::compiled(text).map_or(Ok(false), |schema| schema.check_write(before, after).map(|()| true))
+}
+
 fn not_compiled(error: &ValidationError<'_>) -> Error {
     let mut reason = shortened(&error.to_string());
     if matches!(error.kind(), jsonschema::error::ValidationErrorKind::Format { format } if format == "regex") {

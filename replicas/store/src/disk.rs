@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io;
+#[cfg(not(target_family = "wasm"))]
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -43,9 +44,11 @@ pub trait DiskProbe: Send + Sync + 'static {
 }
 
 /// The file system of a folder.
+#[cfg(not(target_family = "wasm"))]
 #[derive(Debug, Clone)]
 pub struct FolderDisk(PathBuf);
 
+#[cfg(not(target_family = "wasm"))]
 impl FolderDisk {
     /// The folder must exist when its space is read.
     #[must_use]
@@ -54,6 +57,7 @@ impl FolderDisk {
     }
 }
 
+#[cfg(not(target_family = "wasm"))]
 impl DiskProbe for FolderDisk {
     fn space(&self) -> io::Result<DiskSpace> {
         let found = fs4::statvfs(&self.0)?;

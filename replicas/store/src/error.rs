@@ -1,15 +1,19 @@
 //! Errors of a store. They can be cloned, because several callers may wait for one write and all get its error.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+#[cfg(not(target_family = "wasm"))]
+type Cause = ::fjall::Error;
+#[cfg(target_family = "wasm")]
+type Cause = std::io::Error;
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     #[error("the database in {} is in use by another process: stop that process or name another data folder", path.display())]
     Locked { path: PathBuf },
     #[error("cannot open the database in {}: {}", path.display(), cause(source))]
-    Open { path: PathBuf, source: Arc<::fjall::Error> },
+    Open { path: PathBuf, source: Arc<Cause> },
     /// A batch that had been synced is unreadable. A power cut does not cause this.
     #[error("the journal {} is damaged at byte {offset}, before later writes, and was left unchanged", path.display())]
     Journal { path: PathBuf, offset: u64 },
@@ -26,12 +30,12 @@ pub enum Error {
         /// "open", "flush", "compact" or "delete".
         action: &'static str,
         keyspace: String,
-        source: Arc<::fjall::Error>,
+        source: Arc<Cause>,
     },
     #[error("cannot read from {keyspace}")]
-    Read { keyspace: String, source: Arc<::fjall::Error> },
+    Read { keyspace: String, source: Arc<Cause> },
     #[error("cannot write {rows} rows of {bytes} bytes to {keyspace}")]
-    Write { keyspace: String, rows: usize, bytes: usize, source: Arc<::fjall::Error> },
+    Write { keyspace: String, rows: usize, bytes: usize, source: Arc<Cause> },
     /// Ingested rows must be sorted, and come after every key in the keyspace.
     #[error("cannot ingest into {keyspace}: the key of row {row} of {rows} is not higher than the key before it")]
     Order {
@@ -42,7 +46,7 @@ pub enum Error {
     },
     /// The last writes may not be on the disk.
     #[error("cannot sync the database in {}", path.display())]
-    Sync { path: PathBuf, source: Arc<::fjall::Error> },
+    Sync { path: PathBuf, source: Arc<Cause> },
     #[error("the simulated disk is full: cannot write {rows} rows of {bytes} bytes to {keyspace}")]
     Full { keyspace: String, rows: usize, bytes: usize },
     #[error("the simulated disk cannot {verb} {keyspace}")]
@@ -65,8 +69,14 @@ pub enum Error {
     Thread { writer: &'static str, source: Arc<std::io::Error> },
 }
 
+#[cfg(target_family = "wasm")]
+fn cause(error: &Cause) -> String {
+    error.to_string()
+}
+
 /// fjall's own text is that of `Debug`.
-fn cause(error: &::fjall::Error) -> String {
+#[cfg(not(target_family = "wasm"))]
+fn cause(error: &Cause) -> String {
     match error {
         ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => error.to_string(),
         ::fjall::Error::InvalidVersion(None) => "its file `version` is missing or damaged".to_owned(),
@@ -89,8 +99,11 @@ impl Error {
 
     /// Whether the database cannot be opened because its files are damaged, so that another attempt will fail too.
     /// `false` if the operating system refused something, or if another version of the program wrote the files.
+    #[cfg(not(target_family = "wasm"))]
     #[must_use]
     pub fn is_damage(&self) -> bool {
+        use std::io::ErrorKind;
+
         let Self::Open { source, .. } = self else {
             return matches!(self, Self::Journal { .. } | Self::Missing { .. });
         };

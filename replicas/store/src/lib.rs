@@ -10,7 +10,7 @@
 //! - A batch is stored completely or not at all, also after a crash.
 //! - After a crash a keyspace holds a prefix of the batches committed to it, with at least everything that was synced.
 //!
-//! The crate knows nothing of Raft, documents or key layouts.
+//! The crate knows nothing of Raft, documents or key layouts. For WebAssembly it has only the traits and their types.
 
 #![allow(missing_docs, reason = "nobody else builds on this crate, and most names speak for themselves")]
 
@@ -21,22 +21,34 @@ use bytes::Bytes;
 
 mod batch;
 pub mod conformance;
+#[cfg(not(target_family = "wasm"))]
 mod deprecated;
 pub mod disk;
 mod error;
+#[cfg(not(target_family = "wasm"))]
 mod failure;
+#[cfg(not(target_family = "wasm"))]
 pub mod fjall;
+#[cfg(not(target_family = "wasm"))]
 pub mod folder;
+#[cfg(not(target_family = "wasm"))]
 mod journal;
 pub mod limits;
+#[cfg(not(target_family = "wasm"))]
 mod log_writer;
 #[cfg(test)]
 mod measure;
+#[cfg(not(target_family = "wasm"))]
 mod member_cache;
+#[cfg(not(target_family = "wasm"))]
 mod overlay;
+#[cfg_attr(target_family = "wasm", expect(dead_code, reason = "some helpers are for the native databases"))]
 mod range;
+#[cfg(not(target_family = "wasm"))]
 mod readers;
+#[cfg(not(target_family = "wasm"))]
 pub mod simulated;
+#[cfg(not(target_family = "wasm"))]
 mod state_writer;
 #[cfg(test)]
 mod testing;
@@ -44,9 +56,12 @@ pub mod value;
 
 pub use batch::Batch;
 pub use error::Error;
+#[cfg(not(target_family = "wasm"))]
 pub use log_writer::{LATENCY_BUCKETS, LogWriter, LogWriterCounters};
 pub use range::{Direction, KeyRange, Limit};
+#[cfg(not(target_family = "wasm"))]
 pub use readers::{Readers, blocking};
+#[cfg(not(target_family = "wasm"))]
 pub use state_writer::{ShardStore, StateWriter, StateWriterCounters};
 
 pub type Row = (Bytes, Bytes);

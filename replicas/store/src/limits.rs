@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+#[cfg(not(target_family = "wasm"))]
 pub use crate::deprecated::*;
 
 /// Threads that read rows for requests at once.

@@ -18,48 +18,10 @@ struct Golden {
     fuel: u64,
 }
 
-fn corpus(plugin: &str) -> Vec<(&'static str, Value)> {
-    let candidate = |origin: &str, time: i64, value: Value| json!({ "value": value, "origin": origin, "sequence": 1, "time": time });
-    let conflict = |path: &str, ancestor: Option<Value>, candidates: Vec<Value>| {
-        let mut conflict = json!({ "path": path, "candidates": candidates });
-        if let Some(ancestor) = ancestor {
-            conflict["ancestor"] = ancestor;
-        }
-        json!({ "conflicts": [conflict] })
-    };
-    let between = |path: &str, ancestor: Option<Value>, one: Value, other: Value| {
-        conflict(path, ancestor, vec![candidate("till-1", 1_000, one), candidate("till-2", 1_000, other)])
-    };
-    match plugin {
-        "stock" => vec![
-            ("two sales", between("/remaining", Some(json!(10)), json!(7), json!(9))),
-            ("oversold", between("/remaining", Some(json!(1)), json!(0), json!(0))),
-            ("created twice", between("/remaining", None, json!(4), json!(5))),
-            ("no number", between("/remaining", Some(json!("ten")), json!(4), json!(5))),
-        ],
-        "multi-value" => vec![
-            ("two titles", between("/title", None, json!("one"), json!("two"))),
-            ("equal titles", between("/title", None, json!("one"), json!("one"))),
-            ("objects", between("/title", None, json!({"b": [1, 2.5]}), json!({"a": null}))),
-        ],
-        "calendar-booking" => vec![
-            ("one slot", between("/slots/10:00", None, json!({"by": "ann"}), json!({"by": "bo"}))),
-            ("freed", between("/slots/10:00", Some(json!({"by": "ann"})), json!(null), json!({"by": "bo"}))),
-        ],
-        "max-register" => vec![("three", json!([["a", {"set": 3}], ["b", {"set": 5}], ["a", {"set": 4}]]))],
-        "bounded-counter" => vec![
-            ("given and taken", json!([["a", {"add": 5}], ["a", {"give": {"to": "b", "n": 2}}], ["b", {"take": 2}]])),
-            ("too few", json!([["a", {"add": 1}], ["b", {"take": 1}]])),
-        ],
-        "ordered-list" => vec![
-            (
-                "in order",
-                json!([["a", {"insert": {"at": 0, "value": "x"}}], ["b", {"insert": {"at": 1, "value": [1]}}]]),
-            ),
-            ("removed", json!([["a", {"insert": {"at": 0, "value": "x"}}], ["a", {"remove": {"at": 0}}]])),
-        ],
-        other => panic!("{other} has no corpus"),
-    }
+/// The cases of a plugin, by name. The npm package runs them too.
+fn corpus(plugin: &str) -> BTreeMap<String, Value> {
+    let all: Value = serde_json::from_str(include_str!("../corpus.json")).unwrap();
+    serde_json::from_value(all[plugin].clone()).unwrap()
 }
 
 fn outcome(plugin: &CompiledPlugin, case: &Value) -> Golden {

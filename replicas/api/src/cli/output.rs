@@ -12,7 +12,7 @@ use serde::Serialize;
 use skerry_model::PluginDigest;
 use skerry_model::problem::Problem;
 
-use crate::wire::ProblemBody;
+use crate::problem::ProblemBody;
 
 /// The time after which a command that is still waiting shows a spinner.
 const PATIENCE: Duration = Duration::from_secs(2);

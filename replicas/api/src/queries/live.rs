@@ -13,12 +13,11 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Consistency;
 use skerry_query::{Found, FoundPage, LiveId, LiveResult, LiveUpdate, Query};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::Queries;
 use super::watchers::{Session, Usage, interrupted};
 use crate::limits::{LIVE_FOUND_OVERHEAD_BYTES, LIVE_PAUSE_FACTOR, LIVE_PAUSE_MIN};
+use crate::tasks::{AbortOnDropHandle, Instant, sleep_until, spawn};
 
 /// The first page of a query, and its later changes. Dropping it ends the live query. It needs a tokio runtime.
 pub struct LiveQuery {
@@ -78,7 +77,7 @@ impl LiveQuery {
                 }
                 Phase::Idle => {
                     let rerun = Arc::clone(&self.registered).rerun(self.newest.next);
-                    self.phase = Phase::Rerunning(AbortOnDropHandle::new(tokio::spawn(rerun)));
+                    self.phase = Phase::Rerunning(AbortOnDropHandle::new(spawn(rerun)));
                 }
                 Phase::Rerunning(task) => {
                     let run = task.await.map_err(interrupted).flatten();

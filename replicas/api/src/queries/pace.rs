@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until};
 
 use crate::limits::{LIVE_BURST, LIVE_RUN_COUNTED_MAX, LIVE_TIME_ONE_IN};
+use crate::tasks::{Instant, sleep_until};
 
 pub(super) struct Pace {
     /// Queries run one at a time, in the order of their arrival.

@@ -15,13 +15,11 @@ use skerry_model::problem::{Outcome, Problem};
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::{LiveId, Registry};
 use tokio::sync::{Notify, OwnedMutexGuard};
-use tokio::task::JoinError;
-use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::Queries;
 use super::pace::Pace;
 use crate::limits::{LIVE_CHANGES_PAUSE, LIVE_CONTACT_CHECKED_EVERY};
+use crate::tasks::{AbortOnDropHandle, Instant, JoinError, sleep, sleep_until, spawn};
 
 /// The open live queries of one server. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -71,7 +69,7 @@ impl Session {
     fn start(queries: Arc<dyn Queries>) -> Self {
         let registry = SharedRegistry::default();
         let listening = queries.listen(ChangeListener { registry: registry.clone(), next: Mutex::new(Instant::now()) });
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        let task = AbortOnDropHandle::new(spawn(async move {
             tokio::select! {
                 biased;
                 problem = lost_contact(&*queries) => problem,

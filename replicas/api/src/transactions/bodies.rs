@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,9 +10,9 @@ use skerry_model::document;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, DocumentChange, ETag, Match, WriteRequest};
-use skerry_model::transaction::{Action, Transaction};
+use skerry_model::transaction::{Action, Committed, CommittedDocument, Transaction};
 
-use super::Locking;
+use crate::bodies::push_json;
 use crate::limits::{BASE_BYTES_MAX, LOCKED_AT_ONCE_MAX};
 
 /// A transaction in one request. A document is named as `COLLECTION/KEY`, and only once.
@@ -76,7 +75,7 @@ impl TryFrom<TransactionBody> for Transaction {
 }
 
 /// Parses the names in a field. A problem says which one is wrong.
-fn addresses(field: &str, names: Vec<String>) -> impl Iterator<Item = Result<Address, Problem>> {
+pub(super) fn addresses(field: &str, names: Vec<String>) -> impl Iterator<Item = Result<Address, Problem>> {
     let parse = move |(at, name): (usize, String)| {
         name.parse::<Address>().map_err(|error| Problem::from(error).about(format!("{field}[{at}]")))
     };
@@ -160,6 +159,35 @@ pub struct CommittedBody {
     pub documents: BTreeMap<String, DocumentBody>,
 }
 
+impl CommittedBody {
+    /// The JSON of this body. The stored bytes of each document are copied without parsing them.
+    #[must_use]
+    pub fn json_of(Committed { scn, documents }: &Committed) -> Vec<u8> {
+        let mut body = b"{\"scn\":".to_vec();
+        push_json(&mut body, scn);
+        body.extend_from_slice(b",\"documents\":{");
+        for (position, (at, CommittedDocument { stamp, change, view })) in documents.iter().enumerate() {
+            if position > 0 {
+                body.push(b',');
+            }
+            push_json(&mut body, &at.to_string());
+            body.extend_from_slice(b":{\"etag\":");
+            push_json(&mut body, &stamp.as_ref().map(|stamp| &stamp.etag));
+            if let Some(change) = change {
+                body.extend_from_slice(b",\"change\":");
+                push_json(&mut body, change);
+            }
+            if let Some(view) = view {
+                body.extend_from_slice(b",\"value\":");
+                body.extend_from_slice(view.bytes());
+            }
+            body.push(b'}');
+        }
+        body.extend_from_slice(b"}}");
+        body
+    }
+}
+
 /// A document after its transaction.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DocumentBody {
@@ -189,22 +217,6 @@ pub struct BeginBody {
     /// first, and wins a deadlock.
     #[serde(default)]
     pub age_ms: u32,
-}
-
-impl BeginBody {
-    /// `None` for a transaction without locks.
-    pub(super) fn locking(self) -> Result<Option<Locking>, Problem> {
-        let Self { lock, documents, age_ms } = self;
-        if !lock && (!documents.is_empty() || age_ms > 0) {
-            return Err(Problem::new(ProblemKind::Malformed, "documents and age_ms are for locks: add \"lock\": true"));
-        }
-        if documents.len() > LOCKED_AT_ONCE_MAX {
-            let detail = format!("documents has {} names, the limit is {LOCKED_AT_ONCE_MAX}", documents.len());
-            return Err(Problem::new(ProblemKind::TooLarge, detail));
-        }
-        let documents = addresses("documents", documents).collect::<Result<_, _>>()?;
-        Ok(lock.then_some(Locking { documents, age: Duration::from_millis(age_ms.into()) }))
-    }
 }
 
 /// A transaction that has begun.

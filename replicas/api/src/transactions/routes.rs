@@ -1,5 +1,7 @@
 //! `/v1/transactions`.
 
+use std::time::Duration;
+
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
@@ -9,16 +11,17 @@ use axum::{Extension, Router};
 use skerry_channel::rights::Right;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::transaction::{Action, Committed, CommittedDocument, IdempotencyKey, Transaction, TransactionId};
+use skerry_model::transaction::{Action, Committed, IdempotencyKey, Transaction, TransactionId};
 
-use super::{BeginBody, BegunBody, CommittedBody, Marked, MaybeTransactions, TransactionBody};
+use super::bodies::addresses;
+use super::{BeginBody, BegunBody, CommittedBody, Locking, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
-use crate::limits::LARGE_REQUEST_BYTES_MIN;
+use crate::limits::{LARGE_REQUEST_BYTES_MIN, LOCKED_AT_ONCE_MAX};
 use crate::openapi::OpenApi;
 use crate::payload::OptionalJsonBody;
 use crate::problem::ProblemResponse;
-use crate::respond::{Json, after_write, header_value, push_json};
+use crate::respond::{Json, after_write, header_value};
 use crate::wait::{MaybeClusters, WaitParameters};
 use crate::wire::{headers, media};
 
@@ -115,6 +118,22 @@ async fn begin(
     Ok(Json(BegunBody { transaction: id.to_string() }))
 }
 
+impl BeginBody {
+    /// `None` for a transaction without locks.
+    fn locking(self) -> Result<Option<Locking>, Problem> {
+        let Self { lock, documents, age_ms } = self;
+        if !lock && (!documents.is_empty() || age_ms > 0) {
+            return Err(Problem::new(ProblemKind::Malformed, "documents and age_ms are for locks: add \"lock\": true"));
+        }
+        if documents.len() > LOCKED_AT_ONCE_MAX {
+            let detail = format!("documents has {} names, the limit is {LOCKED_AT_ONCE_MAX}", documents.len());
+            return Err(Problem::new(ProblemKind::TooLarge, detail));
+        }
+        let documents = addresses("documents", documents).collect::<Result<_, _>>()?;
+        Ok(lock.then_some(Locking { documents, age: Duration::from_millis(age_ms.into()) }))
+    }
+}
+
 async fn commit(
     State(transactions): State<MaybeTransactions>,
     Extension(sender): Extension<Principal>,
@@ -150,30 +169,8 @@ pub(crate) fn idempotency_key(all: &HeaderMap) -> Result<Option<IdempotencyKey>,
     Ok(Some(String::from_utf8_lossy(value.as_bytes()).parse()?))
 }
 
-/// The response with a [`CommittedBody`]. The stored bytes of each document are copied without parsing them.
-async fn committed(Committed { scn, documents }: &Committed) -> Result<Response, ProblemResponse> {
-    let mut body = b"{\"scn\":".to_vec();
-    push_json(&mut body, scn);
-    body.extend_from_slice(b",\"documents\":{");
-    for (position, (at, CommittedDocument { stamp, change, view })) in documents.iter().enumerate() {
-        if position > 0 {
-            body.push(b',');
-        }
-        push_json(&mut body, &at.to_string());
-        body.extend_from_slice(b":{\"etag\":");
-        push_json(&mut body, &stamp.as_ref().map(|stamp| &stamp.etag));
-        if let Some(change) = change {
-            body.extend_from_slice(b",\"change\":");
-            push_json(&mut body, change);
-        }
-        if let Some(view) = view {
-            body.extend_from_slice(b",\"value\":");
-            body.extend_from_slice(view.bytes());
-        }
-        body.push(b'}');
-    }
-    body.extend_from_slice(b"}}");
-    let body = after_write(body).await;
+async fn committed(done: &Committed) -> Result<Response, ProblemResponse> {
+    let (body, scn) = (after_write(CommittedBody::json_of(done)).await, &done.scn);
     let scn = (!scn.is_empty()).then_some([(headers::SCN, header_value(&headers::SCN, scn)?)]);
     Ok(([(CONTENT_TYPE, media::JSON)], scn, body).into_response())
 }

@@ -29,7 +29,9 @@ impl Edge {
         while results.len() < writes.len() {
             let (shared, done) = (Arc::clone(&writes), results.len());
             let group = match self.check_disk() {
-                Ok(()) if scheduler.has_plugin(&collection) => scheduler.write_some(&collection, &writes[done..]).await,
+                Ok(()) if scheduler.needs_dry_run(&collection) => {
+                    scheduler.write_some(&collection, &writes[done..]).await
+                }
                 Ok(()) => self.owner.answer(move |replica| write_group(replica, &shared[done..])).await,
                 Err(problem) => Err(problem),
             };

@@ -26,6 +26,7 @@ use skerry_store::disk::DiskSpace;
 use skerry_store::simulated::Disk;
 use tokio::net::TcpListener;
 
+use super::folder::{CoreTrust, EdgeOptions};
 use super::*;
 use crate::ChangeEvent;
 use crate::http;
@@ -42,7 +43,7 @@ async fn answer(State(core): State<SharedCore>, body: Bytes) -> Bytes {
         Request::Lookup(_) => panic!("this core is not linked"),
         Request::Hello(hello) => Answer::Welcome(core.lock().welcome(&hello)),
         Request::Push(push) if Change::decode(&push.changes[0]).unwrap().key.as_str().starts_with(NEVER_TAKEN) => {
-            tokio::time::sleep(limits::PULL_PAUSE_DURING_PUSHES / 2).await;
+            sleep(limits::PULL_PAUSE_DURING_PUSHES / 2).await;
             Answer::Refused(Refusal { kind: "unavailable".to_owned(), detail: "the disk is full".to_owned() })
         }
         Request::Push(push) => Answer::Pushed(core.lock().push(&push)),
@@ -54,7 +55,7 @@ async fn answer(State(core): State<SharedCore>, body: Bytes) -> Bytes {
                 if !pulled.batches.is_empty() || pulled.catalog.is_some() || waited >= pull.wait_ms {
                     break Answer::Pulled(pulled);
                 }
-                tokio::time::sleep(Duration::from_millis(10)).await;
+                sleep(Duration::from_millis(10)).await;
                 waited += 10;
             }
         }
@@ -84,7 +85,7 @@ async fn world_on(disk: Disk) -> World {
         .route("/v1/sync", post(answer))
         .route("/v1/plugins/stock", get(async || skerry_runtime::standard::STOCK.component))
         .with_state(core.clone());
-    tokio::spawn(async { axum::serve(listener, router).await.unwrap() });
+    spawn(async { axum::serve(listener, router).await.unwrap() });
     let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let options = EdgeOptions {
@@ -97,7 +98,7 @@ async fn world_on(disk: Disk) -> World {
     let edge = Edge::open_on(Edge::builder(options), Arc::new(disk)).await.unwrap();
     let listener = Listener::open(&HttpOptions::local("127.0.0.1:0".parse().unwrap())).await.unwrap();
     let url = format!("http://{}", listener.address().unwrap());
-    tokio::spawn(http::serve(
+    spawn(http::serve(
         edge.clone(),
         http::TokenStore::of(folder.path()).unwrap(),
         (listener, Access::Open),
@@ -117,10 +118,10 @@ fn requests() -> reqwest::Client {
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), waiting).await.unwrap_or_else(|_| panic!("never: {what}"));
+    timeout(Duration::from_secs(30), waiting).await.unwrap_or_else(|_| panic!("never: {what}"));
 }
 
 fn at(key: &str) -> Address {
@@ -271,7 +272,7 @@ async fn applications_see_changes_and_the_progress_of_their_own() {
     let other = Address { key: "lamp".parse().unwrap(), ..at.clone() };
     world.core.lock().write("lamp", &Write::Put(serde_json::Map::new()));
     let heard = async { while changes.next().await != Some(ChangeEvent::Changed(other.clone())) {} };
-    tokio::time::timeout(Duration::from_secs(60), heard).await.unwrap();
+    timeout(Duration::from_secs(60), heard).await.unwrap();
     // An application that reads its events too slowly is told how many it has missed.
     let numbers: Vec<_> = (0..limits::CHANGES_MAX + limits::GROUP_COMMANDS_MAX).collect();
     for group in numbers.chunks(limits::GROUP_COMMANDS_MAX) {

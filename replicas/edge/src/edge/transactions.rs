@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skerry_api::tasks::{self, Instant};
 use skerry_model::transaction::{IdempotencyKey, Transaction};
-use tokio::time::Instant;
 
 use super::Edge;
 use crate::owner::answer_of;
@@ -72,7 +72,7 @@ impl Edge {
             if verdict != CoreVerdict::Pending || left.is_zero() {
                 return Ok(verdict);
             }
-            let _ = tokio::time::timeout(left, self.owner.stopped().run_until_cancelled(verdicts.changed())).await;
+            let _ = tasks::timeout(left, self.owner.stopped().run_until_cancelled(verdicts.changed())).await;
         }
     }
 }

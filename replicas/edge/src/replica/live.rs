@@ -39,6 +39,7 @@ impl Replica {
     }
 
     /// Empties that cache if no document was put into it since the last call.
+    #[cfg(not(target_family = "wasm"))]
     pub(crate) fn drop_unused_documents(&mut self) {
         if !std::mem::take(&mut self.live.is_used) {
             self.live.clear();

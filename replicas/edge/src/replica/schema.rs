@@ -7,15 +7,24 @@ use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use super::Answer;
+use super::{Answer, Replica};
 
 /// The document before and after a write, as its writer sees it.
 pub(super) type WriterViews = (Option<View>, Option<View>);
 
-/// Checks a write, and says so in its change frame. `views` is called only if the collection has a schema.
-pub(super) fn checked(collection: &Collection, frame: Bytes, views: &dyn Fn() -> Answer<WriterViews>) -> Answer<Bytes> {
-    let Some(text) = &collection.schema else { return Ok(frame) };
-    marked(frame, check(text, &views()?)?)
+impl Replica {
+    /// Checks a write, and says so in its change frame. `views` is called only if the collection has a schema.
+    pub(super) fn checked(
+        &self,
+        collection: &Collection,
+        frame: Bytes,
+        views: &dyn Fn() -> Answer<WriterViews>,
+    ) -> Answer<Bytes> {
+        let Some(text) = &collection.schema else { return Ok(frame) };
+        let (before, after) = views()?;
+        let is_checked = self.resolvers.check_write(text, before.as_ref(), after.as_ref())?;
+        marked(frame, is_checked.then(|| SchemaDigest::of(text)))
+    }
 }
 
 /// Gives a new frame of a change the mark of its earlier frame.
@@ -28,14 +37,11 @@ fn marked(frame: Bytes, digest: Option<SchemaDigest>) -> Answer<Bytes> {
 }
 
 #[cfg(feature = "schemas")]
-fn check(text: &View, (before, after): &WriterViews) -> Answer<Option<SchemaDigest>> {
-    // A newer core may accept schemas that this release cannot compile. Then only the core checks.
-    let Ok(schema) = skerry_schema::Schema::compiled(text) else { return Ok(None) };
-    schema.check_write(before.as_ref(), after.as_ref())?;
-    Ok(Some(SchemaDigest::of(text)))
+pub(super) fn check(text: &View, before: Option<&View>, after: Option<&View>) -> Answer<bool> {
+    skerry_schema::check_at_edge(text, before, after)
 }
 
 #[cfg(not(feature = "schemas"))]
-fn check(_: &View, _: &WriterViews) -> Answer<Option<SchemaDigest>> {
-    Ok(None)
+pub(super) fn check(_: &View, _: Option<&View>, _: Option<&View>) -> Answer<bool> {
+    Ok(false)
 }

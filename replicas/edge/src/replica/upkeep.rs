@@ -28,8 +28,9 @@ impl Replica {
     /// Reads the rows that upkeep needs in memory.
     pub(super) fn load_upkeep(&mut self) -> Result<(), Error> {
         let (mut components, mut stale) = (BTreeSet::new(), BTreeSet::new());
-        self.table.for_each(keys::plugin::ROWS.all(), |key, _| {
-            components.insert(keys::plugin::ROWS.decode_key(&key)?);
+        self.table.for_each(keys::plugin::ROWS.all(), |key, value| {
+            let digest = keys::plugin::ROWS.decode_key(&key)?;
+            components.extend(self.resolvers.accepts(digest, &keys::plugin::decode(&value)?).then_some(digest));
             Ok::<_, Error>(())
         })?;
         self.table.for_each(keys::unsettled::ROWS.all(), |key, _| {
@@ -123,7 +124,7 @@ impl Replica {
 
     /// Stores a component. Returns `false` and stores nothing if the digest does not match the component.
     pub fn take_component(&mut self, digest: PluginDigest, component: &Bytes) -> bool {
-        if PluginDigest::of(component) != digest {
+        if !self.resolvers.accepts(digest, component) {
             return false;
         }
         self.table.put(keys::plugin::ROWS.key(digest), keys::plugin::encode(component));

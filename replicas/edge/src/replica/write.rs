@@ -26,7 +26,6 @@ use super::document::{EvaluatedView, object};
 use super::known::policy_text;
 use super::read::document_not_found;
 use super::rebase::restate::{named_view, whole_seen};
-use super::schema;
 use super::shown::Shown;
 use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
@@ -250,7 +249,7 @@ impl Replica {
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
         let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
-        let change = schema::checked(&target.collection, change, &|| match (&document, &branch) {
+        let change = self.checked(&target.collection, change, &|| match (&document, &branch) {
             (WrittenDocument::Merged(document), Some((before, left))) => {
                 let alone =
                     self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view_at(left, chooser))?;

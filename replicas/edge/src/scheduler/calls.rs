@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use skerry_model::document::View;
 use skerry_model::policy::{
     ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolution, Resolver,
     Subtraction, Wants,
@@ -19,7 +20,7 @@ use skerry_model::policy::{
 use skerry_model::{PluginDigest, Writer};
 
 use crate::limits::MEMOIZED_BYTES_MAX;
-use crate::replica::Resolvers;
+use crate::replica::{Answer, Resolvers};
 
 thread_local! {
     static RESULTS: RefCell<Option<CallResults>> = const { RefCell::new(None) };
@@ -124,6 +125,14 @@ impl Resolvers for Memoized<dyn Resolvers> {
 
     fn for_profile(&self, profile: &str) -> Option<Arc<dyn Resolvers>> {
         Some(Arc::new(Self { inner: self.inner.for_profile(profile)?, profile: profile.into() }))
+    }
+
+    fn accepts(&self, digest: PluginDigest, component: &[u8]) -> bool {
+        self.inner.accepts(digest, component)
+    }
+
+    fn check_write(&self, schema: &View, before: Option<&View>, after: Option<&View>) -> Answer<bool> {
+        self.inner.check_write(schema, before, after)
     }
 }
 

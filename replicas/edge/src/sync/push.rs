@@ -5,12 +5,11 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use skerry_api::tasks::{AbortOnDropHandle, Instant, spawn};
 use skerry_channel::limits::SHARDS_MAX;
 use skerry_channel::message::{Answer, Push, Pushed, Refusal, Request};
 use skerry_model::ShardId;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Error, Exchange};
 use crate::core_client;
@@ -120,7 +119,7 @@ impl Exchange {
     async fn send(&self, push: Push, pace: usize) -> Flight {
         let (size, exchange) = (PushSize::of(std::slice::from_ref(&push), pace), self.clone());
         let turn = self.line.turn(size).await;
-        let answer = tokio::spawn(async move {
+        let answer = spawn(async move {
             match exchange.carry(Request::Push(push), size, turn).await? {
                 Answer::Pushed(answer) => Ok(answer),
                 _ => Err(Error::OutOfPlace { question: "push" }),

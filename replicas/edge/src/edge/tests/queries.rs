@@ -4,7 +4,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::Value;
 use skerry_query::{Find, FoundPage};
-use tokio::time::timeout;
+use timeout;
 
 use super::*;
 

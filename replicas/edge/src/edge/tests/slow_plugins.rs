@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Condvar;
 use serde_json::{Map, Value};
+use skerry_model::env::{SystemClock, SystemRandom};
 use skerry_model::policy::{
     Choice, Conflict, ConflictSet, MergePolicy, OperationContext, PluginError, Policy, Resolution, Resolver, Wants,
     World as PluginWorld,
@@ -12,6 +13,7 @@ use skerry_model::transaction::{Action, Transaction};
 
 use super::*;
 use crate::replica::Resolvers;
+use crate::wire::{HttpWire, NativeClient};
 
 const LONG: Duration = Duration::from_secs(30);
 
@@ -163,7 +165,7 @@ impl Shop {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let cores = vec![format!("http://{}", listener.local_addr().unwrap())];
         let router = axum::Router::new().route("/v1/sync", post(answer)).with_state(core.clone());
-        tokio::spawn(async { axum::serve(listener, router).await.unwrap() });
+        spawn(async { axum::serve(listener, router).await.unwrap() });
         let disk = Disk::new(0);
         let replica = replica::Options {
             replica: "shop".parse().unwrap(),
@@ -174,7 +176,7 @@ impl Shop {
             random: Arc::new(SystemRandom),
             resolvers: Arc::new(Plugins(plugins)),
         };
-        let wire = Arc::new(Http::new(&cores, &CoreTrust::default(), 0).unwrap());
+        let wire = Arc::new(HttpWire::new(NativeClient::new(&cores, &CoreTrust::default(), 0).unwrap()));
         let disk = Arc::new(DiskMonitor::new(Arc::new(disk)));
         let edge = Edge::assemble(Parts { replica, cores, wire, runs: RunsOn::InThread, disk }).unwrap();
         edge.set_online(false);

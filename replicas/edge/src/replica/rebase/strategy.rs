@@ -130,7 +130,7 @@ impl Replica {
             // A retry is a new write. Any other reapplied change is a merge, which the schema does not judge.
             let frame = match change.original {
                 Some(_) => schema::marked_like(frame, &entry.change)?,
-                None => schema::checked(collection, frame, &|| {
+                None => self.checked(collection, frame, &|| {
                     let after = self.outcome(collection, &place.key, target.document.as_ref())?;
                     Ok((present.view.clone(), after.viewed.view))
                 })?,

@@ -1,0 +1,140 @@
+//! The HTTP client of an edge on a real machine, with its token or key.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{StreamExt as _, TryStreamExt as _};
+use reqwest::RequestBuilder;
+use reqwest::header::{AUTHORIZATION, ETAG};
+use skerry_api::bodies::{Enrol, Enrolled};
+use skerry_tls::Trust;
+
+use super::{HttpClient, HttpRequest, HttpResponse, NetworkError};
+use crate::core_client::Error;
+use crate::core_token::CoreToken;
+use crate::credential::{CoreTime, Signer};
+use crate::{CoreTrust, limits};
+
+#[derive(Debug)]
+pub(crate) struct NativeClient {
+    client: reqwest::Client,
+    token: Arc<CoreToken>,
+    /// Signs the requests while there is no token.
+    signer: Option<Signer>,
+    time: CoreTime,
+}
+
+impl NativeClient {
+    /// `heard_ms` is the last time that the core has stated, in milliseconds since 1970; 0 if unknown.
+    ///
+    /// # Errors
+    /// [`Error::Client`] and [`Error::Tls`].
+    pub(crate) fn new(cores: &[String], trust: &CoreTrust, heard_ms: u64) -> Result<Self, Error> {
+        let authorities = Trust::of(cores, trust.authority.as_deref());
+        let time = CoreTime::new(heard_ms);
+        let client = reqwest::Client::builder()
+            .tls_backend_preconfigured(skerry_tls::client_at(authorities, time.heard_ms())?)
+            .connect_timeout(limits::CONNECT_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none());
+        // Without `no_proxy`, the client uses the proxy that HTTPS_PROXY or HTTP_PROXY names.
+        let client = if cores.iter().all(|url| is_loopback(url)) { client.no_proxy() } else { client }.build();
+        Ok(Self { client: client.map_err(Error::Client)?, token: Arc::default(), signer: None, time })
+    }
+
+    pub(crate) fn with_token(self, token: Arc<CoreToken>) -> Self {
+        Self { token, ..self }
+    }
+
+    /// Signs all requests with the key of the edge.
+    pub(crate) fn signed_by(self, signer: Signer) -> Self {
+        Self { signer: Some(signer), ..self }
+    }
+
+    /// Asks the first core node that answers to accept the key of an edge.
+    pub(crate) async fn enrol_at_any(&self, cores: &[String], request: &Enrol) -> Result<Enrolled, Error> {
+        let mut failed = Error::Urls { found: cores.len(), max: limits::CORE_URLS_MAX };
+        for url in cores {
+            match self.enrol(url.trim_end_matches('/'), request).await {
+                Err(error @ (Error::Unreachable { .. } | Error::Status { status: 429 | 500.., .. })) => failed = error,
+                answered => return answered,
+            }
+        }
+        Err(failed)
+    }
+
+    async fn enrol(&self, url: &str, request: &Enrol) -> Result<Enrolled, Error> {
+        let request = self.client.post(format!("{url}/v1/enrol")).json(request);
+        self.ask(url, request, limits::EXCHANGE_TIMEOUT).await?.json(url).await
+    }
+
+    /// Sends a request with the credential of the edge, and waits for the headers of the answer. An answer without success
+    /// becomes an error.
+    async fn answer(&self, url: &str, request: RequestBuilder, silence: Duration) -> Result<HttpResponse, Error> {
+        if let Some(token) = self.token.get(self.time.now_ms()).await? {
+            let answered = self.ask(url, request.header(AUTHORIZATION, &token.header), silence).await;
+            if answered.is_ok() {
+                self.token.note_acceptance(token).await?;
+            } else if matches!(answered, Err(Error::Status { status: 401, .. })) {
+                token.note_refusal();
+            }
+            return answered;
+        }
+        let Some(signer) = &self.signer else { return self.ask(url, request, silence).await };
+        let (again, signed) = (request.try_clone(), signer.sign(self.time.now_ms()));
+        let answered = self.ask(url, request.header(AUTHORIZATION, signed.header), silence).await;
+        let (Err(Error::Status { status: 401, .. }), Some(again)) = (&answered, again) else { return answered };
+        // The answer contained the core's time. If that explains the refusal, a new JWT is enough.
+        let was_late = self.time.now_ms().abs_diff(signed.at_ms) > limits::JWT_LATE_MS;
+        if !was_late {
+            // The core may have been restored to a moment before this edge was enrolled, or has just changed its rights. The
+            // edge has to say hello in both cases, so the connection ends nevertheless.
+            let (replica, proof) = (signer.name.clone(), signer.receipt.clone());
+            self.enrol(url, &Enrol { replica, key: signer.key.public(), proof }).await?;
+            return answered;
+        }
+        self.ask(url, again.header(AUTHORIZATION, signer.sign(self.time.now_ms()).header), silence).await
+    }
+
+    async fn ask(&self, url: &str, request: RequestBuilder, silence: Duration) -> Result<HttpResponse, Error> {
+        let response = async {
+            let response = request.send().await.map_err(without_url)?;
+            self.time.hear(response.headers());
+            let etag = response.headers().get(ETAG).and_then(|tag| Some(tag.to_str().ok()?.to_owned()));
+            let status = response.status().as_u16();
+            Ok(HttpResponse { status, etag, body: response.bytes_stream().map_err(without_url).boxed() })
+        };
+        HttpResponse::success(url, silence, response).await
+    }
+}
+
+impl HttpClient for NativeClient {
+    fn set_token(&self, token: &str) -> Result<(), Error> {
+        self.token.set(token)
+    }
+
+    fn send<'a>(
+        &'a self,
+        url: &'a str,
+        HttpRequest { method, path, headers, body }: &'a HttpRequest,
+        silence: Duration,
+    ) -> BoxFuture<'a, Result<HttpResponse, Error>> {
+        let mut request = self.client.request(method.parse().expect("it is a method"), format!("{url}{path}"));
+        request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        if let Some(body) = body {
+            request = request.body(body.clone());
+        }
+        Box::pin(self.answer(url, request, silence))
+    }
+}
+
+fn without_url(error: reqwest::Error) -> NetworkError {
+    error.without_url().into()
+}
+
+fn is_loopback(url: &str) -> bool {
+    let url = reqwest::Url::parse(url).ok();
+    let host = url.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default();
+    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}

@@ -6,6 +6,8 @@ mod audit;
 #[cfg(test)]
 mod authors;
 #[cfg(test)]
+mod browsers;
+#[cfg(test)]
 mod caches;
 #[cfg(test)]
 mod changes;

@@ -629,6 +629,31 @@ fn a_counter_forgets_edges_that_are_gone() {
     assert_eq!(edges[0].view(&tally).unwrap().0, view);
 }
 
+/// The core's clock stands still, so no writer falls silent.
+#[test]
+fn a_counter_forgets_a_crowd_of_browsers() {
+    let mut world = World::new(1, &[("tally", "counter")]);
+    let tally = Address { collection: "tally".parse().unwrap(), key: "one".parse().unwrap() };
+    let browsers = skerry_host::evaluate::limits::TRANSIENT_WRITERS_MAX as u64 + 10;
+    let mut late = Vec::new();
+    for number in 2..browsers + 2 {
+        let name = format!("web-{number:024x}");
+        let mut edge = skerry_tests::edge::Edge::new(&name, number, world.core.now_ms, crate::world::bundled());
+        edge.hello(&world.core);
+        edge.write(&tally, Write::Operation(json!({"inc": 1}))).unwrap();
+        if number % 500 == 0 {
+            late.push(edge);
+        } else if world.core.epoch(&tally).get() == 0 {
+            edge.push(&mut world.core, false, false);
+        } else {
+            edge.settle(&mut world.core);
+        }
+    }
+    assert_eq!(world.core.epoch(&tally).get(), 1);
+    late.iter_mut().for_each(|edge| edge.settle(&mut world.core));
+    assert_eq!(Value::Object(world.core.view(&tally).unwrap().0.object().unwrap()), json!({"value": browsers}));
+}
+
 #[test]
 fn a_late_patch_follows_a_card_to_another_list_and_blends_no_records() {
     let card = |title: &str| json!([{"id": 1, "title": title}]);

@@ -31,7 +31,9 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 async fn show(State((services, metrics)): State<(Services, Metrics)>) -> Result<Response, ProblemResponse> {
     let Services { node, documents, plugins, archive, sync, links, .. } = services.clone();
     metrics.census().refresh(&node);
-    let edges = sync.contacts_of_all().await;
+    let mut edges = sync.contacts_of_all().await;
+    // Each random name would be a new time series, and a closed tab would raise an alert.
+    edges.retain(|(name, _)| !name.is_transient());
     let turn = RENDERING.acquire().await;
     // On a thread of its own, because it reads a row for each edge and must also work when the node is overloaded.
     let render = move || {

@@ -55,6 +55,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/v1/plugins", "Lists all plugins").answers::<Plugins>(200);
     let mut show = api.get("/v1/plugins/{name}", "Describes a plugin, or sends its component");
     show.query::<ShowParameters>().answers::<Plugin>(200).answers_as(200, WASM).problems(NOT_FOUND);
+    show.problems(&[ProblemKind::Refused]);
     let mut deploy = api.put("/v1/plugins/{name}", "Deploys a component, or says what that would change");
     deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200).problems(&[ProblemKind::NotWritableHere]);
     let mut trial = api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts");
@@ -79,6 +80,8 @@ enum Outcome {
 #[serde(deny_unknown_fields)]
 struct ShowParameters {
     digest: Option<String>,
+    /// Asks for byte code instead of the component, such as `pulley32-48`.
+    target: Option<String>,
     /// Number of bytes of the component that the client already has. The answer leaves them out.
     #[serde(default)]
     from: usize,
@@ -120,6 +123,10 @@ async fn show(
         read::plugin(&node.catalog_shard().state.store(), digest).map_err(|error| storage_problem(&error))?;
     let detail = format!("plugin {name} has no version {digest}");
     let component: Bytes = component.ok_or_else(|| Problem::new(ProblemKind::PluginNotFound, detail))?;
+    let component = match parameters.target {
+        Some(target) => plugins.bytecode(digest, component, &target).await?,
+        None => component,
+    };
     let component = component.slice(parameters.from.min(component.len())..);
     Ok(([(CONTENT_TYPE, WASM)], component).into_response())
 }

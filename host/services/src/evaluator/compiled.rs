@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use skerry_channel::message::FIRST_PROFILE;
 use skerry_model::PluginDigest;
 use skerry_model::plugin::PluginCalls;
@@ -33,8 +34,6 @@ impl NodePlugins {
     /// # Errors
     /// A sentence that says why it cannot run here.
     pub fn compiled(&self, digest: PluginDigest) -> Result<CompiledPlugin, String> {
-        let catalog = self.catalog.catalog();
-        let profile = catalog.profile(digest).unwrap_or_else(|| self.profile_of_new(&catalog));
         let mut failure = None;
         let load = || {
             read::plugin(&self.catalog.store(), digest).unwrap_or_else(|error| {
@@ -42,8 +41,19 @@ impl NodePlugins {
                 None
             })
         };
-        let compiled = self.plugins.get_under(profile, digest, load);
+        let compiled = self.plugins.get_under(&self.profile(digest), digest, load);
         compiled.map_err(|error| failure.unwrap_or_else(|| error.to_string()))
+    }
+
+    /// The runtime profile under which a version runs.
+    pub(crate) fn profile(&self, digest: PluginDigest) -> String {
+        let catalog = self.catalog.catalog();
+        catalog.profile(digest).unwrap_or_else(|| self.profile_of_new(&catalog)).to_owned()
+    }
+
+    pub(crate) fn compile_bytecode(&self, profile: &str, component: &[u8]) -> Result<Bytes, Problem> {
+        let compiled = self.plugins.runtime_under(profile).and_then(|runtime| runtime.compile_bytecode(component));
+        compiled.map(Bytes::from).map_err(|error| unfit(&error.into()))
     }
 
     /// The runtime profile for a deployment: the newest one that all nodes know, also those of linked clusters.

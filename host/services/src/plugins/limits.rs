@@ -19,6 +19,8 @@ pub const AUDIT_PAUSE: Duration = Duration::from_secs(1);
 pub const AUDIT_INPUTS_MAX: usize = 16;
 /// A view can take many calls of a resolver. The inputs of this many are recorded: those of the last calls.
 pub const RECORDED_CALLS_MAX: usize = 4;
+/// Plugin versions whose byte code a node keeps.
+pub const BYTECODES_KEPT_MAX: usize = 16;
 /// Documents of the cluster from which the law check makes cases.
 pub const LAW_SAMPLES_MAX: usize = 64;
 /// Bytes of the conflicts or the state of such a document. Larger ones are left out.

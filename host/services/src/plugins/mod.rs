@@ -1,6 +1,7 @@
 //! Plugins of a cluster: deployment, updates of views after a change of version, and the audit of their results.
 
 pub mod audit;
+mod bytecode;
 mod deploy;
 pub mod limits;
 mod recorder;
@@ -18,6 +19,7 @@ use crate::shard::format::Format;
 use crate::shard::keys::catalog::format_reached_at;
 use crate::shard::read;
 use audit::{Audit, AuditOptions};
+use bytecode::Bytecodes;
 
 /// Manages the plugins of a cluster. Cheap to clone.
 #[derive(Clone)]
@@ -27,11 +29,18 @@ pub struct PluginService {
     audit: Arc<Audit>,
     /// Held while a plugin is checked, so that a node checks one at a time.
     trials: Arc<Semaphore>,
+    bytecodes: Arc<Bytecodes>,
 }
 
 impl PluginService {
     pub fn new(node: Node, documents: DocumentService, audit: AuditOptions) -> Self {
-        Self { node, documents, audit: Arc::new(Audit::new(audit)), trials: Arc::new(Semaphore::new(1)) }
+        Self {
+            node,
+            documents,
+            audit: Arc::new(Audit::new(audit)),
+            trials: Arc::new(Semaphore::new(1)),
+            bytecodes: Arc::default(),
+        }
     }
 }
 

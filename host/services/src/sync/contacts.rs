@@ -1,5 +1,6 @@
 //! When this node last heard of each edge, and what the edge said about itself.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,14 +18,18 @@ use crate::messages::sync::Contact;
 use crate::shard::keys::feed;
 use crate::shard::limits::VERSION_CHARS_MAX;
 use crate::shard::read;
-use crate::sync::limits::CONTACTS_MAX;
+use crate::sync::limits::{CONTACTS_MAX, TRANSIENT_CONTACT_KEPT_MS, TRANSIENT_CONTACTS_MAX};
 
 /// The latest contact of each edge with this node. Of too many edges, some are forgotten.
-pub(super) struct Contacts(Mutex<Cache<Origin, Contact>>);
+pub(super) struct Contacts {
+    named: Mutex<Cache<Origin, Contact>>,
+    /// Kept apart, so that browsers do not displace the other edges.
+    transient: Mutex<BTreeMap<Origin, Contact>>,
+}
 
 impl Default for Contacts {
     fn default() -> Self {
-        Self(Mutex::new(Cache::new(CONTACTS_MAX)))
+        Self { named: Mutex::new(Cache::new(CONTACTS_MAX)), transient: Mutex::default() }
     }
 }
 
@@ -35,11 +40,24 @@ impl Contacts {
             Report { version, ..report }
         });
         let read = pull.cursors.iter().map(reached).collect();
-        self.0.lock().insert(pull.replica.clone(), Contact { at_ms: now_ms, read, report });
+        let (name, contact) = (pull.replica.clone(), Contact { at_ms: now_ms, read, report });
+        if !name.is_transient() {
+            return self.named.lock().insert(name, contact);
+        }
+        let mut transient = self.transient.lock();
+        transient.insert(name, contact);
+        if transient.len() > TRANSIENT_CONTACTS_MAX
+            && let Some(oldest) =
+                transient.iter().min_by_key(|(_, contact)| contact.at_ms).map(|(name, _)| name.clone())
+        {
+            transient.remove(&oldest);
+        }
     }
 
-    fn all(&self) -> Vec<(Origin, Contact)> {
-        self.0.lock().iter().map(|(name, contact)| (name.clone(), contact.clone())).collect()
+    fn all(&self, now_ms: u64) -> Vec<(Origin, Contact)> {
+        let (named, mut transient) = (self.named.lock(), self.transient.lock());
+        transient.retain(|_, contact| now_ms.saturating_sub(contact.at_ms) <= TRANSIENT_CONTACT_KEPT_MS);
+        named.iter().chain(&*transient).map(|(name, contact)| (name.clone(), contact.clone())).collect()
     }
 }
 
@@ -52,9 +70,9 @@ fn reached(cursor: &Cursor) -> Option<VersionId> {
 }
 
 impl SyncService {
-    /// The edges that this node has heard of since its start.
+    /// The edges that this node has heard of since its start. Of the transient ones, only the latest.
     pub fn contacts(&self) -> Vec<(Origin, Contact)> {
-        self.contacts.all()
+        self.contacts.all(self.node.clock().now_ms())
     }
 
     /// The latest contact of each edge with any node that answers, in the order of their names. Removed edges are left out.

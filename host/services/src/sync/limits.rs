@@ -38,6 +38,10 @@ pub const READ_AHEAD_ROWS_MAX: usize = 512;
 pub const READ_AHEAD_ROW_BYTES: usize = 1 << 10;
 /// Edges of which a node remembers the last contact.
 pub const CONTACTS_MAX: usize = 20_000;
+/// The same for transient edges, such as browsers.
+pub const TRANSIENT_CONTACTS_MAX: usize = 100;
+/// A node forgets a transient edge that has been silent for this long, in milliseconds.
+pub const TRANSIENT_CONTACT_KEPT_MS: u64 = 60_000;
 /// Documents that a node looks at to tell an edge how large its copy of a shard will be.
 pub const COPY_COUNTED_MAX: usize = 100_000;
 /// Steps that one batch of a pull reads. If they find little, the batch tells the edge where to continue.

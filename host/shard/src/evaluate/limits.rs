@@ -17,6 +17,8 @@ pub const HEALTH_VERSIONS_MAX: usize = 64;
 /// The number of replicas that have written to a document of the state engine from which the core leaves out those that are
 /// gone.
 pub const GONE_WRITERS_MIN: usize = 64;
+/// Such a document begins a new epoch once this many transient edges have written to it.
+pub const TRANSIENT_WRITERS_MAX: usize = 1_000;
 /// Bytes of the new versions of a transaction in one shard. They can be longer than the writes that make them.
 pub const PART_BYTES_MAX: usize = 14 << 20;
 /// Bytes of one version that comes from a linked cluster. The other documents of its record need room too.

@@ -12,7 +12,7 @@ use skerry_model::limits::{HISTORY_BYTES_MIN, WRITERS_MAX};
 use skerry_store::OrderedStore;
 
 use super::{Context, WorkingDocument, chooser};
-use crate::evaluate::limits::GONE_WRITERS_MIN;
+use crate::evaluate::limits::{GONE_WRITERS_MIN, TRANSIENT_WRITERS_MAX};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::head::StoredSize;
 use crate::shard::read;
@@ -39,13 +39,16 @@ impl RenewalRule {
 
 /// Whether most of the replicas that have written to a document are gone. This reads a row for each of them, so only one
 /// in as many evaluations looks. Near the limit of writers more evaluations look, because a full document refuses new
-/// writers.
+/// writers. A crowd of transient edges counts as gone at once: new ones can come faster than the old ones fall silent.
 pub(super) fn most_writers_are_gone(
     rows: &dyn OrderedStore,
     context: &Context,
     document: &dyn MergeDocument,
 ) -> Result<bool, read::Error> {
     let writers = document.writers();
+    if writers.iter().filter(|writer| writer.name().is_transient()).nth(TRANSIENT_WRITERS_MAX - 1).is_some() {
+        return Ok(true);
+    }
     let every = writers.len().min(WRITERS_MAX.saturating_sub(writers.len()) + 1);
     if writers.len() < context.renewal.writers || !context.now_ms.is_multiple_of(every as u64) {
         return Ok(false);

@@ -1,0 +1,153 @@
+//! The edge as a WebAssembly module: the same [`Edge`] as in `skerry-edge`, on parts that JavaScript provides.
+//!
+//! | file | |
+//! |---|---|
+//! | host.rs | what JavaScript provides |
+//! | storage.rs | the rows, in redb on one synchronous file |
+//! | network.rs | `fetch`, with the application's token |
+//! | modules.rs | plugins and schemas, which run in modules of their own |
+//! | requests.rs | the requests of the TypeScript package |
+//!
+//! Requests and responses are JSON, mostly the bodies of the HTTP API. An error is a problem document.
+
+#![forbid(unsafe_code)]
+
+mod diagnostics;
+mod host;
+mod limits;
+mod modules;
+mod network;
+mod requests;
+mod storage;
+mod watch;
+
+use std::sync::Arc;
+
+use js_sys::Promise;
+use serde::Deserialize;
+use skerry_api::bodies::Holds;
+use skerry_api::problem;
+use skerry_edge::{Edge, Origin, Parts, RunsOn, replica};
+use skerry_model::Nonce;
+use skerry_model::env::{Random as _, SystemRandom};
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_store::disk::DiskMonitor;
+use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
+use wasm_bindgen_futures::future_to_promise;
+
+use crate::host::{Host, JsClock, SharedHost};
+use crate::modules::Modules;
+use crate::network::{JsWire, Tokens};
+use crate::requests::Service;
+use crate::storage::{Setting, Storage};
+use crate::watch::Watch;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Options {
+    cores: Vec<String>,
+    replica: Option<Origin>,
+    subscription: Option<Holds>,
+    online: Option<bool>,
+    /// Whether the storage has refused to grow. Then the edge only reads and pushes.
+    #[serde(default)]
+    full: bool,
+}
+
+/// An open edge.
+#[wasm_bindgen]
+pub struct Database(Service);
+
+/// Opens the edge in the host's file, and starts to sync.
+///
+/// # Errors
+/// A problem document.
+#[wasm_bindgen]
+pub async fn open(host: Host, options: String) -> Result<Database, JsValue> {
+    start(SharedHost::new(host), &options).await.map(Database).map_err(rejection)
+}
+
+async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
+    diagnostics::report_to(host.clone());
+    let Options { cores, replica, subscription, online, full } = requests::parse("the options", options)?;
+    let subscription = subscription.map(TryInto::try_into).transpose()?;
+    let storage = Arc::new(Storage::open(host.clone(), full).map_err(unusable)?);
+    let replica = name(&storage, replica)?;
+    let modules = Modules::open(host.clone(), Arc::clone(&storage)).await?;
+    let tokens = Arc::new(Tokens::new(host, Arc::clone(&storage)));
+    let disk = Arc::new(DiskMonitor::new(Arc::clone(&storage) as _));
+    disk.look();
+    let replica = replica::Options {
+        replica,
+        core: cores.first().cloned().unwrap_or_default(),
+        subscription,
+        database: Arc::clone(&storage) as _,
+        clock: Arc::new(JsClock::start()),
+        random: Arc::new(SystemRandom),
+        resolvers: Arc::new(modules.clone()),
+    };
+    let wire = Arc::new(JsWire::new(Arc::clone(&tokens), modules.clone()));
+    let edge =
+        Edge::assemble(Parts { replica, cores, wire, runs: RunsOn::InTask, disk }).map_err(|error| match error {
+            skerry_edge::OpenError::Core(error) => Problem::new(ProblemKind::Malformed, error.to_string()),
+            error => unusable(error),
+        })?;
+    edge.set_online(online.unwrap_or(true));
+    modules.load_validator_when_needed(edge.clone());
+    Ok(Service { edge, storage, modules, tokens })
+}
+
+/// A new database never reuses a name by itself: the core would take its first changes for repeats.
+fn name(storage: &Storage, wanted: Option<Origin>) -> Result<Origin, Problem> {
+    if let Some(stored) = storage.setting::<Origin>(Setting::Replica).map_err(unusable)? {
+        let Some(other) = wanted.filter(|wanted| *wanted != stored) else { return Ok(stored) };
+        let detail = format!("this database belongs to replica {stored}, not to {other}: open another one");
+        return Err(Problem::new(ProblemKind::Malformed, detail));
+    }
+    let name = wanted.unwrap_or_else(|| Origin::transient(Nonce::from_bytes(SystemRandom.id())));
+    storage.set(Setting::Replica, &name).map_err(unusable)?;
+    Ok(name)
+}
+
+#[wasm_bindgen]
+impl Database {
+    /// Carries out a request. Requests begin in the order of these calls.
+    #[wasm_bindgen(unchecked_return_type = "Promise<string>")]
+    pub fn call(&self, request: String, body: String) -> Promise {
+        let service = self.0.clone();
+        future_to_promise(async move { service.call(&request, &body).await.map(JsValue::from).map_err(rejection) })
+    }
+
+    /// Follows the status or a query.
+    #[must_use]
+    pub fn watch(&self, request: String, body: String) -> Watch {
+        Watch::new(self.0.clone().watch(request, body))
+    }
+
+    /// Resolves with the reason once the edge has stopped.
+    #[wasm_bindgen(unchecked_return_type = "Promise<string>")]
+    pub fn stopped(&self) -> Promise {
+        let edge = self.0.edge.clone();
+        future_to_promise(async move { Ok(edge.stopped().await.to_string().into()) })
+    }
+
+    /// Stores all queued writes. Afterwards the module does not touch the file again.
+    #[wasm_bindgen(unchecked_return_type = "Promise<void>")]
+    pub fn close(&self) -> Promise {
+        let Service { edge, storage, .. } = self.0.clone();
+        future_to_promise(async move {
+            let closed = edge.close().await;
+            storage.close();
+            closed.map(|()| JsValue::UNDEFINED).map_err(|stopped| rejection(stopped.into()))
+        })
+    }
+}
+
+fn rejection(problem: Problem) -> JsValue {
+    problem::to_json(&problem).into()
+}
+
+fn unusable(error: impl std::error::Error + 'static) -> Problem {
+    let detail = format!("the database cannot be used: {}", skerry_model::causes::with_causes(&error));
+    Problem::unavailable(Outcome::NotProposed, detail)
+}

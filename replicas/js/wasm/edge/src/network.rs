@@ -1,0 +1,222 @@
+//! Requests to the core through the host's `fetch`, with the application's token.
+//!
+//! A database belongs to the first user whose token the core accepts, as the folder of a native edge does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt as _};
+use js_sys::Uint8Array;
+use parking_lot::Mutex;
+use send_wrapper::SendWrapper;
+use skerry_api::tasks::timeout;
+use skerry_channel::message::Answer;
+use skerry_edge::limits::EXCHANGE_TIMEOUT;
+use skerry_edge::wire::{HttpClient, HttpRequest, HttpResponse, HttpWire, NetworkError, Wire};
+use skerry_edge::{Account, CoreError};
+use skerry_model::{PluginDigest, PluginName};
+use wasm_bindgen::JsCast as _;
+
+use crate::host::{Host, HttpExchange, SharedHost, message};
+use crate::modules::Modules;
+use crate::storage::{Setting, Storage};
+
+pub(crate) struct Tokens {
+    host: SharedHost,
+    storage: Arc<Storage>,
+    current: Mutex<Option<String>>,
+    /// Concurrent requests share one call of the application: some providers allow a refresh only once.
+    asking: futures::lock::Mutex<()>,
+    is_needed: AtomicBool,
+}
+
+impl Tokens {
+    pub(crate) fn new(host: SharedHost, storage: Arc<Storage>) -> Self {
+        Self { host, storage, current: Mutex::default(), asking: Default::default(), is_needed: AtomicBool::new(false) }
+    }
+
+    /// Whether the sync pauses until the application has another token.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_needed.load(Ordering::Relaxed)
+    }
+
+    fn set(&self, token: &str) -> Result<(), CoreError> {
+        let token = token.trim();
+        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(CoreError::Token);
+        }
+        self.unbound_account(token)?;
+        *self.current.lock() = Some(token.to_owned());
+        Ok(())
+    }
+
+    /// The user of a token, if the database belongs to nobody yet. Fails if it belongs to another user.
+    fn unbound_account(&self, token: &str) -> Result<Option<Account>, CoreError> {
+        let Some(account) = Account::of(token) else { return Ok(None) };
+        match self.storage.setting::<Account>(Setting::Account).map_err(unusable)? {
+            Some(owner) => owner.check_is(&account).map(|()| None),
+            None => Ok(Some(account)),
+        }
+    }
+
+    async fn get(&self) -> Result<Option<String>, CoreError> {
+        let _turn = self.asking.lock().await;
+        if self.current.lock().is_none() {
+            let asked = timeout(EXCHANGE_TIMEOUT, self.host.token()).await;
+            let token = asked.unwrap_or_else(|_| Err("it did not return in time".into()));
+            let token =
+                token.map_err(|thrown| CoreError::Credential(format!("token() failed: {}", message(thrown))))?;
+            token.as_string().map(|token| self.set(&token)).transpose()?;
+        }
+        Ok(self.current.lock().clone())
+    }
+
+    async fn send(&self, url: &str, request: &HttpRequest, silence: Duration) -> Result<HttpResponse, CoreError> {
+        let mut refused = None;
+        loop {
+            let token = self.get().await?;
+            let is_last_try = match refused.take() {
+                Some((same, refusal)) if same == token => {
+                    self.current.lock().take();
+                    return Err(refusal);
+                }
+                earlier => earlier.is_some(),
+            };
+            match HttpResponse::success(url, silence, fetch(&self.host, url, request, token.as_deref())).await {
+                Err(refusal @ CoreError::Status { status: 401, .. }) => {
+                    self.current.lock().take_if(|current| Some(&*current) == token.as_ref());
+                    if is_last_try {
+                        return Err(refusal);
+                    }
+                    refused = Some((token, refusal));
+                }
+                Ok(response) => return token.map_or(Ok(()), |token| self.bind(&token)).map(|()| response),
+                failed => return failed,
+            }
+        }
+    }
+
+    /// Gives the database to the user of a token, before any of their documents is stored.
+    fn bind(&self, token: &str) -> Result<(), CoreError> {
+        let Some(account) = self.unbound_account(token)? else { return Ok(()) };
+        self.storage.set(Setting::Account, &account).map_err(unusable)
+    }
+}
+
+fn unusable(error: skerry_store::Error) -> CoreError {
+    CoreError::Credential(error.to_string())
+}
+
+struct Client(Arc<Tokens>);
+
+impl HttpClient for Client {
+    fn set_token(&self, token: &str) -> Result<(), CoreError> {
+        self.0.set(token)
+    }
+
+    fn send<'a>(
+        &'a self,
+        url: &'a str,
+        request: &'a HttpRequest,
+        silence: Duration,
+    ) -> BoxFuture<'a, Result<HttpResponse, CoreError>> {
+        Box::pin(SendWrapper::new(async move {
+            let sent = self.0.send(url, request, silence).await;
+            let lacks_token = matches!(
+                sent,
+                Err(CoreError::Status { status: 401, .. }
+                    | CoreError::Credential(_)
+                    | CoreError::OtherUser { .. }
+                    | CoreError::Token)
+            );
+            self.0.is_needed.store(lacks_token, Ordering::Relaxed);
+            sent
+        }))
+    }
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Client")
+    }
+}
+
+/// A browser has only a few connections to each host, so a forgotten long poll would block other requests.
+struct AbortOnDrop(HttpExchange);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn fetch(
+    host: &Host,
+    url: &str,
+    request: &HttpRequest,
+    token: Option<&str>,
+) -> Result<HttpResponse, NetworkError> {
+    let bearer = token.map(|token| format!("Bearer {token}"));
+    let authorization = bearer.as_deref().map(|bearer| ("authorization", bearer));
+    let headers: BTreeMap<_, _> = request.headers.iter().copied().chain(authorization).collect();
+    let (url, body) = (format!("{url}{}", request.path), request.body.as_deref().map(Uint8Array::from));
+    let exchange =
+        AbortOnDrop(host.request(request.method, &url, &serde_json::to_string(&headers)?, body).map_err(message)?);
+    let status = exchange.0.status().await.map_err(message)?.as_f64().unwrap_or_default() as u16;
+    let etag = exchange.0.etag();
+    let body = stream::try_unfold(exchange, |exchange| async {
+        let chunk = exchange.0.read().await.map_err(message)?;
+        Ok((!chunk.is_undefined()).then(|| (chunk.unchecked_into::<Uint8Array>().to_vec().into(), exchange)))
+    });
+    Ok(HttpResponse { status, etag, body: SendWrapper::new(body).boxed() })
+}
+
+/// Like the wire of a native edge, but plugins arrive as byte code, together with the module that runs them.
+pub(crate) struct JsWire {
+    http: HttpWire<Client>,
+    modules: Modules,
+}
+
+impl JsWire {
+    pub(crate) fn new(tokens: Arc<Tokens>, modules: Modules) -> Self {
+        Self { http: HttpWire::new(Client(tokens)), modules }
+    }
+}
+
+impl std::fmt::Debug for JsWire {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.http.fmt(f)
+    }
+}
+
+impl Wire for JsWire {
+    fn set_token(&self, token: &str) -> Result<(), CoreError> {
+        self.http.set_token(token)
+    }
+
+    fn exchange<'a>(
+        &'a self,
+        url: &'a str,
+        frame: Bytes,
+        silence: Duration,
+    ) -> BoxFuture<'a, Result<Answer, CoreError>> {
+        self.http.exchange(url, frame, silence)
+    }
+
+    fn component<'a>(
+        &'a self,
+        url: &'a str,
+        name: &'a PluginName,
+        digest: &'a PluginDigest,
+    ) -> BoxFuture<'a, Result<Bytes, CoreError>> {
+        Box::pin(SendWrapper::new(async move {
+            let unreachable = |reason: String| CoreError::Unreachable { url: url.to_owned(), source: reason.into() };
+            self.modules.load_sandbox().await.map_err(unreachable)?;
+            self.http.bytecode(url, name, digest).await
+        }))
+    }
+}

@@ -1,6 +1,6 @@
 // Articles that several tills have sold at the same time. The resolver has counted every sale; a person takes note.
 
-import type { Doc } from "@skerry/edge";
+import type { Choice, Conflict, Doc } from "@skerry/edge";
 import { useEffect, useState } from "react";
 import { Action } from "./Action";
 import { articles, type Article } from "./till";
@@ -11,32 +11,41 @@ export function Conflicts({ stock }: { stock: Doc<Article>[] }) {
   return (
     <section id="conflicts" className="warning">
       <h2>Sold at the same time</h2>
-      {disputed.map((article) => <Conflict key={article.key + article.etag} article={article} />)}
+      {disputed.map((article) => <Disputed key={article.key + article.etag} article={article} />)}
     </section>
   );
 }
 
-function Conflict({ article: { key, etag, value } }: { article: Doc<Article> }) {
-  const [sides, setSides] = useState("");
+function Disputed({ article: { key, etag, value } }: { article: Doc<Article> }) {
+  const [details, setDetails] = useState("");
   useEffect(() => {
-    describeSides(key).then(setSides, (error: unknown) => setSides(String(error)));
+    articles.conflicts(key).then(
+      ({ conflicts }) => setDetails(conflicts.map(describe).join("; ")),
+      (error: unknown) => setDetails(String(error)),
+    );
   }, [key]);
 
-  // The path "" is the whole document. `ifMatch` keeps a sale that this person has not seen on the list.
-  const accept = () => articles.settle(key, { "": { value } }, { ifMatch: etag });
+  async function accept() {
+    const { conflicts } = await articles.conflicts(key);
+    // With `ifMatch`, a sale that this person has not seen stays on the list.
+    await articles.settle(key, Object.fromEntries(conflicts.map(keepShown)), { ifMatch: etag });
+  }
+
   return (
     <div className="row">
       <p>
         {value.name}: {value.oversold ? `${value.oversold} oversold` : `${value.remaining} left`}
-        <small>{sides}</small>
+        <small>{details}</small>
       </p>
       <Action label="Accept" run={accept} />
     </div>
   );
 }
 
-async function describeSides(key: string): Promise<string> {
-  const { conflicts } = await articles.conflicts(key);
-  const sides = conflicts.flatMap(({ candidates }) => candidates.map(({ value }) => value as Article | null));
-  return sides.map((side) => (side ? `${side.soldBy ?? "The core"} counted ${side.remaining}.` : "Deleted.")).join(" ");
+function describe({ path, candidates }: Conflict): string {
+  return `${path.slice(1)}: ${candidates.map(({ value }) => String(value)).join(" and ")}`;
+}
+
+function keepShown({ path, shown }: Conflict): [string, Choice] {
+  return [path, shown === undefined ? "remove" : { value: shown }];
 }

@@ -4,7 +4,6 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::Value;
 use skerry_query::{Find, FoundPage};
-use timeout;
 
 use super::*;
 

@@ -62,7 +62,9 @@ async fn visit(client: &reqwest::Client, url: &str, at: Address, write: Write) {
         let pull = Request::Pull(replica.pull_request(0).unwrap().unwrap());
         let Answer::Pulled(pulled) = ask(pull).await else { panic!("not pulled") };
         replica.pulled(pulled.timeline, pulled.catalog, &pulled.too_old).unwrap();
-        pulled.batches.into_iter().for_each(|batch| drop(replica.install(batch).unwrap()));
+        for batch in pulled.batches {
+            replica.install(batch).unwrap();
+        }
         for shard in replica.ready_shards() {
             let push = Request::Push(replica.next_push(shard, PUSH_BYTES_TARGET).unwrap().unwrap());
             let Answer::Pushed(answer) = ask(push).await else { panic!("not pushed") };

@@ -19,6 +19,7 @@ export async function startIssuer(owner, core, may) {
   };
   await core.must("PUT", "/v1/issuers/app", { issuer, audience: "skerry", jwks: `${issuer}/keys`, may });
   const headers = { authorization: `Bearer ${tokenFor("probe")}` };
-  await until(async () => (await core.call("GET", "/v1/collections", undefined, headers)).status, 200);
+  // The token gets 401 until the core has the keys. Then it is valid, but may not list all collections.
+  await until(async () => (await core.call("GET", "/v1/collections", undefined, headers)).status, 403);
   return tokenFor;
 }

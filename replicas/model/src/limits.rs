@@ -17,6 +17,14 @@ pub const HISTORY_BYTES_MAX: usize = 32 << 20;
 pub const HISTORY_BYTES_MIN: usize = 1 << 20;
 /// How many times longer than a document its history may become before the document begins a new epoch.
 pub const HISTORY_GROWTH: usize = 8;
+/// Ended epochs that the lineage of a shared document remembers.
+pub const LINEAGE_EPOCHS_MAX: usize = 256;
+/// Writers that it remembers in all these epochs together.
+pub const LINEAGE_WRITERS_MAX: usize = 16_384;
+/// Late changes of a shared document that are copied into a newer epoch one by one. More are merged in one step.
+pub const LATE_CHANGES_MAX: usize = 256;
+/// Bytes of these copies.
+pub const LATE_BYTES_MAX: usize = 8 << 20;
 /// Size of the state of one document of the state engine, in bytes.
 pub const STATE_BYTES_MAX: usize = 16 << 20;
 /// Replicas that have ever written to one document of the state engine.

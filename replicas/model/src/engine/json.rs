@@ -56,6 +56,7 @@
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
 //! | json/runs.rs | the versions that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
+//! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
 //! | json/sync.rs | the sync protocol of Automerge clients |
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
 
@@ -70,6 +71,7 @@ mod first_write;
 mod graph;
 mod headroom;
 mod items;
+mod late;
 mod limits;
 mod lives;
 mod local;
@@ -107,6 +109,7 @@ use serde_json::{Map, Value};
 use self::bytes::{Changes, Corrections, Saved, SeenHeads};
 use self::choose::Detail;
 use self::graph::GraphCache;
+pub use self::late::is_other_copy;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
 use self::marks::ChangeMark;
 use self::merge::{ChangeSource, UntrustedSender, guarded};
@@ -116,6 +119,7 @@ pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
 pub use self::splice::{merged_by_character, splices_between, texts};
 use self::walk::Reader;
+use super::lineage::SharedDocument;
 use super::{
     Author, Basis, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,
     WriteContext,
@@ -626,6 +630,10 @@ impl MergeDocument for JsonDocument {
     }
 
     fn as_json(&mut self) -> Option<&mut JsonDocument> {
+        Some(self)
+    }
+
+    fn as_shared(&mut self) -> Option<&mut dyn SharedDocument> {
         Some(self)
     }
 

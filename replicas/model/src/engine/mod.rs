@@ -14,6 +14,7 @@
 //! Only the engine understands the bytes of deltas and versions. Storage, replication, sync and HTTP just pass them on.
 
 pub mod json;
+pub mod lineage;
 pub mod rebase;
 pub mod state;
 
@@ -493,6 +494,11 @@ pub trait MergeDocument: Send {
     /// The document as a [`json::JsonDocument`], for the sync protocol of Automerge clients. `None` in the state
     /// engine.
     fn as_json(&mut self) -> Option<&mut json::JsonDocument> {
+        None
+    }
+
+    /// The document as linked clusters use it. `None` if its engine does not support them.
+    fn as_shared(&mut self) -> Option<&mut dyn lineage::SharedDocument> {
         None
     }
 

@@ -7,7 +7,7 @@ use super::{GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES};
 use crate::engine::{Basis, WriteContext};
 
 /// The bits of the number below those for the kind.
-const NUMBER_BITS: u32 = 29;
+pub(super) const NUMBER_BITS: u32 = 29;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum ActorKind {

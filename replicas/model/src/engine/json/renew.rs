@@ -61,6 +61,13 @@ impl JsonDocument {
         is_long && bytes > self.renewed_from && self.exists()
     }
 
+    /// Like [`Self::is_overgrown`], for a new epoch that should wait as long as it can.
+    pub fn is_far_overgrown(&mut self, content: usize, least: usize) -> bool {
+        let is_long = self.history_bytes() > HISTORY_GROWTH.saturating_mul(least.saturating_add(content))
+            || self.extent().operations > HISTORY_OPERATIONS_MAX / 2;
+        is_long && self.is_overgrown(content, least)
+    }
+
     /// The document in a new epoch, and the delta that creates it there. `None` if its history would not be much shorter,
     /// or if its conflicts have too many candidates.
     ///
@@ -78,15 +85,23 @@ impl JsonDocument {
             && next.history_bytes() < bytes / 2
             && next.extent().check().is_ok()
         {
-            let heads = self.settings.genesis.into_iter().collect();
-            let created = next.delta(&SeenHeads { heads, ..SeenHeads::default() }.encode())?;
+            let created = next.creation()?;
             return Ok(Some((next, created)));
         }
         Ok(None)
     }
 
+    /// The delta that creates this document, with its whole history.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::delta`](crate::engine::MergeDocument::delta).
+    pub fn creation(&self) -> Result<Delta, Error> {
+        let heads = self.settings.genesis.into_iter().collect();
+        self.delta(&SeenHeads { heads, ..SeenHeads::default() }.encode())
+    }
+
     /// The size of the history, in bytes before compression. Each change takes some bytes of its own where it is stored.
-    fn history_bytes(&mut self) -> usize {
+    pub fn history_bytes(&mut self) -> usize {
         let changes = usize::try_from(self.document.stats().num_changes).unwrap_or(usize::MAX);
         self.extent().bytes.max(changes.saturating_mul(CHANGE_OVERHEAD_BYTES))
     }
@@ -236,7 +251,7 @@ impl JsonDocument {
     }
 
     /// Makes one change, even an empty one, and returns its hash. `None` if it would be too long.
-    fn change(
+    pub(super) fn change(
         &mut self,
         heads: Option<&[ChangeHash]>,
         mark: ChangeMark,

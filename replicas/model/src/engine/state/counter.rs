@@ -58,6 +58,18 @@ fn entries(state: &Bytes) -> Result<CounterEntries, PluginError> {
     decode("the counter", state).map_err(|error| refused(error.to_string()))
 }
 
+/// The sums of each writer's increments and decrements.
+pub(super) fn sums(state: &Bytes) -> Result<BTreeMap<Writer, [u64; 2]>, PluginError> {
+    Ok(entries(state)?.into_iter().map(|(writer, entry)| (writer, [entry.added, entry.taken])).collect())
+}
+
+/// The state with these [`sums`], each under an incarnation of its writer.
+pub(super) fn with_sums(sums: impl Iterator<Item = (Writer, u32, [u64; 2])>) -> Bytes {
+    let entries =
+        sums.map(|(writer, incarnation, [added, taken])| (writer, CounterEntry { incarnation, added, taken }));
+    encode(&entries.collect::<CounterEntries>())
+}
+
 fn value(entries: &CounterEntries) -> Result<i64, PluginError> {
     let sum: i128 = entries.values().map(|entry| i128::from(entry.added) - i128::from(entry.taken)).sum();
     let beyond = || refused(format!("the counter would be {sum}, beyond 2^53 - 1"));

@@ -12,6 +12,7 @@
 
 mod counter;
 mod delta;
+mod late;
 mod lives;
 mod offset;
 mod renumber;
@@ -32,6 +33,7 @@ use self::delta::{CausalState, LastOperation, OperationDelta, Sent, StateDelta};
 use self::lives::{LateEdits, Lives, Merge};
 use self::offset::Offset;
 use self::seen::{Dot, VersionVector};
+use super::lineage::SharedDocument;
 use super::{
     Author, Basis, Delta, Engine, Error, MergeDocument, Renewed, Repeated, Version, Viewed, Write, WriteContext,
 };
@@ -518,6 +520,10 @@ impl MergeDocument for StateDocument {
         let held = CausalState { state_version, state, seen, ..CausalState::default() }.bounded()?;
         let created = StateDelta { made: None, held: held.clone() }.encode();
         Ok(Some((Box::new(Self { held: Some(held), ..self.clone() }), created)))
+    }
+
+    fn as_shared(&mut self) -> Option<&mut dyn SharedDocument> {
+        Some(self)
     }
 
     fn save(&self) -> Bytes {

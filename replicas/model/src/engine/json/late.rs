@@ -1,0 +1,396 @@
+//! Copies the late changes of an old epoch into a newer one. [`lineage`](crate::engine::lineage) has the rules.
+//!
+//! Each copy has an actor of its own, which names the original. It is made on a fork that has only the start of the epoch and
+//! the copies of the original's past, because the bytes of a change depend on all changes beside it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use automerge::{ChangeHash, ChangeMetadata, ReadDoc};
+use serde_json::{Map, Value};
+
+use super::actor::{ActorKind, NUMBER_BITS};
+use super::bytes::{Changes, SeenHeads};
+use super::marks::{self, ChangeMark};
+use super::merge::ChangeSource;
+use super::walk::milliseconds;
+use super::{JsonDocument, JsonEngine, merged_by_character, splices_between, within};
+use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
+use crate::engine::rebase::{LateWrite, add_hidden_candidates, decided};
+use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
+use crate::ids::{ClusterId, Origin, Writer};
+use crate::limits::{LATE_BYTES_MAX, LATE_CHANGES_MAX};
+use crate::policy::{Chooser, Conflict};
+
+/// The actor of a copy begins with this byte, and ends with [`COPY_NUMBER`].
+const COPY_MARK: u8 = 0xc0;
+const COPY_NUMBER: u64 = (1 << NUMBER_BITS) - 2;
+
+type Fields = Map<String, Value>;
+
+/// Identifies a change and its copies in all epochs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct OriginalId {
+    stream: Stream,
+    sequence: u64,
+    /// See [`short_hash`].
+    hash: u64,
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+fn short_hash(hash: &ChangeHash) -> u64 {
+    number(&hash.0[..6])
+}
+
+impl OriginalId {
+    /// `None` for repairs and automatic settlements, which change no view.
+    fn of(change: &ChangeMetadata<'_>, epoch: EpochId) -> Option<Self> {
+        let (actor, mark) = (change.actor.to_bytes(), ChangeMark::of(&change.actor, change.message.as_deref()));
+        let own = || Self { stream: Stream::of(epoch, actor), sequence: change.seq, hash: short_hash(&change.hash) };
+        let is_write =
+            matches!(mark, ChangeMark::None | ChangeMark::Begins) && ActorKind::of(&change.actor) != ActorKind::Genesis;
+        is_write.then(|| Self::in_actor(actor).unwrap_or_else(own))
+    }
+
+    fn in_actor(actor: &[u8]) -> Option<Self> {
+        let is_copy =
+            actor.len() == 20 && actor[0] == COPY_MARK && number(&actor[16..]) % (1 << NUMBER_BITS) == COPY_NUMBER;
+        let stream = Stream(*actor.get(1..).filter(|_| is_copy)?.first_chunk()?);
+        Some(Self { stream, sequence: number(&actor[7..10]), hash: number(&actor[10..16]) })
+    }
+
+    fn actor(self) -> [u8; 16] {
+        let parts =
+            [&[COPY_MARK][..], &self.stream.0, &self.sequence.to_be_bytes()[5..], &self.hash.to_be_bytes()[2..]];
+        parts.concat().try_into().expect("the parts have 16 bytes")
+    }
+
+    fn is_in(self, content: &EpochContent) -> bool {
+        content.has(self.stream, (0, self.sequence))
+    }
+}
+
+/// Whether a merge has failed because two clusters have different copies of one change. That happens if they skipped
+/// different epochs, or ran different plugins. A further epoch ends it.
+#[must_use]
+pub fn is_other_copy(error: &Error) -> bool {
+    matches!(error, Error::SequenceReused { actor, .. } if hex::decode(actor).is_ok_and(|it| OriginalId::in_actor(&it).is_some()))
+}
+
+/// The effect of some changes on the view, to be written to another version.
+struct Edit {
+    before: Fields,
+    after: Fields,
+    author: Author,
+    time_ms: i64,
+    /// Whether texts merge by character.
+    is_typed: bool,
+}
+
+/// How an old epoch relates to a newer one.
+struct Relation<'a> {
+    old: &'a JsonDocument,
+    id: EpochId,
+    /// The old changes that may be late, each after its dependencies.
+    changes: Vec<ChangeMetadata<'a>>,
+    /// The changes that the newer epoch had at its start.
+    inherited: EpochContent,
+    /// Whether the old document has all of these.
+    has_seen_start: bool,
+}
+
+fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
+    SeenHeads { heads: heads.into_iter().collect(), ..SeenHeads::default() }.encode()
+}
+
+impl SharedDocument for JsonDocument {
+    fn content(&self, id: EpochId) -> Result<EpochContent, Error> {
+        Ok(with_changes(EpochContent::default(), &self.document.get_changes_meta(&[]), id))
+    }
+
+    fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool> {
+        let ended = lineage.ended().unwrap_or_default();
+        let last = ended.iter().flat_map(|epoch| epoch.content.streams.values()).map(|end| end.1[0]);
+        let copied = self.actors.keys().filter_map(|actor| Some(OriginalId::in_actor(actor.to_bytes())?.hash));
+        let known: BTreeSet<_> = last.chain(copied).collect();
+        let is_known =
+            |seen: SeenHeads| !seen.deleted && seen.heads.iter().all(|head| known.contains(&short_hash(head)));
+        versions.iter().map(|version| SeenHeads::decode(version).is_ok_and(is_known)).collect()
+    }
+
+    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, chooser: Chooser<'_>) -> Result<Copies, Error> {
+        let Some(Relation { old, id, changes, inherited, has_seen_start }) = self.relation(lineage, old)? else {
+            return Ok(Copies::unrelated());
+        };
+        let late = |change| OriginalId::of(change, id).filter(|original| !original.is_in(&inherited));
+        let known = self.copies();
+        let missing = changes.iter().filter_map(late).filter(|original| !known.contains_key(original));
+        within("the late changes of a document", missing.count(), LATE_CHANGES_MAX)?;
+
+        let mut copier = Copier { start: self.at(lineage.start())?, tips: BTreeMap::new(), fork: None };
+        let (mut made, mut refusal) = (Changes::default(), None);
+        for change in &changes {
+            let mut tips = copier.tips_of(&change.deps);
+            match late(change) {
+                Some(original) if let Some(copy) = known.get(&original) => tips = BTreeSet::from([*copy]),
+                Some(original)
+                    if let Some(edit) = old.edit(&change.deps, &[change.hash], (change, original), chooser)? =>
+                {
+                    let mut fork = copier.fork(self, &tips)?;
+                    match fork.rewrite(&edit, chooser) {
+                        Ok(copy) => {
+                            made.add(self.take(copy, ChangeSource::Trusted)?);
+                            tips = fork.document.get_heads().into_iter().collect();
+                            copier.fork = Some(fork);
+                        }
+                        Err(error @ Error::Unavailable { .. }) => return Err(error),
+                        Err(error) => refusal = Some(error.to_string()),
+                    }
+                    within("the bytes of late changes", made.chunks.iter().map(Vec::len).sum(), LATE_BYTES_MAX)?;
+                }
+                _ => {}
+            }
+            copier.tips.insert(change.hash, tips);
+        }
+        // A delete that has not seen all edits is overruled.
+        if has_seen_start && old.view(chooser)?.view.is_none() {
+            let tips = copier.tips_of(&old.document.get_heads());
+            let delete = copier.fork(self, &tips)?.delete().unwrap_or_default();
+            made.add(self.take(delete, ChangeSource::Trusted)?);
+        }
+        Ok(Copies { deltas: made.into_delta().into_iter().collect(), refusal })
+    }
+
+    fn cancel(
+        &mut self,
+        before: &dyn MergeDocument,
+        changes: &[Version],
+        _: &[ClusterId],
+        chooser: Chooser<'_>,
+    ) -> Result<Vec<Delta>, Error> {
+        let (merged, known) = (self.clone(), self.copies());
+        let seen = changes.iter().map(|version| self.at(version)).collect::<Result<Vec<_>, _>>()?;
+        // A delete does no harm the second time.
+        let hashes = seen.iter().filter(|seen| !seen.deleted).flat_map(|seen| &seen.heads);
+        let changes: Vec<_> = hashes.filter_map(|hash| merged.document.get_change_meta_by_hash(hash)).collect();
+        let (mut heads, mut deltas) = (self.at(&before.version())?.heads, Vec::new());
+        for run in changes.chunk_by(|one, next| next.deps == [one.hash] && next.actor == one.actor) {
+            let last = &run[run.len() - 1];
+            let id = OriginalId { stream: Stream::cancelling(&last.hash.0), sequence: 1, hash: 0 };
+            let [without, with] = [&run[0].deps[..], &[last.hash]].map(|more| [&heads, more].concat());
+            let mut fork = self.fork(&with)?;
+            let is_repeated = !known.contains_key(&id) && !self.is_unwritten(&without);
+            if is_repeated && let Some(edit) = self.edit(&with, &without, (last, id), chooser)? {
+                deltas.extend(self.take(fork.rewrite(&edit, chooser)?, ChangeSource::Trusted)?.into_delta());
+            }
+            heads = fork.document.get_heads().into_iter().chain(known.get(&id).copied()).collect();
+        }
+        Ok(deltas)
+    }
+
+    fn renewed_anyway(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error> {
+        let next = if self.view(chooser)?.view.is_some() {
+            self.carried_over(context, chooser)?
+        } else {
+            let mut empty = self.unwritten()?;
+            empty.change(None, ChangeMark::None, context, |_| Ok(()))?;
+            empty.delete().map(|_| empty)
+        };
+        next.map(|next| next.creation().map(|created| (Box::new(next) as _, created))).transpose()
+    }
+}
+
+fn with_changes(mut content: EpochContent, changes: &[ChangeMetadata<'_>], id: EpochId) -> EpochContent {
+    for OriginalId { stream, sequence, hash } in changes.iter().filter_map(|change| OriginalId::of(change, id)) {
+        content.add(stream, StreamEnd((0, sequence), [hash, 0]));
+    }
+    content
+}
+
+/// Finds the versions on which copies are made.
+struct Copier {
+    start: SeenHeads,
+    /// For each old change, the latest copies of it or of its past.
+    tips: BTreeMap<ChangeHash, BTreeSet<ChangeHash>>,
+    /// The fork of the last copy. Most late changes follow each other.
+    fork: Option<JsonDocument>,
+}
+
+impl Copier {
+    fn tips_of(&self, old: &[ChangeHash]) -> BTreeSet<ChangeHash> {
+        old.iter().filter_map(|hash| self.tips.get(hash)).flatten().copied().collect()
+    }
+
+    fn fork(&mut self, document: &JsonDocument, tips: &BTreeSet<ChangeHash>) -> Result<JsonDocument, Error> {
+        match self.fork.take() {
+            _ if tips.is_empty() => {
+                Ok(JsonDocument { deleted: self.start.deleted, ..document.fork(&self.start.heads)? })
+            }
+            Some(fork) if fork.document.get_heads().iter().eq(tips) => Ok(fork),
+            _ => document.fork(&Vec::from_iter(tips.iter().copied())),
+        }
+    }
+}
+
+impl JsonDocument {
+    /// Merges all late changes of an `old` epoch in one write. Other clusters would not make the same write, so the epoch
+    /// must end with it. Returns its content for the next lineage, and the reason if the write was refused.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`]. The document must then not be used again.
+    pub fn absorb_late(
+        &mut self,
+        lineage: &Lineage,
+        old: OldEpoch<'_>,
+        chooser: Chooser<'_>,
+    ) -> Result<(EpochContent, Option<String>), Error> {
+        let own = self.content(lineage.id())?;
+        let Some(Relation { old, id, changes, .. }) = self.relation(lineage, old)? else {
+            return Ok((own, Copies::unrelated().refusal));
+        };
+        let (known, mut late, mut last) = (own.clone().with(&lineage.ended()?), BTreeSet::new(), None);
+        // A change that needed no copy is in the past of a later one that has a copy.
+        let is_known = |change: &&ChangeMetadata<'_>| OriginalId::of(change, id).is_some_and(|it| it.is_in(&known));
+        let base: Vec<_> = changes.iter().filter(is_known).map(|change| change.hash).collect();
+        let unknown: BTreeSet<_> = old.document.get_changes_meta(&base).iter().map(|change| change.hash).collect();
+        for change in changes.iter().filter(|change| unknown.contains(&change.hash)) {
+            late.insert(change.hash);
+            last = OriginalId::of(change, id).map(|original| (change, original)).or(last);
+        }
+        let heads = old.document.get_heads();
+        let named = changes.iter().filter(|change| late.contains(&change.hash)).flat_map(|change| &change.deps);
+        let base: Vec<_> = named.chain(&heads).filter(|hash| !late.contains(hash)).copied().collect();
+        let edit = last.map(|last| old.edit(&base, &heads, last, chooser)).transpose()?.flatten();
+        let mut merged = self.clone();
+        let refusal = match edit.map(|edit| merged.rewrite(&edit, chooser)).transpose() {
+            Err(error @ Error::Unavailable { .. }) => return Err(error),
+            Err(error) => Some(error.to_string()),
+            Ok(_) => {
+                *self = merged;
+                old.deleted.then(|| "it was deleted after many late writes".to_owned())
+            }
+        };
+        Ok((with_changes(own, &changes, id), refusal))
+    }
+
+    /// `None` if it is not known which changes of the old epoch are late.
+    fn relation<'a>(&self, lineage: &Lineage, epoch: OldEpoch<'a>) -> Result<Option<Relation<'a>>, Error> {
+        let (ended, past) = (lineage.ended()?, epoch.lineage.ended()?);
+        let (id, is_ancestor) = (epoch.id_among(&ended), epoch.among(&ended).is_some());
+        let Some(old) = epoch.document.as_json().map(|old| &*old) else { return Ok(None) };
+        let mut start = Vec::new();
+        if !is_ancestor {
+            // Another home has begun the old epoch. That does no harm if this document has all that it began with.
+            let known = self.content(lineage.id())?.with(&ended);
+            let mut recorded =
+                past.iter().filter(|it| ended.first().is_some_and(|first| first.number <= it.number)).peekable();
+            if recorded.peek().is_none() || !recorded.all(|it| it.content.is_in(&known)) {
+                return Ok(None);
+            }
+            start = old.at(epoch.lineage.start())?.heads;
+        }
+        let (inherited, changes) = (EpochContent::default().with(&ended), old.document.get_changes_meta(&start));
+        let seen = with_changes(EpochContent::default(), &changes, id);
+        let has_seen_start = ended.last().is_some_and(|last| last.id == id && last.content.is_in(&seen));
+        Ok(Some(Relation { old, id, changes, inherited, has_seen_start }))
+    }
+
+    /// The last change of each copy.
+    fn copies(&self) -> BTreeMap<OriginalId, ChangeHash> {
+        let changes = self.document.get_changes_meta(&[]);
+        changes
+            .iter()
+            .filter_map(|change| Some((OriginalId::in_actor(change.actor.to_bytes())?, change.hash)))
+            .collect()
+    }
+
+    /// The document with only these changes and their past.
+    fn fork(&self, heads: &[ChangeHash]) -> Result<Self, Error> {
+        let later: BTreeSet<_> = self.document.get_changes_meta(heads).iter().map(|change| change.hash).collect();
+        let mut past = self.document.get_changes_meta(&[]);
+        past.retain(|change| !later.contains(&change.hash));
+        let mut document = Arc::unwrap_or_clone(self.unwritten()?.document);
+        let applied = document.apply_changes(past.iter().filter_map(|it| self.document.get_change_by_hash(&it.hash)));
+        applied.map_err(|error| Error::Malformed { what: "a history", reason: error.to_string() })?;
+        let mut corrections = self.corrections.clone();
+        corrections.retain(|hash, _| !later.contains(hash));
+        Ok(Self::new(self.settings.clone(), Arc::new(document), false, corrections, 0))
+    }
+
+    /// The difference between the views at two versions, as an edit by the writer of `change`. `None` if there is none.
+    fn edit(
+        &self,
+        from: &[ChangeHash],
+        to: &[ChangeHash],
+        (change, id): (&ChangeMetadata<'_>, OriginalId),
+        chooser: Chooser<'_>,
+    ) -> Result<Option<Edit>, Error> {
+        let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
+        let (before, after) = (view(from, chooser)?, view(to, chooser)?);
+        let Some(after) = after.filter(|after| before.as_ref() != Some(after)) else { return Ok(None) };
+        // A resolver may have deleted the document. A new one replaces that content.
+        let before = if before.is_some() { before } else { view(from, Chooser::Lww)? };
+        let kind = ActorKind::of(&change.actor);
+        let writer = match change.message.as_deref().filter(|_| kind.is_replica()) {
+            Some(message) => Writer::new(marks::author(message)),
+            None => Writer::new(change.actor.to_hex_string()),
+        };
+        Ok(Some(Edit {
+            before: before.map_or_else(|| Ok(self.settings.template.clone()), |view| view.object())?,
+            after: after.object()?,
+            author: Author {
+                origin: writer.unwrap_or_else(|_| Origin::core().into()),
+                incarnation: 0,
+                actor: id.actor(),
+            },
+            time_ms: self.corrections.get(&change.hash).copied().unwrap_or_else(|| milliseconds(change.timestamp)),
+            is_typed: matches!(kind, ActorKind::Splice | ActorKind::Client),
+        }))
+    }
+
+    /// Writes an edit to the present version. It leaves a change even if it has no effect, as the proof that it has arrived.
+    fn rewrite(&mut self, edit: &Edit, chooser: Chooser<'_>) -> Result<Changes, Error> {
+        let viewed = self.view(chooser)?;
+        let (present, basis) =
+            (viewed.view.map(|it| it.object()).transpose()?, Basis::new(chooser, viewed.fallback.is_none()));
+        let (write, mut losers) = self.restated(edit, present.as_ref(), chooser)?;
+        add_hidden_candidates(&mut losers, self, chooser)?;
+        let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
+        let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: present.as_ref() };
+        let before = self.version();
+        let written = match self.apply_seen(&write, &context, basis)? {
+            Some(written) => written,
+            None => self.change(None, ChangeMark::None, &context, |_| Ok(())).and_then(|_| self.delta(&before))?,
+        };
+        let listed = self.list_losers(written, losers, &WriteContext { time_ms: 0, ..context }, basis)?;
+        self.view(chooser).and_then(|_| Changes::decode(&listed))
+    }
+
+    /// The write that an edit means for the `present` content, and the values of others that it replaces.
+    fn restated(
+        &self,
+        edit: &Edit,
+        present: Option<&Fields>,
+        chooser: Chooser<'_>,
+    ) -> Result<(Write, Vec<Conflict>), Error> {
+        let (Edit { before, after, .. }, text) = (edit, Vec::from_iter(self.settings.text.iter().cloned()));
+        let typed_on = |fields: &Fields| merged_by_character([before, after], fields.clone(), &text);
+        let write = Write::Put(after.clone());
+        let Some(present) = present else { return Ok((write, Vec::new())) };
+        if edit.is_typed
+            && typed_on(before).as_ref() == Some(after)
+            && let Some(splices) = typed_on(present).and_then(|typed| splices_between(present, &typed, &text))
+        {
+            return Ok((Write::Operation(splices), Vec::new()));
+        }
+        if present == before {
+            return Ok((write, Vec::new()));
+        }
+        let late = LateWrite { write: &write, seen: before, writer: &edit.author.origin, time_ms: edit.time_ms };
+        let (merged, losers) = late.merged_with_losers(present, &JsonEngine { empty: self.unwritten()? }, chooser)?;
+        Ok((decided(&merged)?.map_or(Write::Delete, Write::Put), losers))
+    }
+}

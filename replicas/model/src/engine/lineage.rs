@@ -1,0 +1,234 @@
+//! The epochs of a document that linked clusters share.
+//!
+//! When the home begins an epoch, other clusters may have accepted *late* changes in the old one. The [`Lineage`] of the new
+//! epoch says which old changes it contains, so any cluster can find the late ones. It rebases each of them by content, as
+//! a *copy*.
+//!
+//! A copy depends only on the start of the new epoch and on the late change with its past. So all clusters make the same
+//! copy, and the merge engine takes it once, whichever clusters are lost or restored meanwhile. A copy names its original,
+//! so the next lineage records that too.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{Delta, Error, MergeDocument, Renewed, Version, WriteContext};
+use crate::ids::{ClusterId, Epoch};
+use crate::limits::{LINEAGE_EPOCHS_MAX, LINEAGE_WRITERS_MAX};
+use crate::policy::Chooser;
+
+/// Tells apart two epochs with the same number, which two homes can begin. The default belongs to an epoch without lineage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct EpochId(u64);
+
+/// Names the changes of one writer in one epoch. They form a sequence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Stream(#[serde(with = "serde_bytes")] pub(super) [u8; 6]);
+
+/// The incarnation and sequence number of a change in its stream.
+pub(super) type StreamPosition = (u32, u64);
+
+/// The last change of a stream in an epoch, and what its engine must remember of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct StreamEnd(pub(super) StreamPosition, pub(super) [u64; 2]);
+
+/// The changes that a document has in one epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct EpochContent {
+    pub(super) streams: BTreeMap<Stream, StreamEnd>,
+    /// A hash of the deletes in the state engine. `None` without any.
+    pub(super) deletes: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct EndedEpoch {
+    pub(super) number: Epoch,
+    pub(super) id: EpochId,
+    pub(super) content: EpochContent,
+}
+
+/// The past of an epoch. The default belongs to the first epoch, and to those that began before the document was shared.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Lineage {
+    id: EpochId,
+    start: Version,
+    /// The ended epochs, oldest first. They stay encoded, because few evaluations need them.
+    ended: Bytes,
+}
+
+/// A document in an earlier epoch.
+pub struct OldEpoch<'a> {
+    /// With its whole history in that epoch.
+    pub document: &'a mut dyn MergeDocument,
+    /// The number of the epoch.
+    pub number: Epoch,
+    /// The past of the epoch.
+    pub lineage: &'a Lineage,
+}
+
+/// The result of [`SharedDocument::copy_late`].
+#[derive(Debug, Default)]
+pub struct Copies {
+    /// The new changes, for other replicas.
+    pub deltas: Vec<Delta>,
+    /// Why some late changes have no copy. A person must then look at the old document.
+    pub refusal: Option<String>,
+}
+
+/// What linked clusters need of a [`MergeDocument`]. After an error, the document must not be used again.
+pub trait SharedDocument {
+    /// The changes of the document, whose epoch has this id.
+    ///
+    /// # Errors
+    /// [`Error`] when late changes could not be copied under this policy. The epoch must then not end.
+    fn content(&self, id: EpochId) -> Result<EpochContent, Error>;
+
+    /// Whether each version of an earlier epoch is known to be contained. The json engine knows only the copies, and each
+    /// writer's last change in an epoch.
+    fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool>;
+
+    /// Copies the changes of an `old` epoch that this document lacks.
+    ///
+    /// # Errors
+    /// [`Error::Limit`] when there are too many, and [`Error::Unavailable`].
+    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, chooser: Chooser<'_>) -> Result<Copies, Error>;
+
+    /// Takes back changes that a merge has brought, because their edge has written them again. `before` is the document
+    /// before the merge, and `changes` are in the order of their writing. The edges of the `complete` clusters have written
+    /// all their missing changes again.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] when the effect of the changes is not known.
+    fn cancel(
+        &mut self,
+        before: &dyn MergeDocument,
+        changes: &[Version],
+        complete: &[ClusterId],
+        chooser: Chooser<'_>,
+    ) -> Result<Vec<Delta>, Error>;
+
+    /// Like [`MergeDocument::renewed`], also if that saves nothing. A deleted json document loses its content.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`].
+    fn renewed_anyway(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error>;
+}
+
+pub(super) fn hash<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
+    *blake3::hash(&parts.concat()).as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
+impl Stream {
+    pub(super) fn of(epoch: EpochId, writer: &[u8]) -> Self {
+        Self(hash(&[&epoch.0.to_be_bytes(), writer]))
+    }
+
+    /// The stream that takes back a change or a writer.
+    pub(super) fn cancelling(name: &[u8]) -> Self {
+        Self(hash(&[b"cancels ", name]))
+    }
+}
+
+impl EpochContent {
+    pub(super) fn add(&mut self, stream: Stream, end: StreamEnd) {
+        self.streams.entry(stream).and_modify(|known| *known = end.max(*known)).or_insert(end);
+    }
+
+    pub(super) fn has(&self, stream: Stream, position: StreamPosition) -> bool {
+        self.streams.get(&stream).is_some_and(|end| end.0 >= position)
+    }
+
+    pub(super) fn is_in(&self, other: &Self) -> bool {
+        self.streams.iter().all(|(stream, end)| other.has(*stream, end.0))
+    }
+
+    /// These changes, and those of the `ended` epochs.
+    pub(super) fn with(mut self, ended: &[EndedEpoch]) -> Self {
+        ended.iter().flat_map(|epoch| &epoch.content.streams).for_each(|(stream, end)| self.add(*stream, *end));
+        self
+    }
+}
+
+impl OldEpoch<'_> {
+    /// The record of this epoch among the `ended` ones. A cluster of an older release may have stored it without lineage.
+    pub(super) fn among<'a>(&self, ended: &'a [EndedEpoch]) -> Option<&'a EndedEpoch> {
+        ended.iter().find(|epoch| epoch.number == self.number && self.lineage.id.may_be(epoch.id))
+    }
+
+    pub(super) fn id_among(&self, ended: &[EndedEpoch]) -> EpochId {
+        self.among(ended).map_or(self.lineage.id, |epoch| epoch.id)
+    }
+}
+
+impl Copies {
+    pub(super) fn refused(reason: &str) -> Self {
+        Self { deltas: Vec::new(), refusal: Some(reason.to_owned()) }
+    }
+
+    pub(super) fn unrelated() -> Self {
+        Self::refused("the two clusters have histories of it without a known common past")
+    }
+}
+
+impl EpochId {
+    /// Whether two epochs with the same number can be merged.
+    #[must_use]
+    pub fn may_be(self, other: Self) -> bool {
+        self == other || self == Self::default() || other == Self::default()
+    }
+}
+
+impl Lineage {
+    /// The id of the epoch.
+    #[must_use]
+    pub const fn id(&self) -> EpochId {
+        self.id
+    }
+
+    /// The version of the document when the epoch began.
+    #[must_use]
+    pub const fn start(&self) -> &Version {
+        &self.start
+    }
+
+    /// About how many bytes it takes when it is stored.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.start.0.len() + self.ended.len()
+    }
+
+    /// The number of the earliest epoch whose changes are recorded.
+    #[must_use]
+    pub fn earliest(&self) -> Option<Epoch> {
+        self.ended().ok()?.first().map(|epoch| epoch.number)
+    }
+
+    /// The lineage of the epoch that follows this one, which has this `number` and `content`. It begins at `start`.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] when this lineage is damaged.
+    pub fn next(&self, number: Epoch, content: EpochContent, start: Version) -> Result<Self, Error> {
+        let mut ended = self.ended()?;
+        ended.push(EndedEpoch { number, id: self.id, content });
+        let mut writers = 0;
+        let fits = |epoch: &&EndedEpoch| {
+            writers += epoch.content.streams.len();
+            writers <= LINEAGE_WRITERS_MAX
+        };
+        let kept = ended.iter().rev().take(LINEAGE_EPOCHS_MAX).take_while(fits).count().max(1);
+        let mut bytes = Vec::new();
+        ciborium::into_writer(&ended[ended.len() - kept..], &mut bytes).expect("memory takes every write");
+        Ok(Self { id: EpochId(u64::from_be_bytes(hash(&[&start.0, &bytes]))), start, ended: bytes.into() })
+    }
+
+    pub(super) fn ended(&self) -> Result<Vec<EndedEpoch>, Error> {
+        if self.ended.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ended = ciborium::from_reader(&*self.ended);
+        ended.map_err(|error| Error::Malformed { what: "a lineage", reason: error.to_string() })
+    }
+}

@@ -1,0 +1,238 @@
+//! Late changes of linked clusters count once in a newer epoch, whichever clusters copy them.
+#![cfg(test)]
+
+use std::sync::Arc;
+
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+use skerry_model::engine::json::{JsonEngine, JsonSettings};
+use skerry_model::engine::lineage::{Copies, EpochContent, Lineage, OldEpoch};
+use skerry_model::engine::state::{Counter, StateEngine};
+use skerry_model::engine::{Author, Engine, Error, MergeDocument, Version, Write, WriteContext};
+use skerry_model::limits::LATE_CHANGES_MAX;
+use skerry_model::policy::Chooser::Lww;
+use skerry_model::{ClusterId, Epoch};
+
+struct City {
+    author: Author,
+    document: Box<dyn MergeDocument>,
+    epoch: Epoch,
+    lineage: Lineage,
+}
+
+/// Three cities with the result of one write.
+fn cities(engine: &dyn Engine, first: Write) -> [City; 3] {
+    let [mut home, mut one, mut other] = [1, 2, 3].map(|number| {
+        let origin = format!("shop@{}", format!("0{number}").repeat(4)).parse().unwrap();
+        let author = Author { origin, incarnation: 1, actor: [number; 16] };
+        City { author, document: engine.empty(), epoch: Epoch::default(), lineage: Lineage::default() }
+    });
+    home.write(first);
+    one.pull(&home);
+    other.pull(&home);
+    [home, one, other]
+}
+
+fn notes() -> [City; 3] {
+    let engine = JsonEngine::new(JsonSettings { template: None, text: vec!["/log".to_owned()] }).unwrap();
+    cities(&engine, Write::Patch(json!({ "log": "-", "items": [] })))
+}
+
+fn counters() -> [City; 3] {
+    cities(&StateEngine::new(Arc::new(Counter)), inc(1))
+}
+
+fn inc(by: i64) -> Write {
+    Write::Operation(json!({ "inc": by }))
+}
+
+fn typed(letter: char) -> Write {
+    Write::Operation(json!({ "splice": [{ "path": "/log", "at": 0, "insert": letter }] }))
+}
+
+fn context(author: &Author) -> WriteContext<'_> {
+    WriteContext { author, time_ms: 1_700_000_000_000, number: None, base: None, seen: None }
+}
+
+impl City {
+    fn view(&self) -> Value {
+        self.document.view(Lww).unwrap().view.map_or(Value::Null, |view| view.object().unwrap().into())
+    }
+
+    fn letters(&self) -> String {
+        let mut letters = Vec::from_iter(self.view()["log"].as_str().unwrap().chars());
+        letters.sort_unstable();
+        String::from_iter(letters)
+    }
+
+    fn write(&mut self, write: Write) {
+        let seen = self.view();
+        self.document.apply(&write, &WriteContext { seen: seen.as_object(), ..context(&self.author) }).unwrap();
+    }
+
+    fn append(&mut self, item: usize) {
+        let mut view = self.view();
+        view["items"].as_array_mut().unwrap().push(item.into());
+        self.write(Write::Put(view.as_object().unwrap().clone()));
+    }
+
+    fn items(&self) -> Vec<usize> {
+        let mut items: Vec<usize> = serde_json::from_value(self.view()["items"].take()).unwrap();
+        items.sort_unstable();
+        items
+    }
+
+    fn renew(&mut self) {
+        let content = self.document.as_shared().unwrap().content(self.lineage.id()).unwrap();
+        self.end_epoch(content);
+    }
+
+    fn end_epoch(&mut self, content: EpochContent) {
+        (self.document, _) =
+            self.document.as_shared().unwrap().renewed_anyway(&context(&self.author), Lww).unwrap().unwrap();
+        self.lineage = self.lineage.next(self.epoch, content, self.document.version()).unwrap();
+        self.epoch = self.epoch.next();
+    }
+
+    fn try_pull(&mut self, other: &Self) -> Result<Copies, Error> {
+        if self.epoch == other.epoch {
+            return self
+                .document
+                .merge_linked(&[other.document.delta(&Version::default())?])
+                .map(|_| Copies::default());
+        }
+        let (new, old) = if self.epoch > other.epoch { (&*self, other) } else { (other, &*self) };
+        let (mut document, mut late) = (new.document.scratch(), old.document.scratch());
+        let old = OldEpoch { document: &mut *late, number: old.epoch, lineage: &old.lineage };
+        let copies = document.as_shared().unwrap().copy_late(&new.lineage, old, Lww)?;
+        (self.document, self.epoch, self.lineage) = (document, new.epoch, new.lineage.clone());
+        Ok(copies)
+    }
+
+    fn pull(&mut self, other: &Self) {
+        assert_eq!(self.try_pull(other).unwrap().refusal, None);
+    }
+}
+
+/// Lets three cities write, pull and renew at random. Returns them at rest, with the number of writes.
+fn live(mut cities: [City; 3], seed: u64, write: impl Fn(&mut City, usize)) -> ([City; 3], usize) {
+    let (mut random, mut writes) = (rand::rngs::StdRng::seed_from_u64(seed), 0);
+    let pull = |cities: &mut [City; 3], pair: [usize; 2]| {
+        let [reader, source] = cities.get_disjoint_mut(pair).unwrap();
+        match reader.try_pull(source) {
+            Err(error) if skerry_model::engine::json::is_other_copy(&error) => cities[0].renew(),
+            copies => assert_eq!(copies.unwrap().refusal, None, "seed {seed}"),
+        }
+    };
+    for _ in 0..40 {
+        let city = random.random_range(0..3);
+        match random.random_range(0..10) {
+            0 => cities[0].renew(),
+            1..5 => pull(&mut cities, [city, (city + random.random_range(1..3)) % 3]),
+            _ => {
+                write(&mut cities[city], writes);
+                writes += 1;
+            }
+        }
+    }
+    [[0, 1], [0, 2], [0, 1], [0, 2], [1, 0], [2, 0]].into_iter().for_each(|pair| pull(&mut cities, pair));
+    (cities, writes)
+}
+
+#[test]
+fn each_write_of_three_cities_counts_once_across_epochs() {
+    let letter = |number: usize| char::from(b'A' + u8::try_from(number).unwrap());
+    for seed in 0..40 {
+        let (cities, writes) = live(counters(), seed, |city, number| city.write(inc(2 << number)));
+        assert_eq!(cities.map(|city| city.view()["value"].as_i64()), [Some((2 << writes) - 1); 3], "seed {seed}");
+        let (cities, writes) = live(notes(), seed, |city, number| city.write(typed(letter(number))));
+        let expected = String::from_iter(['-'].into_iter().chain((0..writes).map(letter)));
+        assert_eq!(cities.map(|city| city.letters()), [&*expected; 3], "seed {seed}");
+        let (cities, writes) = live(notes(), seed, City::append);
+        assert_eq!(cities.map(|city| city.items()), [&Vec::from_iter(0..writes)[..]; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn all_cities_make_the_same_copies() {
+    let [mut home, mut one, mut other] = notes();
+    one.write(typed('a'));
+    other.append(1);
+    other.pull(&one);
+    other.write(typed('b'));
+    home.write(typed('c'));
+    home.renew();
+    one.pull(&home);
+    home.append(2);
+    other.pull(&home);
+    one.pull(&other);
+    assert_eq!(one.document.version(), other.document.version());
+    assert_eq!((one.letters(), one.items()), ("-abc".to_owned(), vec![1, 2]));
+}
+
+#[test]
+fn a_late_delete_holds_only_if_it_has_seen_all_edits() {
+    let [mut home, mut one, mut other] = notes();
+    home.append(1);
+    one.pull(&home);
+    home.renew();
+    for city in [&mut one, &mut other] {
+        city.write(Write::Delete);
+        city.pull(&home);
+    }
+    assert_eq!((one.view(), other.items()), (Value::Null, vec![1]));
+}
+
+#[test]
+fn a_purged_document_stays_deleted_until_a_late_edit_arrives() {
+    let [mut home, mut one, mut other] = notes();
+    home.write(Write::Delete);
+    home.renew();
+    assert!(!home.document.delta(&Version::default()).unwrap().0.windows(5).any(|bytes| bytes == b"items"));
+    one.pull(&home);
+    other.append(7);
+    home.pull(&other);
+    assert_eq!((one.view(), home.items()), (Value::Null, vec![7]));
+}
+
+#[test]
+fn many_late_changes_are_merged_at_once_and_never_again() {
+    let [mut home, mut one, _] = notes();
+    home.append(0);
+    home.renew();
+    one.append(1);
+    home.pull(&one);
+    let end = LATE_CHANGES_MAX + 3;
+    (2..end).for_each(|item| one.append(item));
+    assert!(matches!(home.try_pull(&one), Err(Error::Limit { .. })));
+    let old = OldEpoch { document: &mut *one.document, number: one.epoch, lineage: &one.lineage };
+    let (content, refusal) = home.document.as_json().unwrap().absorb_late(&home.lineage, old, Lww).unwrap();
+    home.end_epoch(content);
+    one.append(end);
+    one.pull(&home);
+    assert_eq!((one.items(), refusal), (Vec::from_iter(0..=end), None));
+}
+
+#[test]
+fn a_late_reset_of_a_counter_is_refused() {
+    let [mut home, mut one, _] = counters();
+    home.renew();
+    one.write(Write::Delete);
+    one.write(inc(5));
+    assert!(one.try_pull(&home).unwrap().refusal.unwrap().contains("reset"));
+}
+
+#[test]
+fn an_original_that_arrives_after_its_repeat_is_cancelled() {
+    let [mut home, mut one, _] = notes();
+    let originals = [1, 2].map(|item| {
+        home.append(item);
+        one.append(item);
+        one.document.version()
+    });
+    one.append(3);
+    let before = home.document.scratch();
+    home.pull(&one);
+    home.document.as_shared().unwrap().cancel(&*before, &originals, &[ClusterId::from_bytes([2; 16])], Lww).unwrap();
+    assert_eq!(home.items(), [1, 2, 3]);
+}

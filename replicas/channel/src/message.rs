@@ -172,6 +172,9 @@ pub struct LinkedRestore {
     /// Whether the name of the moving edge was removed from this cluster. Then the edge must take another one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_name_removed: bool,
+    /// Whether the core can find the changes of ended epochs, and reads [`Lookup::ended`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lineages: bool,
 }
 
 /// Asks a restored core which of an edge's changes its documents contain.
@@ -183,6 +186,14 @@ pub struct Lookup {
     /// Each change as its document, and a version that the document includes exactly if it contains the change.
     #[serde(deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>")]
     pub changes: Vec<(Address, Version)>,
+    /// The positions in `changes` of acknowledged changes whose epochs have ended, with these epochs. Such a change counts as
+    /// contained if its document is in a later epoch, and has no record of that one.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>"
+    )]
+    pub ended: Vec<(usize, Epoch)>,
 }
 
 /// How far the core has come with an edge's chain in one shard. It repeats the verdicts on the last batch, because the

@@ -248,10 +248,12 @@ impl Exchange {
     async fn look_up(&self, replica: Origin, welcome: Welcome) -> Result<BTreeSet<ChangeId>, Error> {
         let timeline = welcome.timeline;
         let doubtful = self.owner.run(move |replica| replica.doubtful_changes(&welcome)).await?;
+        let epochs = self.owner.run(|replica| replica.ended_epochs()).await?;
         let mut contained = BTreeSet::new();
         for part in doubtful.chunks(LOOKUP_CHANGES_MAX) {
+            let ended = part.iter().enumerate().filter_map(|(at, (id, ..))| Some((at, *epochs.get(id)?))).collect();
             let changes = part.iter().map(|(_, at, version)| (at.clone(), version.clone())).collect();
-            let lookup = Request::Lookup(Lookup { replica: replica.clone(), timeline, changes });
+            let lookup = Request::Lookup(Lookup { replica: replica.clone(), timeline, changes, ended });
             match self.core.exchange(&lookup, Duration::ZERO).await? {
                 Answer::Contained(found) if found.len() == part.len() => {
                     contained.extend(part.iter().zip(found).filter(|(_, is_there)| *is_there).map(|((id, ..), _)| *id));
@@ -259,6 +261,12 @@ impl Exchange {
                 Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
                 _ => return Err(Error::OutOfPlace { question: "lookup" }),
             }
+        }
+        // Of an ended epoch, the core knows only a writer's last change, and the earlier ones may have been in another lookup.
+        let mut reached = BTreeSet::new();
+        for part in doubtful.chunks(LOOKUP_CHANGES_MAX).rev() {
+            contained.extend(part.iter().filter(|(_, at, _)| reached.contains(at)).map(|(id, ..)| *id));
+            reached.extend(part.iter().filter(|(id, ..)| contained.contains(id)).map(|(_, at, _)| at));
         }
         Ok(contained)
     }

@@ -118,7 +118,8 @@ impl Core {
         let request = WriteRequest { base, ..WriteRequest::new(write) };
         let mut evaluated = evaluate_writes(&*shard.rows, &context, collection, subject, &[&request]);
         if let Some(effect) = evaluated.effect {
-            let documents = Documents { catalog: context.catalog.version, documents: vec![effect], push: None };
+            let documents =
+                Documents { catalog: context.catalog.version, documents: vec![effect], push: None, notes: Vec::new() };
             shard.propose(self.now_ms, Effect::Documents(vec![documents]));
         }
         evaluated.answers.remove(0).map(|_| ())
@@ -293,6 +294,7 @@ impl Core {
             resolvers: Arc::clone(&self.resolvers),
             health: Arc::default(),
             renewal: RENEWAL,
+            has_current_links: false,
         }
     }
 

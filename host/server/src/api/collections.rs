@@ -150,11 +150,11 @@ async fn set_home(
 }
 
 async fn delete(
-    State(node): State<Node>,
+    Extension(links): Extension<LinkService>,
     Named(name): Named<CollectionName>,
     headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
-    node.change_catalog_if(CatalogStep::DeleteCollection { name }, &conditions::parse(&headers)?).await?;
+    links.delete_collection_if(name, &conditions::parse(&headers)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -56,6 +56,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(links.clone().connect());
     tasks.spawn(links.clone().share_reports());
     tasks.spawn(links.clone().keep_described());
+    tasks.spawn(links.clone().salvage_deleted());
     tasks.spawn(collect_contacts(services.documents.clone(), sync.clone()));
     for (shard, submitted) in node.shards().iter().zip(submitted) {
         tasks.spawn(node.clone().gather(Arc::clone(shard), submitted));
@@ -74,6 +75,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(transactions.clone().forget_old(Arc::clone(shard)));
         tasks.spawn(transactions.clone().watch_locks(Arc::clone(shard)));
         tasks.spawn(links.clone().index_automerge_ids(Arc::clone(shard)));
+        tasks.spawn(links.clone().purge_deleted(Arc::clone(shard), retention.rejoin_window));
         if shard.id.get() > 0 {
             tasks.spawn(node.clone().carry_catalog(Arc::clone(shard)));
         }

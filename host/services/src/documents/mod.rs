@@ -20,6 +20,7 @@ pub(crate) mod write_path;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use skerry_model::engine::{Author, MergeDocument};
 use skerry_model::{ClusterId, CollectionId, DocumentKey, Incarnation, Nonce, ShardId, Timeline, VersionId, Writer};
@@ -45,6 +46,11 @@ pub struct DocumentService {
     node: Node,
     evaluator: Evaluator,
     core: Author,
+    /// The author in a linked cluster. It is another one after each start, because the node may have started on an older copy of its
+    /// folder. It would then use the numbers of changes that other clusters have.
+    linked_core: Author,
+    /// See [`Context::has_current_links`].
+    pub(crate) has_current_links: Arc<AtomicBool>,
     queues: Arc<Queues>,
     /// In the order of the shards.
     batches: Arc<[NextBatch]>,
@@ -62,6 +68,10 @@ impl DocumentService {
     pub fn new(node: Node, evaluator: Evaluator, live: Arc<LiveDocuments>, renewal: RenewalRule) -> Self {
         let founding = node.peers().founding();
         let core = core_author(founding.cluster, founding.timeline);
+        let start = blake3::hash(format!("{} {} {}", founding.timeline, node.id(), node.clock().now_ms()).as_bytes());
+        let start = Timeline::from_bytes(*start.as_bytes().first_chunk().expect("a hash has 32 bytes"));
+        let linked_core =
+            core_author(founding.cluster, if Mistake::RevertsUnnoticed.is_made() { founding.timeline } else { start });
         let (queues, recent) = (Arc::default(), Arc::default());
         let locks = node.shards().iter().map(|_| Arc::default()).collect();
         let batches = node.shards().iter().map(|_| NextBatch::default()).collect();
@@ -69,6 +79,8 @@ impl DocumentService {
             node,
             evaluator,
             core,
+            linked_core,
+            has_current_links: Arc::default(),
             queues,
             batches,
             slots: Slots::new(1),
@@ -98,12 +110,15 @@ impl DocumentService {
     /// The context for an evaluation on a shard's leader.
     pub(crate) fn context(&self, shard: &Shard) -> Context {
         let founding = self.node.peers().founding();
+        let catalog = shard.state.catalog();
+        let core = if catalog.links_transactions() { &self.linked_core } else { &self.core };
         Context {
-            catalog: shard.state.catalog(),
+            catalog,
+            has_current_links: self.has_current_links.load(Ordering::Relaxed),
             cluster: founding.cluster,
             shards: founding.shards,
             timeline: founding.timeline,
-            core: self.core.clone(),
+            core: core.clone(),
             now_ms: self.node.clock().now_ms(),
             resolvers: Arc::clone(self.evaluator.plugins()) as _,
             health: Arc::clone(self.evaluator.health()),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skerry_model::Scn;
+use skerry_model::{Scn, VersionId};
 use skerry_store::disk::DiskSpace;
 use tokio::time::Instant;
 
@@ -89,7 +89,7 @@ fn is_scarce(DiskSpace { free, total }: DiskSpace) -> bool {
 /// them any more, not even as of an earlier moment.
 async fn forget_unused(node: &Node, shard: &Shard) -> Result<(), read::Error> {
     // Until a compaction, a scan must skip each deleted row. So the search continues where it has stopped.
-    let mut heads = head::all();
+    let (mut heads, mut ended) = (head::all(), VersionId::ZERO);
     loop {
         let (rows, catalog) = (shard.state.store(), shard.state.catalog());
         let horizon = horizon::read::<read::Error>(&rows)?.deleted;
@@ -101,8 +101,11 @@ async fn forget_unused(node: &Node, shard: &Shard) -> Result<(), read::Error> {
                     false => Effect::ForgetCollection(collection),
                 }
             }
-            None => match read::ended_epoch(&rows)? {
-                Some(end) => Effect::ForgetEpoch(end),
+            None => match read::unused_epoch(&rows, &catalog, horizon, ended)? {
+                Some(end) => {
+                    ended = end;
+                    Effect::ForgetEpoch(end)
+                }
                 None => return Ok(()),
             },
         };

@@ -147,7 +147,12 @@ impl WriteAttempt<'_> {
 
     /// A record with these effects.
     pub(crate) fn record(&self, effects: impl IntoIterator<Item = DocumentEffect>) -> Documents {
-        Documents { catalog: self.context.catalog.version, documents: effects.into_iter().collect(), push: None }
+        Documents {
+            catalog: self.context.catalog.version,
+            documents: effects.into_iter().collect(),
+            push: None,
+            notes: Vec::new(),
+        }
     }
 
     /// Proposes a record unless it is empty, and then keeps the merge documents in memory.
@@ -171,7 +176,7 @@ impl WriteAttempt<'_> {
         }
         let merged: Vec<_> = working.into_iter().filter(|working| working.document().is_some()).collect();
         let positions = if merged.is_empty() { BTreeMap::new() } else { last_positions(&record) };
-        let proposed = if record.documents.is_empty() && record.push.is_none() {
+        let proposed = if record.documents.is_empty() && record.push.is_none() && record.notes.is_empty() {
             Proposed::Installed(VersionId::ZERO)
         } else {
             self.service.node.propose_change(self.shard, change(record)).await?

@@ -1,5 +1,5 @@
-//! The side of a link that opens the connections. The leader of each shard here runs one task that brings this shard to the
-//! other cluster, and one for each remote shard whose cursor it stores.
+//! The side of a link that opens the connections. The leader of shard 0 runs one task that brings the merged feed to the
+//! other cluster, and one that pulls. Before format 15, each leader does so for its shard, and for the cursors that it stores.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -60,7 +60,8 @@ impl LinkService {
     }
 
     fn tasks(&self) -> Vec<Task> {
-        let links = &self.catalog().links;
+        let catalog = self.catalog();
+        let links = &catalog.links;
         let Some(own) = &links.own else { return Vec::new() };
         let mut tasks = Vec::new();
         for (cluster, other, link) in
@@ -76,9 +77,9 @@ impl LinkService {
             let target = Target { urls: links.urls_of(cluster), authority, token: Some(credential(own, cluster)) };
             let leads_cursor =
                 |shard: &ShardId| self.cursor_shard(RemoteShard { cluster, shard: *shard }).raft.is_leader();
-            let pulls = (0..other.shards).map(ShardId::new).filter(leads_cursor).map(Flow::Pull);
-            let brings =
-                self.node.shards().iter().filter(|shard| shard.raft.is_leader()).map(|shard| Flow::Bring(shard.id));
+            let pulls = (0..catalog.feeds_of(cluster)).map(ShardId::new).filter(leads_cursor).map(Flow::Pull);
+            let feeds = if catalog.merges_feeds_with(cluster) { &self.node.shards()[..1] } else { self.node.shards() };
+            let brings = feeds.iter().filter(|shard| shard.raft.is_leader()).map(|shard| Flow::Bring(shard.id));
             tasks.extend(pulls.chain(brings).map(|flow| Task { cluster, flow, target: target.clone() }));
         }
         tasks

@@ -197,8 +197,8 @@ fn check_new(
     let known = [own.catalog.members.get(&theirs.cluster), theirs.catalog.members.get(&own.cluster)];
     if known.iter().flatten().any(|member| !member.is_linked()) && !again {
         return refused(format!(
-            "the link with {name} was removed: use --again to merge what both sides have written since, although changes of \
-             moved edges may count twice, and strict writes may be lost"
+            "the link with {name} was removed: use --again to merge what both sides have written since, and \
+             then look at `skerry stranded list` in both"
         ));
     }
     let has_key = |member: Option<&Member>, of: &Introduction| {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::evaluate::limits::LINKED_VERSION_BYTES_MAX;
+use crate::evaluate::limits::LINKED_HISTORY_BYTES_MAX;
 
 /// Bytes of the changes to a held document that a linked cluster sends together.
-pub const LINKED_AT_ONCE_BYTES_MAX: usize = LINKED_VERSION_BYTES_MAX / 2;
+pub const LINKED_AT_ONCE_BYTES_MAX: usize = LINKED_HISTORY_BYTES_MAX;
 /// Bytes of documents that one answer to a linked cluster sends. Its last document can exceed this.
 pub const LINK_BATCH_BYTES_MAX: usize = 1 << 20;
 /// Bytes of documents that one such answer reads.
@@ -60,3 +60,21 @@ pub const CLASHES_MAX: usize = 16;
 pub const LAG_COUNTED_MAX: usize = 10_000;
 /// An edge or a linked cluster is listed as behind if it lacks a change that is older than this.
 pub const BEHIND_AFTER: Duration = Duration::from_secs(10);
+/// Bytes of documents that transactions connect, and that one answer sends together. More arrive in pieces.
+pub const LINK_GROUP_BYTES_MAX: usize = 16 << 20;
+/// Stored answers of one shard after which a batch ends.
+pub const LINK_KEYS_STEP: usize = 1_024;
+/// Idempotency keys in one message between linked clusters.
+pub const LINK_KEYS_MAX: usize = 65_536;
+/// Documents that one step of the background comparison covers.
+pub const VERIFIED_DOCUMENTS_STEP: usize = 1_024;
+/// The pause between two such steps.
+pub const VERIFICATION_PAUSE: Duration = Duration::from_secs(2);
+/// The pause after all documents were compared.
+pub const VERIFIED_EVERY: Duration = Duration::from_secs(60);
+/// How often the home looks for deleted documents whose content can go, unless the rejoin window is shorter.
+pub const PURGED_EVERY: Duration = Duration::from_secs(60 * 60);
+/// How long an edge keeps its acknowledged changes.
+pub const EDGES_KEEP_CHANGES: Duration = Duration::from_secs(24 * 60 * 60);
+/// Bytes of stranded documents after which a page ends.
+pub const STRANDED_PAGE_BYTES_MAX: usize = 4 << 20;

@@ -1,81 +1,101 @@
 //! Merges the documents of a linked cluster on the leaders of their shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{ClusterId, ShardId, Timeline};
 use tokio::time::{Instant, sleep};
 
-use super::feed::StoredDocument;
-use super::{LinkService, count};
+use super::message::LinkedKey;
+use super::stored::StoredDocument;
+use super::{LinkService, count, reissue};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::documents::latches::Latching;
-use crate::documents::write_path::{Footprint, Loader};
+use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
-use crate::evaluate::{WorkingDocument, evaluate_linked};
+use crate::evaluate::{WorkingDocument, evaluate_linked, storage_problem};
 use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
 use crate::messages::link::{LinkReply, LinkRequest, LinkedDocument, MergeOutcome, ViewHash};
-use crate::node::Shard;
 use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
+use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
 use crate::shard::catalog::shared::Birth;
+use crate::shard::keys::reissued;
 use crate::shard::read;
-use crate::shard::record::{DocumentEffect, Effect};
+use crate::shard::record::{DocumentEffect, Documents, Effect, LinkNote};
+use crate::shard::transaction::ShardChange;
 
 /// A document, and the collection to which it belongs in its cluster.
-type BornDocument = (Birth, LinkedDocument);
+pub(super) type BornDocument = (Birth, LinkedDocument);
+
+/// Where the documents of an answer come from.
+#[derive(Clone, Copy)]
+pub(super) struct Arrival {
+    pub(super) cluster: ClusterId,
+    pub(super) from: Timeline,
+    pub(super) is_piece: bool,
+}
 
 /// The result of evaluating the first documents of a part.
 #[derive(Default)]
-struct PartMerge {
-    outcomes: Vec<MergeOutcome>,
-    effects: Vec<DocumentEffect>,
-    working: Vec<WorkingDocument>,
+pub(super) struct PartMerge {
+    pub(super) outcomes: Vec<MergeOutcome>,
+    pub(super) effects: Vec<DocumentEffect>,
+    pub(super) notes: Vec<LinkNote>,
+    pub(super) working: Vec<WorkingDocument>,
 }
 
 impl LinkService {
-    /// Merges documents that came from a cluster on a timeline. If one lacks changes of a third cluster that is in
+    /// Merges documents, and takes out the `keys` that are stored with them. If one lacks changes of a third cluster that is in
     /// contact, waits for a while, because these changes are on their way here.
     pub(super) async fn merge_patiently(
         &self,
-        from: (ClusterId, Timeline),
+        from: Arrival,
         documents: &[BornDocument],
+        keys: &mut Vec<LinkedKey>,
     ) -> Result<Vec<MergeOutcome>, Problem> {
-        let mut outcomes = self.merge(from, documents.to_vec()).await?;
+        let mut outcomes = self.merge(from, documents.to_vec(), keys).await?;
         let (deadline, mut pause) = (Instant::now() + RELAY_PATIENCE, RELAY_POLL_FIRST);
         loop {
             let is_on_its_way = |at: &usize| {
                 let lacks = matches!(outcomes[*at], MergeOutcome::Incomplete | MergeOutcome::Unfounded(_));
                 lacks && documents[*at].1.via.is_some_and(|via| self.hears_of(via))
             };
-            let awaited: Vec<_> = (0..documents.len()).filter(is_on_its_way).collect();
+            let group = |at: usize| documents[at].1.group();
+            let groups: BTreeSet<_> = (0..documents.len()).filter(is_on_its_way).filter_map(group).collect();
+            let is_awaited = |at: &usize| is_on_its_way(at) || group(*at).is_some_and(|group| groups.contains(&group));
+            let awaited: Vec<_> = (0..documents.len()).filter(is_awaited).collect();
             if awaited.is_empty() || Instant::now() >= deadline {
                 return Ok(outcomes);
             }
             sleep(pause.min(deadline - Instant::now())).await;
             pause *= 2;
-            let again = self.merge(from, awaited.iter().map(|at| documents[*at].clone()).collect()).await?;
+            let again = self.merge(from, awaited.iter().map(|at| documents[*at].clone()).collect(), keys).await?;
             awaited.into_iter().zip(again).for_each(|(at, outcome)| outcomes[at] = outcome);
         }
     }
 
     async fn merge(
         &self,
-        from: (ClusterId, Timeline),
+        mut from: Arrival,
         documents: Vec<BornDocument>,
+        keys: &mut Vec<LinkedKey>,
     ) -> Result<Vec<MergeOutcome>, Problem> {
         let (documents, mut outcomes) = match documents.iter().any(|(_, document)| document.changes.is_none()) {
             true => self.compare_here(documents).await?,
             false => (documents.clone(), vec![None; documents.len()]),
         };
+        self.merge_groups(&mut from, &documents, &mut outcomes, keys).await?;
         // A part has only one plugin, because its documents stay latched while that runs.
         let catalog = self.node.catalog_shard().state.catalog();
         let mut by_shard: BTreeMap<(ShardId, _), Vec<usize>> = BTreeMap::new();
@@ -133,14 +153,17 @@ impl LinkService {
     /// Has the leader of their shard merge some documents.
     async fn merge_part(
         &self,
-        (cluster, from): (ClusterId, Timeline),
+        Arrival { cluster, from, is_piece }: Arrival,
         part: Vec<BornDocument>,
     ) -> Result<Vec<MergeOutcome>, Problem> {
         let mut outcomes = Vec::with_capacity(part.len());
         while let rest @ [(_, first), ..] = &part[outcomes.len()..] {
             let shard = self.node.shard_of(&first.collection, &first.key);
             match self
-                .ask_leader(shard, LinkRequest::Merge { from, cluster: Some(cluster), documents: rest.to_vec() })
+                .ask_leader(
+                    shard,
+                    LinkRequest::Merge { from, cluster: Some(cluster), documents: rest.to_vec(), is_piece },
+                )
                 .await?
             {
                 LinkReply::Merged(merged) if (1..=rest.len()).contains(&merged.len()) => outcomes.extend(merged),
@@ -154,23 +177,36 @@ impl LinkService {
     pub(super) async fn log_at_leader(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<(), Problem> {
         match self.ask_leader(shard, request).await? {
             LinkReply::Logged(index) => self.node.await_applied(shard, index).await,
-            LinkReply::Merged(_) | LinkReply::Noted => Err(unexpected()),
+            _ => Err(unexpected()),
         }
     }
 
-    async fn ask_leader(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<LinkReply, Problem> {
-        const PATIENCE: Duration = PROPOSAL_TIMEOUT.saturating_mul(3);
-        let here = || self.answer_here(shard, request.clone());
-        let answer = |response| if let Response::Link(reply) = response { Some(*reply) } else { None };
-        self.node.at_leader(shard, (Lane::Bulk, PATIENCE), here, || Request::Link(request.clone()), answer).await
+    pub(super) async fn ask_leader(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<LinkReply, Problem> {
+        ask_leader(&self.node, shard, &request, || self.answer_here(shard, request.clone())).await
     }
 
     /// Answers a request of a node of this cluster.
-    pub async fn answer_here(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<LinkReply, Refused> {
+    pub fn answer_here<'a>(
+        &'a self,
+        shard: &'a Arc<Shard>,
+        request: LinkRequest,
+    ) -> BoxFuture<'a, Result<LinkReply, Refused>> {
+        Box::pin(self.answer_node(shard, request))
+    }
+
+    async fn answer_node(&self, shard: &Arc<Shard>, request: LinkRequest) -> Result<LinkReply, Refused> {
         let effect = match request {
-            LinkRequest::Merge { from, cluster, documents } => {
-                return self.merge_here(shard, (cluster, from), documents).await.map(LinkReply::Merged);
+            LinkRequest::Merge { from, cluster, documents, is_piece } => {
+                return self.merge_here(shard, (cluster, from), documents, is_piece).await.map(LinkReply::Merged);
             }
+            LinkRequest::MergePart { part, role, after, time } => {
+                return self.merge_part_here(shard, &part, &role, (after, time)).await;
+            }
+            LinkRequest::Reissue(at, asked) => return reissue::answer_here(&self.documents, shard, &at, asked).await,
+            LinkRequest::Renew(at, epoch) => {
+                self.renew_here(shard, &at, move |head| head.epoch == epoch).await.map(|()| None)?
+            }
+            LinkRequest::Note(notes) => return self.note_here(shard, notes).await,
             LinkRequest::Reports(node, reports) => {
                 self.reports.replace(node, reports);
                 return Ok(LinkReply::Noted);
@@ -187,54 +223,103 @@ impl LinkService {
         self.node.local_read_index(shard).await.map(LinkReply::Logged)
     }
 
+    async fn note_here(&self, shard: &Shard, notes: Vec<LinkNote>) -> Result<LinkReply, Refused> {
+        self.node.check_disk(shard)?;
+        for _ in 0..EVALUATIONS_MAX {
+            self.node.ensure_leads(shard).await?;
+            let change = Documents {
+                catalog: shard.state.catalog().version,
+                documents: Vec::new(),
+                push: None,
+                notes: notes.clone(),
+            };
+            if let Proposed::Installed(logged) = self.node.propose_change(shard, ShardChange::Documents(change)).await?
+            {
+                return Ok(LinkReply::Logged(logged.ordinal.index));
+            }
+        }
+        Err(changing().into())
+    }
+
     /// Merges as many of the documents as fit into one record, at least one.
     async fn merge_here(
         &self,
         shard: &Arc<Shard>,
         (cluster, from): (Option<ClusterId>, Timeline),
         documents: Vec<BornDocument>,
+        is_piece: bool,
     ) -> Result<Vec<MergeOutcome>, Refused> {
-        let documents = Arc::new(documents);
         for _ in 0..EVALUATIONS_MAX {
             self.node.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
-            // The edges of a removed cluster may have brought the same changes to another one.
-            if cluster.is_some_and(|cluster| catalog.links.other(cluster).is_err()) {
-                return Err(
-                    Problem::unavailable(Outcome::NotProposed, "this shard is not linked with that cluster").into()
-                );
-            }
-            let id = |(birth, document): &BornDocument| {
-                let known =
-                    catalog.collection(&document.collection).filter(|_| catalog.has_birth(&document.collection, birth));
-                Some((known?.id, document.key.clone()))
-            };
-            let Some(ids) = documents.iter().map(id).collect::<Option<Vec<DocumentId>>>() else { break };
+            let ids = ids_in(&catalog, cluster, &documents)?;
             let footprint = Footprint::writing(ids.iter().cloned());
             let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
             let attempt = write.attempt().await?;
             if attempt.context.catalog.version != catalog.version {
                 continue;
             }
-            let received: usize = documents.iter().map(|(_, document)| document.approximate_bytes()).sum();
-            let permit = attempt.permit(&ids, attempt.stored_bytes(&ids)? + received).await;
-            let documents = Arc::clone(&documents);
-            let merged =
-                attempt.evaluate(permit, move |loader| evaluate_part(loader, from, &ids, &documents)).await??;
-            if let Proposed::Installed(_) = attempt.propose(attempt.record(merged.effects), merged.working).await? {
-                return Ok(merged.outcomes);
+            let PartMerge { outcomes, effects, mut notes, working } =
+                evaluate(&attempt, from, (ids, &documents), GROUP_BYTES_MAX).await?;
+            notes.extend((is_piece && !effects.is_empty()).then_some(LinkNote::Piece));
+            if let Proposed::Installed(_) =
+                attempt.propose(Documents { notes, ..attempt.record(effects) }, working).await?
+            {
+                return Ok(outcomes);
             }
         }
-        Err(Problem::unavailable(Outcome::NotProposed, "the collections or documents are changing: try again").into())
+        Err(changing().into())
     }
 }
 
-/// Evaluates documents until their versions fill a record, or their merge documents take too much memory.
+/// Has the leader of a shard answer a request. `here` answers it on this node.
+pub(super) async fn ask_leader<F: Future<Output = Result<LinkReply, Refused>>>(
+    node: &Node,
+    shard: &Shard,
+    request: &LinkRequest,
+    here: impl Fn() -> F,
+) -> Result<LinkReply, Problem> {
+    const PATIENCE: Duration = PROPOSAL_TIMEOUT.saturating_mul(3);
+    let answer = |response| if let Response::Link(reply) = response { Some(*reply) } else { None };
+    node.at_leader(shard, (Lane::Bulk, PATIENCE), here, || Request::Link(request.clone()), answer).await
+}
+
+/// The ids that the documents of a cluster have in a shard with this catalog.
+pub(super) fn ids_in(
+    catalog: &Catalog,
+    cluster: Option<ClusterId>,
+    documents: &[BornDocument],
+) -> Result<Vec<DocumentId>, Problem> {
+    // The edges of a removed cluster may have brought the same changes to another one.
+    if cluster.is_some_and(|cluster| catalog.links.other(cluster).is_err()) {
+        return Err(Problem::unavailable(Outcome::NotProposed, "this shard is not linked with that cluster"));
+    }
+    let id = |(birth, document): &BornDocument| {
+        let is_ready = catalog.has_birth(&document.collection, birth)
+            && (document.facts.is_none() || catalog.links_transactions());
+        Some((catalog.collection(&document.collection).filter(|_| is_ready)?.id, document.key.clone()))
+    };
+    documents.iter().map(id).collect::<Option<_>>().ok_or_else(changing)
+}
+
+/// Evaluates documents until their versions take `bytes` in a record.
+pub(super) async fn evaluate(
+    attempt: &WriteAttempt<'_>,
+    from: Timeline,
+    (ids, documents): (Vec<DocumentId>, &[BornDocument]),
+    bytes: usize,
+) -> Result<PartMerge, Problem> {
+    let received: usize = documents.iter().map(|(_, document)| document.approximate_bytes()).sum();
+    let (permit, documents) = (attempt.permit(&ids, attempt.stored_bytes(&ids)? + received).await, documents.to_vec());
+    attempt.evaluate(permit, move |loader| evaluate_part(loader, from, &ids, &documents, bytes)).await?
+}
+
 fn evaluate_part(
     loader: &mut Loader,
     from: Timeline,
     ids: &[DocumentId],
     documents: &[BornDocument],
+    bytes: usize,
 ) -> Result<PartMerge, Problem> {
     let mut part = PartMerge::default();
     let (mut logged, mut memory) = (0, 0);
@@ -249,22 +334,29 @@ fn evaluate_part(
         };
         let context = &loader.context;
         let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-        let evaluated = evaluate_linked(context, collection, working, (from, document));
+        let reissued = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
+        let evaluated = evaluate_linked(context, collection, working, (from, document), reissued);
+        logged += evaluated.notes.iter().map(LinkNote::approximate_bytes).sum::<usize>();
+        part.notes.extend(evaluated.notes);
         logged += evaluated.effect.as_ref().map_or(0, |effect| effect.approximate_bytes());
         part.outcomes.push(evaluated.outcome);
         part.effects.extend(evaluated.effect);
         // A cluster that copies many documents rarely gets one of them again soon.
-        let kept = evaluated.working.filter(|working| working.head().is_some());
+        let has_room = memory < PART_MEMORY_BYTES_MAX.min(Share::Links.bytes() / LINK_MERGES_AT_ONCE);
+        let kept = evaluated.working.filter(|working| working.head().is_some() && has_room);
         memory += kept.as_ref().and_then(WorkingDocument::document).map_or(0, |merged| merged.memory_bytes());
         part.working.extend(kept);
-        if logged >= GROUP_BYTES_MAX || memory >= PART_MEMORY_BYTES_MAX.min(Share::Links.bytes() / LINK_MERGES_AT_ONCE)
-        {
+        if logged >= bytes {
             break;
         }
     }
     Ok(part)
 }
 
-fn unexpected() -> Problem {
+pub(super) fn changing() -> Problem {
+    Problem::unavailable(Outcome::NotProposed, "the collections or documents are changing: try again")
+}
+
+pub(super) fn unexpected() -> Problem {
     Problem::new(ProblemKind::Internal, "the leader has sent an unexpected answer")
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
+use skerry_channel::clock::ClockOffset;
 use skerry_channel::limits::PULL_DOCUMENTS_MAX;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::problem::Problem;
@@ -12,12 +13,13 @@ use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, PluginDigest, ShardId, VersionId};
 
 use super::malformed;
-use crate::links::limits::{HELD_LISTED_MAX, RELAYED_BYTES_MAX};
+use crate::links::limits::{HELD_LISTED_MAX, LINK_KEYS_MAX, RELAYED_BYTES_MAX};
 use crate::messages::link::{Chunk, HeldPart, LinkedDocument};
 use crate::shard::catalog::links::MovingEdge;
 use crate::shard::catalog::shared::{Birth, Introduction, Members, SharedCatalog};
 use crate::shard::keys::link::{LinkCursor, Round};
 use crate::shard::limits::{ARRIVING_EDGES_MAX, LISTED_CLUSTERS_MAX};
+use crate::shard::transaction::{self, RequestKey};
 
 /// The version of this protocol. Two clusters must speak the same one.
 pub const PROTOCOL: u16 = 1;
@@ -76,11 +78,8 @@ impl Reply {
     /// was sent and answered at these times of the caller's clock. A slow connection never looks like a wrong clock.
     #[must_use]
     pub fn clock_ahead_ms(&self, asked_ms: u64, answered_ms: u64) -> i64 {
-        let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-        match self.sent_ms.saturating_sub(answered_ms) {
-            0 => -signed(asked_ms.saturating_sub(self.received_ms)),
-            ahead => signed(ahead),
-        }
+        let round_trip_ms = answered_ms.saturating_sub(asked_ms);
+        ClockOffset::estimate(self.received_ms, self.sent_ms, answered_ms, round_trip_ms).correction_ms(0)
     }
 }
 
@@ -107,6 +106,9 @@ pub struct Question {
     /// Asks for the batch after this cursor instead, which the reader has not committed yet. An older source ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ahead: Option<LinkCursor>,
+    /// Asks for the merged feed of all shards. Only with this, an answer has what format 15 has added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_merged: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -117,6 +119,18 @@ pub enum Wish {
     Documents { wanted: Vec<Want>, then: Then },
     /// A part of a plugin's component.
     Chunk(PluginDigest, u32),
+    /// The names of the documents in a range, unless the source has the same digest.
+    Verify(RangeDigest),
+}
+
+/// A hash over the versions and views of the documents in a range of keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeDigest {
+    pub collection: CollectionName,
+    pub after: Option<DocumentKey>,
+    /// `None` up to the end of the collection.
+    pub last: Option<DocumentKey>,
+    pub digest: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,12 +153,15 @@ pub struct Want {
     pub is_whole: bool,
     /// Whether it needs as many changes as fit into one version. The first ones alone have made the document too long.
     pub is_at_once: bool,
+    /// The documents of a group follow each other, and must come in one answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
 }
 
 impl Want {
     #[must_use]
     pub fn new(Address { collection, key }: Address, after: VersionId) -> Self {
-        Self { collection, key, after, is_whole: after == VersionId::ZERO, is_at_once: false }
+        Self { collection, key, after, is_whole: after == VersionId::ZERO, is_at_once: false, group: None }
     }
 
     #[must_use]
@@ -156,9 +173,18 @@ impl Want {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Then {
     /// The reader moves its cursor from `after` to `to`. With `caught_up`, that completes an [`Urgency::CatchUp`].
-    Advance { after: VersionId, to: LinkCursor, caught_up: Option<CatalogVersion> },
+    Advance {
+        after: VersionId,
+        to: LinkCursor,
+        caught_up: Option<CatalogVersion>,
+        /// See [`Answer::is_piece`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_piece: bool,
+    },
     /// The reader has tried its held documents again: all of them, or those up to `last`.
     Retried { last: Option<Address> },
+    /// The reader has compared the documents of a collection: all of them, or those up to `last`.
+    Verified { collection: CollectionName, last: Option<DocumentKey> },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -174,6 +200,19 @@ pub struct Answer {
     /// Whether the source has followed [`Question::ahead`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ahead: bool,
+    /// Whether the documents may have parts of transactions. A batch only names such documents.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_piece: bool,
+    /// The idempotency keys of the batch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<LinkedKey>,
+}
+
+/// An idempotency key, and the answer that its request has got.
+#[derive(Debug, Clone, PartialEq, Serialize_tuple, Deserialize_tuple)]
+pub struct LinkedKey {
+    pub key: RequestKey,
+    pub answer: transaction::Answer,
 }
 
 /// How much of a [`Wish`] an answer covers.
@@ -190,6 +229,8 @@ pub enum Reach {
     Documents(usize),
     /// `None` if the source does not have that part.
     Chunk(Option<Chunk>),
+    /// The source has compared so many documents, up to this key or to the end of the collection.
+    Verified(usize, Option<DocumentKey>),
 }
 
 impl Question {
@@ -215,6 +256,7 @@ impl Answer {
     /// A problem of the kind `malformed`.
     pub fn check(&self) -> Result<(), Problem> {
         within("documents", self.documents.len(), PULL_DOCUMENTS_MAX)?;
+        within("idempotency keys", self.keys.len(), LINK_KEYS_MAX)?;
         within("collections", self.births.len(), COLLECTIONS_MAX)?;
         let mut named = BTreeSet::new();
         let is_wrong = |it: &&LinkedDocument| !self.births.contains_key(&it.collection) || !named.insert(it.address());

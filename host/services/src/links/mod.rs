@@ -3,7 +3,9 @@
 //!
 //! # Pulling
 //!
-//! Each cluster pulls each shard of each other cluster. The *reader* asks a [`Question`](message::Question), the *source*
+//! Each cluster pulls the *merged feed* of each other cluster: the versions of all its shards, in the order of their SCNs
+//! (`cut.rs`). Before format 15, each shard has a feed of its own. The *reader* asks a
+//! [`Question`](message::Question), the *source*
 //! answers it from its rows (`source.rs`, `feed.rs`), and the reader merges the answer and asks the next question
 //! (`reader.rs`). A question contains all that the reader must remember, so any node can take the answer to it.
 //!
@@ -26,34 +28,59 @@
 //! A document that cannot be merged is *held*: a row notes the reason, the cursor moves on, and the reader asks for the
 //! document again every minute.
 //!
-//! The answers of shard 0 also carry the shared catalog (`follow.rs`), so a collection arrives before its documents.
+//! The answers of the first feed also carry the shared catalog (`follow.rs`), so a collection arrives before its documents.
+//!
+//! # Transactions
+//!
+//! The versions of a transaction have one SCN, so a batch has all of them or none. The source reads each document as of the end of
+//! the batch. Documents that transactions connect form a *group*. The reader merges a group in a two-phase commit (`groups.rs`),
+//! with its idempotency keys (`keys.rs`), or holds all of it (`holds.rs`).
+//!
+//! A comparison, or a backlog that is older than the history of versions, has no such order. It arrives in *pieces*. Transactions
+//! that read several documents then wait until the reader has caught up.
+//!
+//! # Checks
+//!
+//! The source checks that a cursor belongs to its own past (`reverts.rs`). The reader compares digests in the background
+//! (`verify.rs`).
 //!
 //! # Invariants
 //!
 //! - A reader has everything that its source had at the cursor, except the documents that it holds.
 //! - A merge that brings nothing new makes no version, and only the home of a collection writes decisions back. So the
 //!   clusters come to rest.
-//! - Shared documents keep their tombstones and never begin a new epoch. So any two copies can be merged, however long they
-//!   were apart.
+//! - Shared documents keep their tombstones, and each epoch has a lineage (`replicas/model/src/engine/lineage.rs`).
+//! - A write that cannot be merged is listed with its document, in the record that replaces it (`stranded.rs`, `salvage.rs`).
 //!
 //! Every question states the reader's cursor. All nodes of the source hear of it (`reports.rs`), so that each one can list the
 //! lag and wait for a majority (`majority.rs`). `host/services/src/sync/moves.rs` explains how an edge moves to another cluster.
 
 mod connect;
+mod cut;
+mod epochs;
 mod feed;
 mod follow;
+mod groups;
+mod holds;
 mod join;
+mod keys;
 pub mod limits;
 mod majority;
 mod merge;
 pub mod message;
 mod prefetch;
 mod reader;
+pub(crate) mod reissue;
 mod reports;
+mod reverts;
+mod salvage;
 mod serve;
 mod source;
 mod status;
+mod stored;
+mod stranded;
 mod upkeep;
+mod verify;
 pub mod wire;
 
 use std::path::PathBuf;
@@ -118,6 +145,12 @@ pub struct LinkCounts {
     pub prefetched: AtomicU64,
     /// Documents whose view here differs from that of the same version in another cluster.
     pub other_views: AtomicU64,
+    /// Documents that the background comparison has covered.
+    pub verified: AtomicU64,
+    /// Documents of which it has found a change missing here, or another view.
+    pub differences: AtomicU64,
+    /// How often a cursor has shown that this cluster runs on an older copy of its folders.
+    pub reverts: AtomicU64,
     /// Writes that a majority of the clusters has got in time.
     pub confirmed: AtomicU64,
     /// Writes that were committed here, but not confirmed in time.

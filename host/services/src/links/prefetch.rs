@@ -55,7 +55,7 @@ mod tests {
 
     fn cursor(step: u64) -> LinkCursor {
         let position = Position::Feed { after: VersionId::last_of(Scn::from_bits(step)) };
-        LinkCursor { source: ROUND, reader: ROUND, catalog: CatalogVersion::new(1), position }
+        LinkCursor { source: ROUND, reader: ROUND, catalog: CatalogVersion::new(1), position, merged: None }
     }
 
     fn question(step: u64) -> Question {
@@ -70,12 +70,22 @@ mod tests {
             removed: BTreeSet::new(),
             wish: Wish::Batch(Urgency::Patient),
             ahead: None,
+            is_merged: false,
         }
     }
 
     fn answer(to: u64, more: bool) -> Answer {
         let (version, reach) = (CatalogVersion::new(1), Reach::Batch { after: VersionId::ZERO, to: cursor(to), more });
-        Answer { version, catalog: None, births: BTreeMap::new(), documents: Vec::new(), reach, is_ahead: true }
+        Answer {
+            version,
+            catalog: None,
+            births: BTreeMap::new(),
+            documents: Vec::new(),
+            reach,
+            is_ahead: true,
+            is_piece: false,
+            keys: Vec::new(),
+        }
     }
 
     #[test]

@@ -4,42 +4,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skerry_channel::limits::REFUSAL_CHARS_MAX;
-use skerry_model::ids::document_hash;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, ClusterId, CollectionName, ShardId, VersionId};
-use skerry_store::{Direction, OrderedStore};
+use skerry_model::{ClusterId, CollectionName, ShardId, VersionId};
+
 use tokio::time::timeout;
 
 use super::follow::Followed;
-use super::message::{Answer, Question, Reach, Then, Urgency, Want, Wish};
-use super::{LinkService, malformed};
+use super::holds::{TakenDocument, Update, block_tied, held_parts, retry_wish};
+use super::merge::Arrival;
+use super::message::{Answer, LinkedKey, Question, Reach, Then, Urgency, Want, Wish};
+use super::{LinkService, count, malformed, verify};
 use crate::evaluate::storage_problem;
-use crate::links::limits::{
-    HELD_LISTED_MAX, HELD_LISTED_OF_A_COLLECTION, HELD_RETRIED_EVERY, HELD_RETRY_STEP, HELD_WATCHED_MAX, LINK_POLL,
-};
-use crate::messages::link::{HeldPart, LinkRequest, LinkedDocument, MergeOutcome};
+use crate::links::limits::{HELD_RETRIED_EVERY, HELD_WATCHED_MAX, LINK_POLL};
+use crate::messages::link::{HeldPart, LinkRequest, MergeOutcome};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::shared::{Birth, End};
 use crate::shard::catalog::{Catalog, CatalogStep};
-use crate::shard::keys::link::{self, Hold, HoldKey, LinkProgress, PullEffect, RemoteShard, Retry};
+use crate::shard::keys::link::{self, LinkProgress, PullEffect, RemoteShard, Retry};
+use crate::shard::mistake::Mistake;
 use crate::shard::read;
-
-/// What an answer changes in the rows of a remote shard.
-struct Update {
-    remote: RemoteShard,
-    before: LinkProgress,
-    progress: LinkProgress,
-    holds: BTreeMap<HoldKey, Option<Hold>>,
-    /// The version of this cluster's catalog before the answer was taken.
-    catalog: CatalogVersion,
-}
 
 /// What this cluster does with the documents of a collection in an answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Admission {
-    Merge(Birth),
+    Merge,
     /// The collection was deleted.
     Drop,
     /// This cluster has not taken the collection, or has another one with its name.
@@ -50,7 +39,7 @@ impl Admission {
     fn of(catalog: &Catalog, name: &CollectionName, birth: Option<&Birth>) -> Self {
         match birth {
             Some(birth) if catalog.links.ended.get(birth) == Some(&End::Deleted) => Self::Drop,
-            Some(birth) if catalog.has_birth(name, birth) => Self::Merge(*birth),
+            Some(birth) if catalog.has_birth(name, birth) => Self::Merge,
             Some(_) => Self::Hold,
             None => Self::Drop,
         }
@@ -78,7 +67,8 @@ impl LinkService {
             self.node.read_index(self.cursor_shard(remote)).await?;
         }
         let before = self.progress(remote)?;
-        if before.step != question.step || self.round(cluster)? != question.reader {
+        let is_same_feed = question.is_merged == self.catalog().merges_feeds_with(cluster);
+        if before.step != question.step || self.round(cluster)? != question.reader || !is_same_feed {
             return self.question(remote, false);
         }
         let mut update = Update {
@@ -94,8 +84,8 @@ impl LinkService {
                 Followed::Done { clashes } => update.progress.clashes = clashes,
             }
         }
-        let was_batch = matches!(question.wish, Wish::Batch(_));
-        let (wanted, then) = match (&question.wish, answer.reach.clone()) {
+        let is_at_end = matches!(answer.reach, Reach::Batch { more: false, .. });
+        let (wanted, mut then) = match (&question.wish, answer.reach.clone()) {
             (Wish::Chunk(digest, _), Reach::Chunk(chunk)) => {
                 let wish = self.store_chunk(*digest, chunk).await?.map(|next| Wish::Chunk(*digest, next));
                 return wish.map_or_else(|| self.question(remote, false), |wish| Ok(Question { wish, ..question }));
@@ -103,7 +93,11 @@ impl LinkService {
             (Wish::Batch(urgency), Reach::Batch { after, to, more }) if to.reader == question.reader => {
                 let caught_up =
                     if let (Urgency::CatchUp(since), false) = (urgency, more) { Some(*since) } else { None };
-                (Vec::new(), Then::Advance { after, to, caught_up })
+                (Vec::new(), Then::Advance { after, to, caught_up, is_piece: answer.is_piece })
+            }
+            (Wish::Verify(range), Reach::Verified(verified, last)) => {
+                count(&self.counts.verified, verified);
+                (Vec::new(), Then::Verified { collection: range.collection.clone(), last })
             }
             (Wish::Documents { wanted, then }, Reach::Documents(covered))
                 if (wanted.len().min(1)..=wanted.len()).contains(&covered) =>
@@ -112,6 +106,10 @@ impl LinkService {
             }
             _ => return Err(malformed("the answer does not fit its question")),
         };
+        if let (Then::Advance { caught_up, .. }, true) = (&mut then, answer.is_piece) {
+            // The documents may be ahead of the cursor.
+            *caught_up = None;
+        }
         let version = answer.version;
         let Some(wanted) = self.take_documents(&mut update, &question, answer, (wanted, &then)).await? else {
             update.progress.cursor = None;
@@ -120,11 +118,12 @@ impl LinkService {
         };
         if wanted.is_empty() {
             let is_advance = matches!(then, Then::Advance { .. });
-            update.finish(then, self.node.clock().now_ms());
+            self.finish(&mut update, then);
             self.log(update).await?;
             self.note_caught_up(cluster).await?;
             // Retries and batches take turns, so that neither waits for the other.
-            return self.question(remote, was_batch || is_advance);
+            let next = self.question(remote, is_advance)?;
+            return if is_at_end { self.perhaps_verify(remote, next).await } else { Ok(next) };
         }
         let step = question.step + u64::from(self.log(update).await?);
         let next = self.question(remote, false)?;
@@ -154,35 +153,110 @@ impl LinkService {
         }
         let covered = if let Reach::Documents(covered) = answer.reach { covered } else { 0 };
         let mut asked: BTreeMap<_, _> = wanted.drain(..covered).map(|want| (want.address(), want)).collect();
-        let mut merged = Vec::new();
+        let (rows, mut taken) = (self.cursor_shard(update.remote).state.store(), Vec::new());
         for document in &answer.documents {
             match admission(&document.collection) {
-                Admission::Merge(birth) if covered == 0 || asked.contains_key(&document.address()) => {
-                    merged.push((birth, document.clone()))
+                Admission::Merge if covered == 0 || asked.contains_key(&document.address()) => {
+                    let held = (update.before.held > 0)
+                        .then(|| link::hold(&rows, update.remote, &document.collection, Some(&document.key)));
+                    let (held, want) = (
+                        held.transpose().map_err(|error| storage_problem(&error))?.flatten(),
+                        asked.remove(&document.address()),
+                    );
+                    taken.push(TakenDocument { document: document.clone(), want, held, outcome: None });
                 }
                 Admission::Hold if question.held.get(&document.collection) != Some(&HeldPart::Collection) => {
                     let reason = "the collection has not arrived, or two clusters have different ones with this name: then delete one";
-                    update.hold((document.collection.clone(), None), reason, VersionId::ZERO);
+                    update.hold((document.collection.clone(), None), reason, VersionId::ZERO, false);
                 }
-                Admission::Merge(_) | Admission::Hold | Admission::Drop => {}
+                Admission::Merge | Admission::Hold | Admission::Drop => {}
             }
         }
-        let (from, after) = match then {
-            Then::Advance { after, to, .. } => (to.source.timeline, *after),
-            Then::Retried { .. } => {
-                (update.before.cursor.as_ref().map_or(self.node.timeline(), |it| it.source.timeline), VersionId::ZERO)
-            }
-        };
-        let outcomes = self.merge_patiently((update.remote.cluster, from), &merged).await?;
-        let rows = self.cursor_shard(update.remote).state.store();
-        for ((_, document), outcome) in merged.iter().zip(outcomes) {
-            let want = asked.remove(&document.address());
-            let next = update.take_outcome(&rows, document, want, outcome, after);
-            wanted.extend(next.map_err(|error| storage_problem(&error))?);
+        let keys = self.merge_taken(update, &mut taken, answer, then).await?;
+        wanted.extend(
+            update.take_outcomes(taken, if let Then::Advance { after, .. } = then { *after } else { VersionId::ZERO }),
+        );
+        wanted.sort_by_key(|want| want.group);
+        // The documents of these keys were here already, or are held.
+        if wanted.is_empty() && !keys.is_empty() {
+            self.log_at_leader(
+                self.node.catalog_shard(),
+                LinkRequest::Note(keys.iter().map(LinkedKey::note).collect()),
+            )
+            .await?;
         }
         // The source does not have these any more, or their whole collection is held.
         update.holds.extend(asked.into_keys().map(|Address { collection, key }| ((collection, Some(key)), None)));
         Ok(Some(wanted))
+    }
+
+    /// Finds the outcomes of the documents. Returns the keys of the answer that are not stored yet.
+    async fn merge_taken(
+        &self,
+        update: &mut Update,
+        taken: &mut Vec<TakenDocument>,
+        answer: Answer,
+        then: &Then,
+    ) -> Result<Vec<LinkedKey>, Problem> {
+        let (cluster, is_verification) = (update.remote.cluster, matches!(answer.reach, Reach::Verified(..)));
+        if is_verification && !taken.is_empty() {
+            taken.retain(|taken| taken.held.is_none());
+            self.be_complete(self.node.shards()).await?;
+        }
+        if !matches!(then, Then::Retried { .. }) && block_tied(taken) {
+            let waited_ms = u64::try_from((HELD_RETRIED_EVERY - LINK_POLL).as_millis()).unwrap_or(u64::MAX);
+            update.progress.retry.at_ms =
+                update.progress.retry.at_ms.min(self.node.clock().now_ms().saturating_sub(waited_ms));
+        }
+        let (cursor, is_piece) = match then {
+            Then::Advance { to, is_piece, .. } => (Some(to), *is_piece),
+            Then::Retried { last } => (
+                update.before.cursor.as_ref(),
+                (last.is_some() || update.before.retry.after.is_some())
+                    && taken.iter().any(|it| it.document.group().is_some()),
+            ),
+            Then::Verified { .. } => (update.before.cursor.as_ref(), false),
+        };
+        let is_piece =
+            (is_piece || answer.is_piece) && matches!(answer.reach, Reach::Documents(_)) && !taken.is_empty();
+        if is_piece && !Mistake::TransactionsTorn.is_made() {
+            self.step(LinkStep::Pieces(cluster)).await?;
+        }
+        let arrival = Arrival { cluster, from: cursor.map_or(self.node.timeline(), |it| it.source.timeline), is_piece };
+        let mut open: Vec<_> = taken.iter_mut().filter(|taken| taken.outcome.is_none()).collect();
+        let born: Vec<_> =
+            open.iter().map(|it| (answer.births[&it.document.collection], it.document.clone())).collect();
+        let mut keys = self.new_keys(answer.keys).await?;
+        for (taken, outcome) in open.iter_mut().zip(self.merge_patiently(arrival, &born, &mut keys).await?) {
+            let at = taken.document.address();
+            match outcome {
+                MergeOutcome::Forked(epoch) => self.end_fork(at, epoch).await,
+                MergeOutcome::Incomplete | MergeOutcome::OtherView if is_verification => {
+                    tracing::warn!(document = %at, ?outcome, "a linked cluster has another digest of a document");
+                    count(&self.counts.differences, 1);
+                    if outcome == MergeOutcome::OtherView {
+                        update.progress.verification.differing = Some(at);
+                    }
+                }
+                _ => {}
+            }
+            taken.outcome = Some(outcome);
+        }
+        Ok(keys)
+    }
+
+    fn finish(&self, Update { progress, catalog, .. }: &mut Update, then: Then) {
+        let now_ms = self.node.clock().now_ms();
+        match then {
+            Then::Advance { to, caught_up, .. } => {
+                progress.cursor = Some(to);
+                progress.caught_up = caught_up.unwrap_or(progress.caught_up).min(*catalog);
+            }
+            Then::Retried { last } => progress.retry = Retry { at_ms: now_ms, catalog: *catalog, after: last },
+            Then::Verified { collection, last } => {
+                verify::advance(&mut progress.verification, &self.catalog(), (collection, last), now_ms)
+            }
+        }
     }
 
     /// The catalog of this cluster, once it has had the chance to take the collections of an answer. They come with the answers
@@ -216,10 +290,13 @@ impl LinkService {
         let catalog = self.catalog();
         let (other, _) = catalog.links.other(remote.cluster)?;
         let missing = || malformed(format!("{} has no shard {}", other.name, remote.shard));
-        (remote.shard.get() < other.shards).then_some(()).ok_or_else(missing)
+        (remote.shard.get() < other.shards).then_some(()).ok_or_else(missing)?;
+        let merged =
+            || Problem::unavailable(Outcome::NotProposed, "the link changes to one feed for all shards: wait a moment");
+        (remote.shard.get() < catalog.feeds_of(remote.cluster)).then_some(()).ok_or_else(merged)
     }
 
-    fn progress(&self, remote: RemoteShard) -> Result<LinkProgress, Problem> {
+    pub(super) fn progress(&self, remote: RemoteShard) -> Result<LinkProgress, Problem> {
         link::progress(&self.cursor_shard(remote).state.store(), remote).map_err(|error| storage_problem(&error))
     }
 
@@ -228,7 +305,7 @@ impl LinkService {
         let (catalog, reader) = (self.catalog(), self.round(remote.cluster)?);
         self.check_shard(remote)?;
         let (_, link) = catalog.links.other(remote.cluster)?;
-        let LinkProgress { step, cursor, caught_up, held, clashes, retry } = self.progress(remote)?;
+        let LinkProgress { step, cursor, caught_up, held, clashes, retry, .. } = self.progress(remote)?;
         let rows = self.cursor_shard(remote).state.store();
         let is_due = (held > 0 || !clashes.is_empty())
             && self.is_retry_due(remote, &retry, &catalog).map_err(|error| storage_problem(&error))?;
@@ -266,6 +343,7 @@ impl LinkService {
             removed,
             wish,
             ahead: None,
+            is_merged: catalog.merges_feeds_with(remote.cluster),
         })
     }
 
@@ -305,109 +383,13 @@ impl LinkService {
     /// Lets the requests through that wait for a cluster, if this one has caught up with all its shards.
     async fn note_caught_up(&self, cluster: ClusterId) -> Result<(), Problem> {
         let catalog = self.catalog();
-        let (other, link) = catalog.links.other(cluster)?;
+        let (_, link) = catalog.links.other(cluster)?;
         let Some(since) = link.catch_up.as_ref().map(|catch_up| catch_up.since) else { return Ok(()) };
-        for shard in (0..other.shards).map(ShardId::new) {
+        for shard in (0..catalog.feeds_of(cluster)).map(ShardId::new) {
             if self.progress(RemoteShard { cluster, shard })?.caught_up < since {
                 return Ok(());
             }
         }
         self.node.change_catalog(CatalogStep::Links(LinkStep::CaughtUp { cluster, since })).await
-    }
-}
-
-impl Update {
-    fn hold(&mut self, key: HoldKey, reason: &str, after: VersionId) {
-        self.holds.insert(key, Some(Hold { reason: reason.chars().take(REFUSAL_CHARS_MAX).collect(), after }));
-    }
-
-    /// Holds a document or releases it, or else returns what to ask for. `want` is what the reader had asked for, and `after`
-    /// where the batch began.
-    fn take_outcome(
-        &mut self,
-        rows: &dyn OrderedStore,
-        document: &LinkedDocument,
-        want: Option<Want>,
-        outcome: MergeOutcome,
-        after: VersionId,
-    ) -> Result<Option<Want>, read::Error> {
-        let (at, key) = (document.address(), (document.collection.clone(), Some(document.key.clone())));
-        let held =
-            if self.before.held > 0 { link::hold(rows, self.remote, &at.collection, Some(&at.key))? } else { None };
-        let after = held.as_ref().map_or(after, |held| held.after);
-        let rest = document.changes.as_ref().and_then(|changes| changes.rest);
-        let reason = match (outcome, want) {
-            (MergeOutcome::Held(_), Some(want)) if rest.is_some() && !want.is_at_once => {
-                return Ok(Some(Want { is_at_once: true, ..want }));
-            }
-            (MergeOutcome::Held(reason), _) => Some(reason),
-            (MergeOutcome::Complete | MergeOutcome::OtherView, _) => None,
-            (MergeOutcome::Incomplete | MergeOutcome::Unfounded(_), None) => return Ok(Some(Want::new(at, after))),
-            (MergeOutcome::Incomplete, Some(want)) if let Some(after) = rest.filter(|rest| *rest > want.after) => {
-                return Ok(Some(Want { after, is_at_once: false, ..want }));
-            }
-            (_, Some(want)) if !want.is_whole => return Ok(Some(Want::new(at, VersionId::ZERO))),
-            (MergeOutcome::Unfounded(reason), Some(_)) => Some(reason),
-            // It has all changes of the source. Its version may still differ, if it has more corrected times.
-            (MergeOutcome::Incomplete, Some(_)) => None,
-        };
-        match reason {
-            Some(reason) if held.as_ref().is_some_and(|held| held.reason == reason) => {}
-            Some(reason) => {
-                if held.is_none() {
-                    tracing::warn!(document = %at, reason, "a document of a linked cluster is held back");
-                }
-                self.hold(key, &reason, after);
-            }
-            None => self.holds.extend(held.map(|_| (key, None))),
-        }
-        Ok(None)
-    }
-
-    fn finish(&mut self, then: Then, now_ms: u64) {
-        match then {
-            Then::Advance { to, caught_up, .. } => {
-                self.progress.cursor = Some(to);
-                self.progress.caught_up = caught_up.unwrap_or(self.progress.caught_up).min(self.catalog);
-            }
-            Then::Retried { last } => self.progress.retry = Retry { at_ms: now_ms, catalog: self.catalog, after: last },
-        }
-    }
-}
-
-/// Asks for the next held documents.
-fn retry_wish(rows: &dyn OrderedStore, remote: RemoteShard, after: Option<&Address>) -> Result<Wish, read::Error> {
-    let behind = |at: &Address| {
-        link::all_holds(remote).behind(link::hold_key(remote, &at.collection, Some(&at.key)), Direction::Forward)
-    };
-    let holds = link::holds(rows, &after.map_or_else(|| link::all_holds(remote), behind), HELD_RETRY_STEP)?;
-    let has_more = holds.len() == HELD_RETRY_STEP;
-    let want =
-        |((collection, key), hold): (HoldKey, Hold)| Some(Want::new(Address { collection, key: key? }, hold.after));
-    let wanted: Vec<_> = holds.into_iter().filter_map(want).collect();
-    let last = wanted.last().filter(|_| has_more).map(Want::address);
-    Ok(Wish::Documents { wanted, then: Then::Retried { last } })
-}
-
-/// What this cluster holds back of each collection.
-fn held_parts(rows: &dyn OrderedStore, remote: RemoteShard) -> Result<BTreeMap<CollectionName, HeldPart>, read::Error> {
-    let (mut parts, mut range, mut left) = (BTreeMap::new(), link::all_holds(remote), HELD_LISTED_MAX);
-    loop {
-        let most = left.min(HELD_LISTED_OF_A_COLLECTION);
-        let holds = link::holds(rows, &range, most + 1)?;
-        let Some(((name, first), _)) = holds.first() else { return Ok(parts) };
-        let keys =
-            holds.iter().filter(|((collection, _), _)| collection == name).filter_map(|((_, key), _)| key.as_ref());
-        let hashes: Vec<_> = keys.map(|key| document_hash(name, key)).collect();
-        let part = match first {
-            None => HeldPart::Collection,
-            Some(_) if hashes.len() > most => HeldPart::Many,
-            Some(_) => {
-                left -= hashes.len();
-                HeldPart::Documents(hashes)
-            }
-        };
-        range = link::holds_after(remote, name);
-        parts.insert(name.clone(), part);
     }
 }

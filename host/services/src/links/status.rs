@@ -64,7 +64,7 @@ impl LinkService {
         let known: Option<Vec<&Lag>> = lags.iter().map(Option::as_ref).collect();
         let age = |oldest: VersionId| self.node.clock().now_ms().saturating_sub(oldest.scn.millis());
         let lag_ms = known.as_ref().map(|lags| lags.iter().filter_map(|lag| lag.oldest).min().map_or(0, age));
-        let untaken = self.untaken(id, other.shards)?;
+        let untaken = self.untaken(id, catalog.feeds_of(id))?;
         let holds =
             untaken.held > 0 || !untaken.clashes.is_empty() || report.shards.values().any(|it| !it.held.is_empty());
         let state = match lag_ms {
@@ -73,12 +73,18 @@ impl LinkService {
                 ReplicaState::Silent
             }
             None => ReplicaState::Copying,
+            Some(_) if link.catch_up.as_ref().is_some_and(|it| it.is_in_pieces || it.is_restore) => {
+                ReplicaState::Copying
+            }
             Some(_) if holds => ReplicaState::Holding,
             Some(lag_ms) if u128::from(lag_ms) > BEHIND_AFTER.as_millis() => ReplicaState::Behind,
             Some(_) => ReplicaState::Current,
         };
         let (name, mut advice) =
             (catalog.links.name_of(id), self.advice(catalog, id, (link, state), &report, &untaken));
+        if let count @ 1.. = self.stranded_count()? {
+            advice.push(format!("{count} documents have writes that wait for a person: see `skerry stranded list`"));
+        }
         if name != other.name {
             advice.push(format!("two clusters are called {}: rename one with `skerry cluster name`", other.name));
         }
@@ -109,6 +115,8 @@ impl LinkService {
             let progress = link::progress(&rows, remote)?;
             untaken.held += progress.held;
             untaken.clashes.extend(progress.clashes);
+            let differing = progress.verification.differing.or(progress.verification.differed);
+            untaken.clashes.extend(differing.map(|at| format!("the clusters show different content for the same version of {at}: check its plugin, and write it again")));
             let room = HELD_SHOWN_MAX - untaken.first_held.len();
             if progress.held > 0 && room > 0 {
                 let held = link::holds(&rows, &link::all_holds(remote), room)?.into_iter();

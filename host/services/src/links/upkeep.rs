@@ -24,6 +24,7 @@ impl LinkService {
         self.until_linked().await;
         loop {
             sleep(STEER_PAUSE).await;
+            self.note_current_links();
             let is_linked = self.catalog().links.own.is_some_and(|own| own.timeline == self.node.timeline());
             if is_linked
                 && self.node.catalog_shard().raft.is_leader()

@@ -5,14 +5,18 @@ use std::collections::BTreeMap;
 
 use skerry_channel::message::Lookup;
 use skerry_channel::rights::{Right, Rights};
+use skerry_model::Epoch;
 use skerry_model::engine::Version;
 use skerry_model::ids::shard_of;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
+use skerry_store::ShardStore;
 
 use super::SyncService;
 use crate::documents::write_path::panicked;
 use crate::evaluate::{WorkingDocument, storage_problem};
+use crate::links::reissue;
+use crate::shard::keys::lineage;
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
@@ -22,7 +26,7 @@ impl SyncService {
     /// only the rights limit the answer.
     pub(super) async fn look_up(
         &self,
-        Lookup { timeline, changes, .. }: Lookup,
+        Lookup { timeline, changes, ended, .. }: Lookup,
         rights: &Rights,
     ) -> Result<Vec<bool>, Problem> {
         self.check_restored()?;
@@ -36,7 +40,14 @@ impl SyncService {
         let mut contained = vec![false; changes.len()];
         let mut by_document: BTreeMap<Address, (Vec<usize>, Vec<Version>)> = BTreeMap::new();
         for (position, (at, version)) in changes.into_iter().enumerate() {
-            if rights.include(&Right::to_read(at.collection.clone(), &at.key)) {
+            if !rights.include(&Right::to_read(at.collection.clone(), &at.key)) {
+                continue;
+            }
+            if let Some((_, epoch)) = ended.iter().find(|(ended, _)| *ended == position)
+                && self.has_forgotten(&at, *epoch).await?
+            {
+                contained[position] = true;
+            } else {
                 let (positions, versions) = by_document.entry(at).or_default();
                 positions.push(position);
                 versions.push(version);
@@ -46,10 +57,25 @@ impl SyncService {
             if !Mistake::HeldLookedUp.is_made() {
                 self.check_not_held(&at)?;
             }
-            let included = self.included(at, versions).await?;
+            let may_write = rights.include(&Right::to_write(at.collection.clone(), &at.key));
+            let included = match may_write && reissue::is_needed(&self.node, &at) {
+                true => reissue::ask(&self.documents, at, versions).await?,
+                false => self.included(at, versions).await?,
+            };
             positions.into_iter().zip(included).for_each(|(position, is_included)| contained[position] = is_included);
         }
         Ok(contained)
+    }
+
+    /// Whether an epoch of a document has ended without a record of its changes.
+    async fn has_forgotten(&self, at: &Address, epoch: Epoch) -> Result<bool, Problem> {
+        let (state, key) = (&self.node.shard_of(&at.collection, &at.key).state, at.key.clone());
+        let Some(id) = state.catalog().collection(&at.collection).map(|known| known.id) else { return Ok(false) };
+        let read = move |rows: &ShardStore| {
+            let Some(head) = read::head(rows, id, &key)? else { return Ok(false) };
+            Ok(epoch < lineage::read(rows, id, &key, head.epoch)?.earliest().unwrap_or(head.epoch))
+        };
+        state.store().read(read).await.map_err(|error| storage_problem(&error))
     }
 
     /// Whether a document includes each of the versions. Empty if there is no such merge document.
@@ -61,9 +87,8 @@ impl SyncService {
         let Some(head) = head else { return Ok(Vec::new()) };
         let plugins = context.catalog.digest(&collection.policy).into_iter().collect();
         let job = move || {
-            let (working, _) = WorkingDocument::load(&rows, &context, &collection, &at.key, None)?;
-            let includes = |version| working.document().is_some_and(|document| document.includes(version));
-            Ok(versions.iter().map(includes).collect())
+            let (mut working, _) = WorkingDocument::load(&rows, &context, &collection, &at.key, None)?;
+            Ok(working.contains(&versions))
         };
         self.documents
             .evaluator()
@@ -75,8 +100,8 @@ impl SyncService {
     /// The changes that this cluster holds back may be those of the edge.
     fn check_not_held(&self, at: &Address) -> Result<(), Problem> {
         let catalog = self.node.catalog_shard().state.catalog();
-        for (cluster, other, _) in catalog.links.others() {
-            let remote = RemoteShard { cluster, shard: shard_of(&at.collection, &at.key, other.shards) };
+        for (cluster, ..) in catalog.links.others() {
+            let remote = RemoteShard { cluster, shard: shard_of(&at.collection, &at.key, catalog.feeds_of(cluster)) };
             let rows = self.node.shards()[remote.local(self.node.shards().len())].state.store();
             for key in [None, Some(&at.key)] {
                 if link::hold(&rows, remote, &at.collection, key).map_err(|error| storage_problem(&error))?.is_some() {

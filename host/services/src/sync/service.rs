@@ -141,8 +141,13 @@ impl SyncService {
                 self.check_restored()?;
                 let (links, replay) = (&self.node.catalog_shard().state.catalog().links, founding.replay_edges);
                 let needs_lookup = links.own.is_some() && (is_move || !Mistake::WatermarksAlone.is_made());
-                let linked =
-                    needs_lookup.then_some(LinkedRestore { replay: replay || is_move, is_move, is_name_removed });
+                let has_lineages = self.node.catalog_shard().state.catalog().links_transactions();
+                let linked = needs_lookup.then_some(LinkedRestore {
+                    replay: replay || is_move,
+                    is_move,
+                    is_name_removed,
+                    has_lineages,
+                });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }
             Some(_) | None => None,

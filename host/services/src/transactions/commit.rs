@@ -9,6 +9,7 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Nonce, Scn};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::attempts::drop_intents;
 use super::keys::{self, MarkedAnswer, Repeatable};
 use super::locks::HeldLocks;
 use super::plan::{PartPlan, Plan};
@@ -18,7 +19,7 @@ use crate::messages::transaction::{LockOwner, Role, TransactionReply, Transactio
 use crate::node::Shard;
 use crate::node::refused::unknown_outcome;
 use crate::shard::keys::answer::StoredAnswer;
-use crate::shard::transaction::{Answer, Attempt, DocumentOutcome, IntentId, Participants, RequestKey};
+use crate::shard::transaction::{Answer, Attempt, DocumentOutcome, Participants, RequestKey};
 use crate::transactions::limits::{ATTEMPT_BYTES_MIN, ATTEMPT_DEADLINE, ATTEMPT_PAUSE};
 
 /// How one attempt has ended.
@@ -132,7 +133,7 @@ impl TransactionService {
             None => self.decide(coordinator, &progress).await,
         };
         if let (Attempted::Aborted(_), Some((participants, _))) = (&attempted, progress.prepared) {
-            self.drop_intents(participants);
+            drop_intents(&self.0.node, Some(participants));
         }
         attempted
     }
@@ -188,19 +189,6 @@ impl TransactionService {
         match self.ask(&part.shard, TransactionRequest::Visit(Arc::new(visit))).await? {
             TransactionReply::Visited(visited) => Ok(visited),
             _ => Err(unexpected_reply()),
-        }
-    }
-
-    /// Has the intents of an aborted attempt deleted. If that fails, their leaders do it at the deadline.
-    fn drop_intents(&self, Participants { attempt, intents, .. }: Participants) {
-        for (shard, scn) in intents {
-            let (service, request) = (self.clone(), TransactionRequest::Drop(IntentId { scn, attempt: attempt.id }));
-            tokio::spawn(async move {
-                let shard = service.0.node.shard(shard).expect("this node has visited the shard");
-                if let Err(problem) = service.ask(shard, request).await {
-                    tracing::debug!(shard = %shard.id, %problem, "intents stay until their deadline");
-                }
-            });
         }
     }
 }

@@ -4,6 +4,8 @@
 //! Different requests under one key may have different coordinators. So with several shards, a request first *claims* its
 //! key, in a shard that depends on the key alone. The claim is a stored refusal for all other requests.
 //!
+//! Linked clusters get the answer together with the write (`links/keys.rs`).
+//!
 //! The id of a transaction in several requests is the key of its commit.
 
 use serde::Serialize;
@@ -79,7 +81,7 @@ pub(super) fn is_temporary(problem: &Problem) -> bool {
 
 impl TransactionService {
     /// The answers under a key in all shards. Another request with the same key may have had another coordinator.
-    async fn stored_anywhere(&self, key: &RequestKey) -> Result<Vec<StoredAnswer>, Problem> {
+    pub(super) async fn stored_anywhere(&self, key: &RequestKey) -> Result<Vec<StoredAnswer>, Problem> {
         let node = &self.0.node;
         let in_shard = |shard| async move {
             node.read_index(shard).await?;

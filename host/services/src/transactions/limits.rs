@@ -11,6 +11,8 @@ pub const ATTEMPT_DEADLINE: Duration = Duration::from_secs(3);
 pub const DECISIONS_FORGOTTEN: usize = 1_024;
 /// How long a leader lets a transaction wait for its documents. After that the transaction begins a new attempt.
 pub const VISIT_PATIENCE: Duration = Duration::from_secs(6);
+/// How long a transaction that only reads waits for the rest of a linked cluster's backlog.
+pub const PIECES_PATIENCE: Duration = Duration::from_secs(5);
 /// The pause before a new attempt.
 pub const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
 /// Bytes of the transactions over several shards that one node commits at once. Above that, the answer is 429.

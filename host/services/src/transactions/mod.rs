@@ -43,6 +43,7 @@
 //! locks on their leaders. `keys.rs` makes requests repeatable. The transactions of edges use the same records
 //! (`sync/joint/mod.rs`).
 
+pub(crate) mod attempts;
 mod commit;
 pub mod deadlocks;
 pub mod keys;

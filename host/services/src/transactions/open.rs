@@ -240,8 +240,11 @@ impl OpenTransaction {
         if self.writes == 0 {
             let checked = self.check_reads(None).await;
             let seen = self.documents.values().filter_map(|plan| plan.seen);
-            let answer =
-                checked.map(|()| Answer { scn: seen.map(scn_of).fold(Scn::ZERO, Scn::max), documents: Vec::new() });
+            let answer = checked.map(|()| Answer {
+                scn: seen.map(scn_of).fold(Scn::ZERO, Scn::max),
+                documents: Vec::new(),
+                timeline: None,
+            });
             service.count_result(&answer, self.by_shard(|_| true).len());
             return answer;
         }

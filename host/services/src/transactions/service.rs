@@ -2,7 +2,8 @@
 //! its transaction.
 
 use async_trait::async_trait;
-use skerry_api::access::Principal;
+use futures::future::OptionFuture;
+use skerry_api::access::{Principal, Proof};
 use skerry_api::transactions::{Locking, Marked, Transactions};
 use skerry_channel::rights::Right;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -41,7 +42,13 @@ impl Transactions for TransactionService {
         if let Err(problem) = self.await_format().await {
             return Marked::first(Err(problem));
         }
-        let repeatable = key.map(|key| Repeatable::of_request(&sender.owner_name(), &key, &transaction));
+        let repeatable = match OptionFuture::from(key.as_ref().map(|key| self.repeatable(sender, key, &transaction)))
+            .await
+            .transpose()
+        {
+            Ok(repeatable) => repeatable,
+            Err(problem) => return Marked::first(Err(problem)),
+        };
         let plan = Plan::of_request(&self.0.node, transaction, sender.user());
         let answer = self.run_plan(&plan, repeatable).await;
         self.count_result(&answer.result, plan.parts().len());
@@ -128,6 +135,23 @@ fn not_open(id: TransactionId) -> Problem {
 }
 
 impl TransactionService {
+    /// Each cluster has its own tokens. So among linked clusters, a key belongs to the name of its token.
+    async fn repeatable(
+        &self,
+        sender: &Principal,
+        key: &IdempotencyKey,
+        transaction: &Transaction,
+    ) -> Result<Repeatable, Problem> {
+        let (node, by_owner) = (&self.0.node, Repeatable::of_request(&sender.owner_name(), key, transaction));
+        if !matches!(sender.proof, Proof::Token(_)) {
+            return Ok(by_owner);
+        }
+        // The request may have been made before the first link.
+        let by_name = node.catalog_shard().state.catalog().links_transactions()
+            && self.stored_anywhere(&by_owner.key).await?.is_empty();
+        Ok(if by_name { Repeatable::of_request(&sender.name, key, transaction) } else { by_owner })
+    }
+
     async fn run_plan(&self, plan: &Plan, repeatable: Option<Repeatable>) -> MarkedAnswer {
         if !plan.has_writes() {
             return Marked::first(self.read_only(plan).await);
@@ -170,8 +194,8 @@ impl TransactionService {
         }
     }
 
-    fn committed(&self, Answer { scn, documents }: Answer) -> Committed {
-        let timeline = self.0.node.timeline();
+    fn committed(&self, Answer { scn, documents, timeline }: Answer) -> Committed {
+        let timeline = timeline.unwrap_or_else(|| self.0.node.timeline());
         let stamp = |OutcomeVersion { id, plugin, policy, automerge }| {
             let version = match id {
                 OutcomeId::Old(version) => version,

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
-use skerry_model::{Scn, VersionId};
+use skerry_model::{CatalogVersion, Scn, VersionId};
 use skerry_store::OrderedStore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::TransactionService;
 use super::plan::{PartPlan, Plan};
@@ -22,9 +22,10 @@ use crate::evaluate::{Context, storage_problem};
 use crate::messages::transaction::{DocumentPlan, SeenVersion};
 use crate::node::Shard;
 use crate::node::steps::known;
+use crate::shard::catalog::Catalog;
 use crate::shard::read;
 use crate::shard::transaction::{Answer, DocumentOutcome};
-use crate::transactions::limits::{DOCUMENTS_READ_INLINE_MAX, UNQUEUED_READS_MAX};
+use crate::transactions::limits::{DOCUMENTS_READ_INLINE_MAX, PIECES_PATIENCE, UNQUEUED_READS_MAX};
 
 /// The documents of one shard, as they were after one of its records.
 struct PartSnapshot {
@@ -39,7 +40,11 @@ impl TransactionService {
         let give_up = Instant::now() + TRANSACTION_PATIENCE;
         let mut locks = None;
         for attempts in 1.. {
-            if let Some(answer) = self.read_once(plan).await? {
+            let catalog = self.await_whole(plan).await?;
+            // Pieces arrive only after a step of the catalog.
+            if let Some(answer) = self.read_once(plan).await?
+                && catalog.is_none_or(|version| version == self.last_catalog().version)
+            {
                 return Ok(answer);
             }
             if Instant::now() >= give_up {
@@ -51,6 +56,29 @@ impl TransactionService {
             }
         }
         Err(Problem::unavailable(Outcome::NotProposed, "the documents change too fast: try again"))
+    }
+
+    /// The newest catalog that any shard has on this node.
+    fn last_catalog(&self) -> Arc<Catalog> {
+        let all = self.0.node.shards().iter().map(|shard| shard.state.catalog());
+        all.max_by_key(|catalog| catalog.version).expect("a cluster has a shard")
+    }
+
+    /// Waits while the documents may show a part of a linked cluster's transaction. Returns the version of the catalog under which
+    /// they do not, or `None` if they never could.
+    async fn await_whole(&self, plan: &Plan) -> Result<Option<CatalogVersion>, Problem> {
+        let addresses = || plan.parts().iter().flat_map(PartPlan::addresses);
+        if addresses().nth(1).is_none() || !self.last_catalog().links_transactions() {
+            return Ok(None);
+        }
+        let check = || {
+            let catalog = self.last_catalog();
+            let mut collections = addresses().filter_map(|at| catalog.collection(&at.collection));
+            collections.try_for_each(|collection| catalog.links.check_whole(collection)).map(|()| Some(catalog.version))
+        };
+        let mut progress = self.0.node.catalog_shard().state.watch();
+        drop(timeout(PIECES_PATIENCE, progress.wait_for(|_| check().is_ok())).await);
+        Ok(check()?)
     }
 
     /// `None` if a document has changed meanwhile.
@@ -78,7 +106,7 @@ impl TransactionService {
                 return Ok(None);
             }
         }
-        let mut answer = Answer { scn: Scn::ZERO, documents: Vec::new() };
+        let mut answer = Answer { scn: Scn::ZERO, documents: Vec::new(), timeline: None };
         for PartSnapshot { documents, unmet } in snapshots {
             unmet.map_or(Ok(()), Err)?;
             for (seen, outcome) in documents {

@@ -24,7 +24,11 @@ pub const PART_BYTES_MAX: usize = 14 << 20;
 /// Bytes of one version that comes from a linked cluster. The other documents of its record need room too.
 pub const LINKED_VERSION_BYTES_MAX: usize = RECORD_BYTES_MAX - 2 * GROUP_BYTES_MAX;
 /// The highest epoch in which a document of a linked cluster can be. Deleting a document takes time for each epoch.
-pub const LINKED_EPOCH_MAX: u32 = 1 << 16;
+pub const LINKED_EPOCH_MAX: u32 = 1 << 22;
+/// A write of a linked cluster that is older than this, in milliseconds, is taken for the start of a backlog.
+pub const BACKLOG_AGE_MS: i64 = 10_000;
+/// Bytes of a history that a linked cluster can get in one piece.
+pub const LINKED_HISTORY_BYTES_MAX: usize = LINKED_VERSION_BYTES_MAX / 2;
 
 const _: () = assert!(PART_BYTES_MAX + skerry_model::limits::TRANSACTION_BYTES_MAX < RECORD_BYTES_MAX);
 const _: () = assert!(RECORD_BYTES_MAX > skerry_model::limits::STATE_BYTES_MAX);

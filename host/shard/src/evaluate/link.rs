@@ -1,22 +1,31 @@
 //! Merges a document of a linked cluster. What one cluster has accepted, no other one may refuse. If the merge is impossible
 //! here at the moment, the document stays as it is, and the caller holds it back.
 
+mod epochs;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use skerry_model::Timeline;
 use skerry_model::document::{self, View};
+use skerry_model::engine::json::is_other_copy;
+use skerry_model::engine::lineage::EpochId;
 use skerry_model::engine::state::arbiter;
-use skerry_model::engine::{self, Delta, MergeDocument};
+use skerry_model::engine::{self, Delta, MergeDocument, Version};
+use skerry_model::policy::Chooser;
 use skerry_model::problem::Problem;
 
+use super::renew::renew_if_overgrown;
 use super::working_document::NewView;
 use super::write::{note_failure, repair, settled_view};
-use super::{Context, WorkingDocument};
-use crate::evaluate::limits::{LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
+use super::{Context, WorkingDocument, chooser};
+use crate::evaluate::limits::{BACKLOG_AGE_MS, LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::feed::Received;
-use crate::shard::record::{DocumentEffect, VersionEffect};
+use crate::shard::keys::reissued::Reissued;
+use crate::shard::keys::stranded::{Cause, StrandedDocument};
+use crate::shard::mistake::Mistake;
+use crate::shard::record::{DocumentEffect, LinkNote, VersionEffect};
 
 /// The result of merging a document of a linked cluster.
 pub struct LinkEvaluation {
@@ -25,6 +34,8 @@ pub struct LinkEvaluation {
     pub effect: Option<DocumentEffect>,
     /// The document after the merge. `None` if it must not be used again.
     pub working: Option<WorkingDocument>,
+    /// The stranded documents.
+    pub notes: Vec<LinkNote>,
 }
 
 /// Merges a document that came from the cluster with the timeline `from`.
@@ -34,9 +45,11 @@ pub fn evaluate_linked(
     collection: &Collection,
     mut working: WorkingDocument,
     (from, document): (Timeline, &LinkedDocument),
+    reissued: Reissued,
 ) -> LinkEvaluation {
-    let held = |reason| LinkEvaluation { outcome: MergeOutcome::Held(reason), effect: None, working: None };
-    let merge = LinkedMerge { context, collection, from, document };
+    let held =
+        |reason| LinkEvaluation { outcome: MergeOutcome::Held(reason), effect: None, working: None, notes: Vec::new() };
+    let mut merge = LinkedMerge { context, collection, from, document, reissued, notes: Vec::new() };
     let outcome = match catch_unwind(AssertUnwindSafe(|| merge.run(&mut working))) {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(problem)) => return held(problem.detail),
@@ -46,7 +59,7 @@ pub fn evaluate_linked(
     if bytes > LINKED_VERSION_BYTES_MAX {
         return held(format!("its new version would have {bytes} bytes, the limit is {LINKED_VERSION_BYTES_MAX}"));
     }
-    LinkEvaluation { outcome, effect: working.effect(), working: Some(working) }
+    LinkEvaluation { outcome, effect: working.effect(), working: Some(working), notes: merge.notes }
 }
 
 struct LinkedMerge<'a> {
@@ -54,20 +67,27 @@ struct LinkedMerge<'a> {
     collection: &'a Collection,
     from: Timeline,
     document: &'a LinkedDocument,
+    /// The changes that must not count if they arrive now.
+    reissued: Reissued,
+    notes: Vec<LinkNote>,
 }
 
 impl LinkedMerge<'_> {
-    fn run(&self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
+    fn run(&mut self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
         if self.document.epoch.get() > LINKED_EPOCH_MAX {
             return Err(malformed(&format!("its epoch is above the limit of {LINKED_EPOCH_MAX}")));
         }
-        if working.head().is_none() {
+        let mut known = working.knows(&self.reissued.changes).into_iter();
+        self.reissued.changes.retain(|_| known.next() == Some(false));
+        let id = self.document.facts.as_ref().map(|facts| facts.epoch).unwrap_or_default();
+        if working.head().is_none() && id == EpochId::default() {
             working.create_in_epoch(self.context, self.collection, self.document.epoch);
         }
         if working.epoch() != self.document.epoch {
-            let reason = "both clusters had it before they were linked, in histories that cannot be merged: copy its \
-                          content to another key";
-            return Ok(MergeOutcome::Held(reason.to_owned()));
+            return self.merge_epochs(working);
+        }
+        if !working.lineage.id().may_be(id) {
+            return Ok(MergeOutcome::Forked(working.epoch()));
         }
         let changes = self.document.changes.as_ref();
         match (self.collection.policy.merges(), changes.map(|changes| (changes, &changes.content))) {
@@ -92,7 +112,7 @@ impl LinkedMerge<'_> {
     }
 
     fn replace(
-        &self,
+        &mut self,
         working: &mut WorkingDocument,
         changes: &LinkedChanges,
         revision: u64,
@@ -103,7 +123,13 @@ impl LinkedMerge<'_> {
             return Err(malformed("its content does not fit its version"));
         }
         if !self.has_strict(working) {
-            working.revision = revision;
+            let ancestry =
+                self.document.facts.as_ref().filter(|_| revision > 0).map(|it| it.ancestry.clone()).unwrap_or_default();
+            if ancestry.may_have_missed(&working.ancestry) && working.view != view {
+                let reason = "another cluster has written it as the home, without knowing this version";
+                self.strand(Cause::Overwritten, reason.to_owned(), working.view.clone());
+            }
+            (working.revision, working.ancestry) = (revision, ancestry);
             let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
             self.push(working, changes, new, None, Some(Received { from: self.from, is_copy: true }));
         }
@@ -117,8 +143,8 @@ impl LinkedMerge<'_> {
         changes: &LinkedChanges,
         deltas: &[Delta],
     ) -> Result<Option<MergeOutcome>, Problem> {
-        let Self { context, collection, from, document } = *self;
-        let (None, [delta]) = (working.head(), deltas) else { return Ok(None) };
+        let Self { context, collection, from, document, .. } = *self;
+        let (None, [delta], []) = (working.head(), deltas, &self.reissued.changes[..]) else { return Ok(None) };
         let first = context.engine(collection)?.and_then(|engine| engine.first_linked_version(delta));
         let Some(first) = first.filter(|first| first.seen == document.version) else { return Ok(None) };
         let plugin = context.catalog.digest(&collection.policy);
@@ -129,15 +155,16 @@ impl LinkedMerge<'_> {
     }
 
     fn merge(
-        &self,
+        &mut self,
         working: &mut WorkingDocument,
         changes: &LinkedChanges,
         deltas: &[Delta],
     ) -> Result<MergeOutcome, Problem> {
-        let Self { context, collection, from, document } = *self;
-        let before = merge_document(working).version();
-        let mut deltas = match merge_document(working).merge_linked(deltas) {
+        let Self { context, collection, from, document, .. } = *self;
+        let mut before = merge_document(working).scratch();
+        let mut taken = match merge_document(working).merge_linked(deltas) {
             Ok(Some(taken)) => vec![taken],
+            Err(error) if is_other_copy(&error) => return Ok(MergeOutcome::Forked(working.epoch())),
             Ok(None) => return Ok(self.outcome(working)),
             // A change can also look malformed because an earlier change of its actor is missing.
             Err(error @ (engine::Error::MissingDependency { .. } | engine::Error::Malformed { .. })) => {
@@ -150,18 +177,114 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
+        taken.extend(self.cancel_reissued(working, &*before)?);
+        self.check_reissued(working, working.view.clone());
+        let new = self.concluded(working, &before.version(), &mut taken)?;
+        if is_arbitrated
+            && let Some(state) = deltas.last()
+            && matches!(before.merge(state), Err(engine::Error::CreatedAgain))
+        {
+            let theirs = self.load(deltas)?.view(Chooser::Lww)?.view;
+            for lost in [working.view.clone(), theirs].into_iter().filter(|view| view.is_some() && *view != new.view) {
+                let reason = "one cluster has changed it while another one deleted it and created it again";
+                self.strand(Cause::NotMerged, reason.to_owned(), lost);
+            }
+        }
+        // A version to which this cluster has added changes is sent to all others, like one of its own.
+        let received = (taken.len() == 1 && !is_arbitrated).then_some(Received { from, is_copy });
+        self.push(working, changes, new, Some(taken), received);
+        let outcome = self.outcome(working);
+        if outcome.is_merged() {
+            // A new epoch would make the rest of a backlog late.
+            let has_current_links =
+                context.has_current_links && context.time_ms().saturating_sub(changes.time_ms) < BACKLOG_AGE_MS;
+            renew_if_overgrown(&Context { has_current_links, ..context.clone() }, collection, working);
+            note_source(working, changes, received.filter(|_| working.epoch() == document.epoch));
+        }
+        Ok(outcome)
+    }
+
+    /// The view after a merge. Adds the changes that this cluster makes for it to `deltas`.
+    fn concluded(
+        &self,
+        working: &mut WorkingDocument,
+        before: &Version,
+        deltas: &mut Vec<Delta>,
+    ) -> Result<NewView, Problem> {
+        let Self { context, collection, .. } = *self;
         let resolver = context.resolver(&collection.policy)?;
         // Only the home repairs, so that clusters do not repair each other's repairs.
         if collection.is_home(context.cluster) {
-            repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
+            repair(context, collection, working, resolver.as_ref(), before, deltas);
         } else {
-            deltas.extend(merge_document(working).clear_deleted(&before, &context.core)?);
+            deltas.extend(merge_document(working).clear_deleted(before, &context.core)?);
         }
-        let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas)?;
-        // A version to which this cluster has added changes is sent to all others, like one of its own.
-        let received = (deltas.len() == 1 && !is_arbitrated).then_some(Received { from, is_copy });
-        self.push(working, changes, new, Some(deltas), received);
-        Ok(self.outcome(working))
+        settled_view(context, collection, working, resolver.as_ref(), deltas)
+    }
+
+    /// The document of the other cluster, from its whole history.
+    fn load(&self, deltas: &[Delta]) -> Result<Box<dyn MergeDocument>, Problem> {
+        let engine =
+            self.context.engine(self.collection)?.ok_or_else(|| malformed("a strict document has no history"))?;
+        let mut document = engine.empty();
+        document.merge_linked(deltas)?;
+        Ok(document)
+    }
+
+    /// Takes back the reissued changes that a merge has brought. `before` is the document without them.
+    fn cancel_reissued(
+        &mut self,
+        working: &mut WorkingDocument,
+        before: &dyn MergeDocument,
+    ) -> Result<Vec<Delta>, Problem> {
+        let mut arrived = self.reissued.changes.clone();
+        arrived.retain(|change| merge_document(working).includes(change));
+        if arrived.is_empty() || Mistake::RepeatsKept.is_made() {
+            return Ok(Vec::new());
+        }
+        self.reissued.changes.retain(|change| !merge_document(working).includes(change));
+        let resolver = self.context.resolver(&self.collection.policy)?;
+        let chooser = chooser(&self.collection.policy, resolver.as_ref()).for_key(self.document.key.as_str());
+        let mut cancelled = merge_document(working).scratch();
+        match epochs::shared(&mut *cancelled).cancel(before, &arrived, &self.reissued.complete, chooser) {
+            Ok(deltas) => {
+                working.merge = Some(cancelled);
+                Ok(deltas)
+            }
+            Err(error @ engine::Error::Unavailable { .. }) => Err(error.into()),
+            Err(error) => {
+                self.strand_repeated(&error.to_string(), working.view.clone());
+                Ok(Vec::new())
+            }
+        }
+    }
+
+    /// Lists the document if it has got reissued changes from another epoch. `before` is its view without them.
+    fn check_reissued(&mut self, working: &mut WorkingDocument, before: Option<View>) {
+        if working.knows(&self.reissued.changes).contains(&true) {
+            self.strand_repeated("they come from another epoch", before);
+        }
+    }
+
+    fn strand_repeated(&mut self, why: &str, before: Option<View>) {
+        let reason = format!(
+            "an edge has repeated changes whose originals have arrived too, and these cannot be taken back ({why}): \
+         compare the document with this content from before their arrival"
+        );
+        self.strand(Cause::Repeated, reason, before);
+    }
+
+    fn strand(&mut self, cause: Cause, reason: String, content: Option<View>) {
+        if self.context.catalog.links_transactions() {
+            let (at, time_ms) = (self.document.address(), self.context.time_ms());
+            self.notes.push(LinkNote::Strand(StrandedDocument { at, cause, reason, time_ms, content }));
+        }
+    }
+
+    /// Whether the changes are the sender's whole history of the epoch.
+    fn has_all_changes(&self) -> bool {
+        self.document.lineage().is_some()
+            && self.document.changes.as_ref().is_some_and(|changes| changes.rest.is_none())
     }
 
     fn push(
@@ -182,7 +305,8 @@ impl LinkedMerge<'_> {
         let newest = working.versions.last().map(|new| (new.plugin, new.conflicts)).or(stored);
         let view = newest.and_then(|(plugin, conflicts)| ViewHash::of(working.view.as_ref(), plugin, conflicts));
         let merged = merge_document(working);
-        if !merged.includes(&self.document.version) {
+        // With all changes, the versions can still differ in their corrected times.
+        if !merged.includes(&self.document.version) && !self.has_all_changes() {
             MergeOutcome::Incomplete
         } else if ViewHash::differ(view, self.document.view) && merged.version() == self.document.version {
             MergeOutcome::OtherView

@@ -33,7 +33,7 @@ use crate::shard::read;
 pub use health::Health;
 pub use link::{LinkEvaluation, evaluate_linked};
 pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
-pub use renew::RenewalRule;
+pub use renew::{RenewalRule, renew_shared};
 pub use review::{diverges, review};
 pub use working_document::{WorkingDocument, load_merge};
 pub use write::{EvaluatedWrite, WriteEvaluation, evaluate_writes};
@@ -75,6 +75,8 @@ pub struct Context {
     /// Counts the documents on which plugins fail.
     pub health: Arc<Health>,
     pub renewal: RenewalRule,
+    /// Whether all linked clusters are in contact and up to date, so that a new epoch would make few changes late.
+    pub has_current_links: bool,
 }
 
 impl Context {

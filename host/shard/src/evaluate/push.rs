@@ -200,7 +200,7 @@ pub fn evaluate_push(
         reapplied,
     };
     let documents = working_documents.iter_mut().filter_map(WorkingDocument::effect).collect();
-    let documents = Documents { catalog: context.catalog.version, documents, push: Some(effect) };
+    let documents = Documents { catalog: context.catalog.version, documents, push: Some(effect), notes: Vec::new() };
     Ok(PushEvaluation { documents, working_documents })
 }
 
@@ -498,6 +498,7 @@ mod tests {
             resolvers: Arc::new(NoPlugins),
             health: Arc::new(Health::default()),
             renewal: RenewalRule { history_bytes: usize::MAX, writers: usize::MAX, silence_ms: 0 },
+            has_current_links: false,
         };
         let change = Change {
             sequence: 1,

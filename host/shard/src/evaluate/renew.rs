@@ -6,16 +6,22 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use skerry_model::Writer;
-use skerry_model::engine::{Delta, Error, MergeDocument, WriteContext};
+use skerry_model::engine::lineage::{EpochContent, Lineage};
+use skerry_model::engine::{Error, MergeDocument, Renewed, Version, WriteContext};
 use skerry_model::limits::{HISTORY_BYTES_MIN, WRITERS_MAX};
+use skerry_model::policy::Policy;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{Epoch, Writer};
 use skerry_store::OrderedStore;
 
+use super::working_document::NewView;
+use super::write::new_view;
 use super::{Context, WorkingDocument, chooser};
 use crate::evaluate::limits::{GONE_WRITERS_MIN, TRANSIENT_WRITERS_MAX};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::head::StoredSize;
 use crate::shard::read;
+use crate::shard::record::DocumentEffect;
 
 /// When a document may begin a new epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,10 +49,18 @@ impl RenewalRule {
 pub(super) fn most_writers_are_gone(
     rows: &dyn OrderedStore,
     context: &Context,
+    collection: &Collection,
     document: &dyn MergeDocument,
 ) -> Result<bool, read::Error> {
     let writers = document.writers();
-    if writers.iter().filter(|writer| writer.name().is_transient()).nth(TRANSIENT_WRITERS_MAX - 1).is_some() {
+    let mut transient = writers.iter().filter(|writer| writer.name().is_transient());
+    let is_crowded = writers.len() >= TRANSIENT_WRITERS_MAX && transient.nth(TRANSIENT_WRITERS_MAX - 1).is_some();
+    // This cluster does not know when the edges of another one were last heard.
+    if collection.shared().is_some() {
+        let is_due = (is_crowded && context.has_current_links) || writers.len() >= WRITERS_MAX / 2;
+        return Ok(is_due && collection.policy == Policy::Counter);
+    }
+    if is_crowded {
         return Ok(true);
     }
     let every = writers.len().min(WRITERS_MAX.saturating_sub(writers.len()) + 1);
@@ -68,15 +82,19 @@ pub(super) fn most_writers_are_gone(
 }
 
 /// Makes the last new version of a document the first one of a new epoch if its past is too long. Its view stays
-/// the same. A shared document keeps its epoch, because a linked cluster may have accepted changes in it.
+/// the same.
 pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, working: &mut WorkingDocument) {
-    if collection.shared().is_some() {
+    let is_shared = collection.shared().is_some();
+    if is_shared && !context.catalog.may_renew(collection) {
         return;
     }
     let (Some(last), Some(view)) = (working.versions.last(), &working.view) else { return };
     let (has_fallback, length) = (last.fallback.is_some(), view.bytes().len());
     let Some(document) = working.merge.as_mut() else { return };
     let is_due = match document.as_json() {
+        Some(document) if is_shared && !context.has_current_links => {
+            document.is_far_overgrown(length, context.renewal.history_bytes)
+        }
         Some(document) => document.is_overgrown(length, context.renewal.history_bytes),
         None => working.most_writers_are_gone,
     };
@@ -91,13 +109,18 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
         let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
         let Some((next, created)) = document.renewed(&circumstances, chooser)? else { return Ok(None) };
         let viewed = next.view(chooser)?;
-        Ok::<_, Error>(Some((next, created, viewed)))
+        let content =
+            document.as_shared().filter(|_| is_shared).map(|it| it.content(working.lineage.id())).transpose()?;
+        let lineage =
+            content.map(|content| working.lineage.next(working.epoch, content, next.version())).transpose()?;
+        Ok::<_, Error>(Some(((next, created), lineage, viewed)))
     }));
     match renewed {
-        Ok(Ok(Some((next, created, viewed))))
+        Ok(Ok(Some((renewed, lineage, viewed))))
             if viewed.view == working.view && viewed.fallback.is_some() == has_fallback =>
         {
-            working.begin_epoch(context, collection, next, created, viewed.conflicts);
+            working.versions.last_mut().expect("it was checked above").conflicts = viewed.conflicts;
+            working.begin_epoch(context, collection, renewed, working.epoch.next(), lineage);
         }
         Ok(Ok(None)) => {}
         Ok(Ok(Some(_))) => tracing::warn!(key = %working.key(), "a new epoch would change what readers see"),
@@ -106,17 +129,77 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
     }
 }
 
+/// Lets a shared document begin a new epoch, however short its past is. A deleted json document loses its content.
+///
+/// # Errors
+/// A problem if that is impossible at the moment.
+pub fn renew_shared(
+    context: &Context,
+    collection: &Collection,
+    mut working: WorkingDocument,
+) -> Result<Option<DocumentEffect>, Problem> {
+    let Some(document) = working.merge.as_deref_mut().and_then(MergeDocument::as_shared) else { return Ok(None) };
+    let content = document.content(working.lineage.id())?;
+    working.end_epoch(context, collection, content)?;
+    Ok(working.effect())
+}
+
 impl WorkingDocument {
+    /// Adds a version that begins the next epoch of a shared document. The present one ends with this `content`.
+    pub(super) fn end_epoch(
+        &mut self,
+        context: &Context,
+        collection: &Collection,
+        content: EpochContent,
+    ) -> Result<(), Problem> {
+        let resolver = context.resolver(&collection.policy)?;
+        let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(self.key.as_str());
+        let circumstances =
+            WriteContext { author: &context.core, time_ms: context.time_ms(), number: None, base: None, seen: None };
+        let document = self.merge.as_deref_mut().expect("only a merge document has epochs");
+        let view = document.view(chooser)?.view;
+        let renewed = document.as_shared().map(|it| it.renewed_anyway(&circumstances, chooser)).transpose()?.flatten();
+        let Some((next, _)) = renewed.filter(|(next, _)| next.view(chooser).is_ok_and(|viewed| viewed.view == view))
+        else {
+            return Err(Problem::new(
+                ProblemKind::Refused,
+                "it cannot begin a new epoch: settle its conflicts, or write it again",
+            ));
+        };
+        self.lineage = self.lineage.next(self.epoch, content, next.version())?;
+        (self.merge, self.epoch) = (Some(next), self.epoch.next());
+        let new = new_view(context, collection, self, resolver.as_ref())?;
+        self.push_epoch(context, collection, context.time_ms(), new)
+    }
+
+    /// Adds a version with which the merge document, its epoch and its lineage replace the stored ones.
+    pub(super) fn push_epoch(
+        &mut self,
+        context: &Context,
+        collection: &Collection,
+        time_ms: i64,
+        new: NewView,
+    ) -> Result<(), Problem> {
+        let document = self.merge.as_deref_mut().expect("only a merge document has epochs");
+        let (deltas, created) = match document.as_json() {
+            Some(json) => (Vec::new(), json.creation()?),
+            None => document.delta(&Version::default()).map(|state| (vec![state.clone()], state))?,
+        };
+        self.push(&context.core, time_ms, new, Some(deltas));
+        let next = self.merge.take().expect("it was there above");
+        self.begin_epoch(context, collection, (next, created), self.epoch, Some(self.lineage.clone()));
+        Ok(())
+    }
+
     fn begin_epoch(
         &mut self,
         context: &Context,
         collection: &Collection,
-        next: Box<dyn MergeDocument>,
-        created: Delta,
-        conflicts: u32,
+        (next, created): Renewed,
+        epoch: Epoch,
+        lineage: Option<Lineage>,
     ) {
         let last = self.versions.last_mut().expect("only a new version begins an epoch");
-        last.conflicts = conflicts;
         let merge = last.merge.as_mut().expect("each version of a merge document has its changes");
         self.bytes += created.0.len();
         match &mut merge.state {
@@ -124,7 +207,8 @@ impl WorkingDocument {
             None => merge.seen = next.version(),
         }
         merge.renewed = Some(created);
-        self.epoch = self.epoch.next();
+        merge.lineage = lineage.clone().map(|lineage| Box::new((epoch, lineage)));
+        (self.epoch, self.lineage) = (epoch, lineage.unwrap_or_default());
         self.automerge = context.automerge_id(collection, &self.key, self.epoch);
         self.merge = Some(next);
     }

@@ -52,7 +52,7 @@ pub fn evaluate_part(
     documents: Vec<PlannedDocument<'_>>,
     read_bytes_left: usize,
 ) -> Result<PartEvaluation, Box<PartRefusal>> {
-    let writes = Documents { catalog: context.catalog.version, documents: Vec::new(), push: None };
+    let writes = Documents { catalog: context.catalog.version, documents: Vec::new(), push: None, notes: Vec::new() };
     let part = Part { writes, reads: Vec::new() };
     let evaluation = PartEvaluation { part, outcomes: Vec::new(), live: Vec::new(), folds: Vec::new() };
     let mut builder = PartBuilder { rows, context, evaluation, read_bytes_left, versions: 0, logged: 0, loaded: 0 };

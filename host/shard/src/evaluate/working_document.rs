@@ -2,6 +2,7 @@
 
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
+use skerry_model::engine::lineage::Lineage;
 use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
 use skerry_model::policy::EngineKind;
@@ -12,12 +13,13 @@ use skerry_store::OrderedStore;
 
 use super::renew::most_writers_are_gone;
 use super::{Context, chooser, etag, storage_problem};
+use crate::shard::ancestry::Ancestry;
 use crate::shard::catalog::Collection;
 use crate::shard::format::Format;
 use crate::shard::keys::change::StoredChanges;
-use crate::shard::keys::feed;
 use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::{Head, StoredSize};
+use crate::shard::keys::{feed, lineage};
 use crate::shard::limits::{FOLD_DELTAS_MIN, STATE_WHOLE_BYTES, VIEW_WHOLE_BYTES};
 use crate::shard::live::Live;
 use crate::shard::read::{self, NewestState};
@@ -35,6 +37,10 @@ pub struct WorkingDocument {
     first_epoch: Epoch,
     /// The [`Head::revision`] of the next new version.
     pub(super) revision: u64,
+    /// Also that of the next new version.
+    pub(super) ancestry: Ancestry,
+    /// The past of the epoch of a shared document.
+    pub(super) lineage: Lineage,
     head: Option<Head>,
     plugin: Option<PluginDigest>,
     fallback: Option<String>,
@@ -103,13 +109,19 @@ impl WorkingDocument {
         if state.is_some()
             && let Some(merge) = working.merge.as_deref()
         {
-            let gone = most_writers_are_gone(rows, context, merge).map_err(|error| storage_problem(&error))?;
+            let gone =
+                most_writers_are_gone(rows, context, collection, merge).map_err(|error| storage_problem(&error))?;
             working.most_writers_are_gone = gone;
         }
         working.state = state;
+        if collection.shared().is_some() {
+            working.lineage =
+                lineage::read(rows, collection.id, key, working.epoch).map_err(|error| storage_problem(&error))?;
+        }
         if let Some(deleted) = working.head().filter(|head| !head.live).map(|head| head.version.scn) {
             let floor = feed::floor::<read::Error>(rows).map_err(|error| storage_problem(&error))?;
-            working.was_deleted_long_ago = deleted <= floor;
+            let is_purged = working.document().is_some_and(|document| document.version() == *working.lineage.start());
+            working.was_deleted_long_ago = deleted <= floor || is_purged;
         }
         if head.is_none() {
             working.assign_automerge_id(context, collection);
@@ -163,8 +175,9 @@ impl WorkingDocument {
         writes: &[&WriteRequest],
     ) -> Result<Self, Problem> {
         let head = stored.as_ref().map(|stored| stored.head);
-        let seen =
-            stored.filter(|stored| !is_replaced(&stored.head, writes)).map(|stored| stored.newest(rows)).transpose();
+        // The next version of a shared document continues its ancestry.
+        let is_needed = |stored: &read::StoredHead| collection.shared().is_some() || !is_replaced(&stored.head, writes);
+        let seen = stored.filter(is_needed).map(|stored| stored.newest(rows)).transpose();
         Ok(Self::new(collection, key, head, seen.map_err(|error| storage_problem(&error))?, None))
     }
 
@@ -183,6 +196,8 @@ impl WorkingDocument {
             epoch,
             first_epoch: epoch,
             revision: head.map_or(0, |head| head.revision),
+            ancestry: seen.as_ref().map(|seen| seen.version.ancestry.clone()).unwrap_or_default(),
+            lineage: Lineage::default(),
             plugin: seen.as_ref().and_then(|seen| seen.version.plugin),
             fallback: seen.as_ref().and_then(|seen| seen.version.fallback.clone()),
             exists: head.is_some_and(|head| head.live),
@@ -256,6 +271,26 @@ impl WorkingDocument {
         self.merge.as_deref()
     }
 
+    /// For each change of an edge, in the order of their writing, whether the document has it from any epoch.
+    pub fn contains(&mut self, changes: &[engine::Version]) -> Vec<bool> {
+        let mut found = self.knows(changes);
+        // A lineage has only the last change of each writer, but clusters get the changes of an edge in their order.
+        let is_inherited =
+            |at: &usize| found[*at] && self.document().is_some_and(|document| !document.includes(&changes[*at]));
+        let last = (0..changes.len()).rfind(is_inherited).unwrap_or(0);
+        found[..last].fill(true);
+        found
+    }
+
+    /// Whether the document or its lineage names each change.
+    pub(super) fn knows(&mut self, changes: &[engine::Version]) -> Vec<bool> {
+        let shared = self.merge.as_deref_mut().and_then(MergeDocument::as_shared).filter(|_| !changes.is_empty());
+        let inherited =
+            shared.map_or_else(|| vec![false; changes.len()], |shared| shared.inherits(&self.lineage, changes));
+        let includes = |change| self.document().is_some_and(|document| document.includes(change));
+        changes.iter().zip(inherited).map(|(change, is_inherited)| is_inherited || includes(change)).collect()
+    }
+
     /// The open conflicts, as the collection's policy decides them. `None` for a strict document.
     ///
     /// # Errors
@@ -317,7 +352,13 @@ impl WorkingDocument {
     pub(super) fn create(&mut self, author: &Author, time_ms: i64, plugin: Option<PluginDigest>, first: FirstVersion) {
         let FirstVersion { view, seen, delta } = first;
         let new = NewView { view: Some(view), plugin, conflicts: 0, fallback: None };
-        let merge = MergeEffect { changes: StoredChanges::Deltas(vec![delta]), seen, state: None, renewed: None };
+        let merge = MergeEffect {
+            changes: StoredChanges::Deltas(vec![delta]),
+            seen,
+            state: None,
+            renewed: None,
+            lineage: None,
+        };
         self.merge = None;
         self.add_version(author, time_ms, new, Some(merge));
     }
@@ -335,6 +376,7 @@ impl WorkingDocument {
             fallback: new.fallback,
             merge,
             shared: SharedVersion { received: None, revision: self.revision },
+            ancestry: self.ancestry.clone(),
         };
         self.bytes += version.approximate_bytes();
         self.versions.push(version);
@@ -346,14 +388,20 @@ impl WorkingDocument {
     fn merged(&mut self, mut deltas: Vec<Delta>) -> MergeEffect {
         let Some(before) = &mut self.state else {
             let seen = self.merge.as_ref().expect("only a merge document has deltas").version();
-            return MergeEffect { changes: StoredChanges::Deltas(deltas), seen, state: None, renewed: None };
+            return MergeEffect {
+                changes: StoredChanges::Deltas(deltas),
+                seen,
+                state: None,
+                renewed: None,
+                lineage: None,
+            };
         };
         let whole = deltas.pop().expect("each version in the state engine has a delta with the whole state");
         // The evaluation of a write costs as much as the state is long, however short its patch is.
         self.bytes += whole.0.len();
         let (changes, stored) = read::state_changes(before.whole.as_ref().map(|state| (state, before.stored)), &whole);
         *before = WorkingState { whole: Some(whole), stored };
-        MergeEffect { changes, seen: engine::Version::default(), state: Some(stored), renewed: None }
+        MergeEffect { changes, seen: engine::Version::default(), state: Some(stored), renewed: None, lineage: None }
     }
 
     /// Makes one version of all new versions, so that nobody sees the steps between them.

@@ -181,6 +181,9 @@ fn strict(
         let last = working.revision.max(working.head().map_or(0, |head| head.linked_revision()));
         // With the time in it, a revision is also higher than those that a lost or restored home has given out.
         working.revision = last.saturating_add(1).max(Scn::at_millis(context.now_ms).bits());
+        if context.catalog.links_transactions() {
+            working.ancestry.add(&context.core, working.revision);
+        }
     }
     let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
     working.push(&context.core, context.time_ms(), new, None);

@@ -1,21 +1,29 @@
 //! What the nodes of a cluster ask each other about its links, and the documents that linked clusters send each other.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::document::View;
+use skerry_model::engine::lineage::{EpochId, Lineage};
 use skerry_model::engine::{Delta, Version};
 use skerry_model::ids::document_hash;
 use skerry_model::request::Address;
 use skerry_model::{
-    ClusterId, CollectionName, DocumentKey, Epoch, NodeId, Origin, PluginDigest, ShardId, Timeline, VersionId,
+    ClusterId, CollectionName, DocumentKey, Epoch, NodeId, Origin, PluginDigest, Scn, ShardId, Timeline, VersionId,
 };
 
+use super::transaction::Role;
+use crate::shard::ancestry::Ancestry;
 use crate::shard::catalog::shared::Birth;
 use crate::shard::keys::link::PullEffect;
+use crate::shard::keys::reissued::Reissued;
 use crate::shard::mistake::Mistake;
+use crate::shard::record::LinkNote;
+use crate::shard::transaction::Attempt;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum LinkRequest {
@@ -27,7 +35,25 @@ pub enum LinkRequest {
         #[serde(default)]
         cluster: Option<ClusterId>,
         documents: Vec<(Birth, LinkedDocument)>,
+        /// Whether they belong to a backlog that arrives in pieces.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_piece: bool,
     },
+    /// One shard's part of a two-phase commit. Since format 15, like the next three requests.
+    MergePart {
+        part: Arc<LinkedPart>,
+        role: Role,
+        /// The record must get a higher SCN than this.
+        after: Scn,
+        /// From the first intent to the deadline.
+        time: Duration,
+    },
+    /// Notes that belong to no new version.
+    Note(Vec<LinkNote>),
+    /// Lets a document begin a new epoch, if it is still in this one.
+    Renew(Address, Epoch),
+    /// Asks which of an edge's changes a document contains, and notes the others.
+    Reissue(Address, Reissued),
     /// A cursor and holds, for the leader of the shard that stores them.
     Pulled(Box<PullEffect>),
     /// A part of a component of another cluster, for the leader of shard 0.
@@ -42,6 +68,21 @@ pub enum LinkReply {
     /// The log has the effect up to this index, unless it was stale.
     Logged(u64),
     Noted,
+    /// A part has left intents with this SCN.
+    Prepared(Attempt, Scn, Vec<MergeOutcome>),
+    /// A part was not logged, because of other writers or its deadline. The shard has reached this SCN.
+    Late(Scn),
+    Contained(Vec<bool>),
+}
+
+/// Documents of another cluster in one shard. They are logged only if all of them are merged.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct LinkedPart {
+    pub cluster: ClusterId,
+    /// The timeline of that cluster.
+    pub from: Timeline,
+    pub documents: Vec<(Birth, LinkedDocument)>,
+    pub notes: Vec<LinkNote>,
 }
 
 /// A document of a linked cluster. Without `changes` it is only named, and the reader asks for them if it lacks them.
@@ -57,12 +98,35 @@ pub struct LinkedDocument {
     /// The timeline of a third cluster from which the sender has got changes that it leaves out.
     pub via: Option<Timeline>,
     pub changes: Option<LinkedChanges>,
+    /// `None` unless both clusters have format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<Box<LinkedFacts>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize_tuple, Deserialize_tuple)]
+pub struct LinkedFacts {
+    /// The documents of an answer with the same group must appear together, because transactions connect them.
+    pub group: Option<u32>,
+    pub epoch: EpochId,
+    /// Set if the changes begin with the start of the epoch.
+    pub lineage: Option<Lineage>,
+    pub ancestry: Ancestry,
 }
 
 impl LinkedDocument {
     #[must_use]
     pub fn address(&self) -> Address {
         Address { collection: self.collection.clone(), key: self.key.clone() }
+    }
+
+    #[must_use]
+    pub fn group(&self) -> Option<u32> {
+        self.facts.as_ref()?.group
+    }
+
+    #[must_use]
+    pub fn lineage(&self) -> Option<&Lineage> {
+        self.facts.as_ref()?.lineage.as_ref()
     }
 
     /// About how many bytes it takes in a message.
@@ -73,7 +137,11 @@ impl LinkedDocument {
             LinkedContent::Strict { view, .. } => view.as_ref().map_or(0, |view| view.bytes().len()),
             LinkedContent::Deltas(deltas) => deltas.iter().map(|delta| delta.0.len()).sum(),
         });
-        NUMBERS_BYTES + self.key.as_str().len() + self.version.0.len() + content
+        NUMBERS_BYTES
+            + self.key.as_str().len()
+            + self.version.0.len()
+            + content
+            + self.lineage().map_or(0, Lineage::bytes)
     }
 }
 
@@ -142,6 +210,19 @@ pub enum MergeOutcome {
     Unfounded(String),
     /// It cannot be merged here at the moment, for this reason.
     Held(String),
+    /// It is in another epoch here, so its whole history is needed.
+    OtherEpoch,
+    /// It cannot be merged with this epoch here, but with the next one.
+    Forked(Epoch),
+    /// It waits for another document of its group.
+    Deferred,
+}
+
+impl MergeOutcome {
+    #[must_use]
+    pub const fn is_merged(&self) -> bool {
+        matches!(self, Self::Complete | Self::OtherView)
+    }
 }
 
 /// One part of a plugin's component, as shard 0 stores it.

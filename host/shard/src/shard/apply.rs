@@ -25,8 +25,8 @@ use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, issuers, plugin,
-    token, tombstone, version,
+    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, issuers, lineage,
+    plugin, token, tombstone, version,
 };
 use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
@@ -191,7 +191,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
         Effect::ForgetEpoch(end) => {
             let ended = rows.get(&ended::key(*end)).map_err(read::Error::from)?;
             if let Some(row) = &ended {
-                forget_epoch(&mut batch, rows, *end, &ended::decode(row).map_err(read::Error::from)?)?;
+                forget_epoch(&mut batch, shard, *end, &ended::decode(row).map_err(read::Error::from)?)?;
             }
             ended.is_some()
         }
@@ -387,12 +387,22 @@ fn forget_documents(
 
 /// Deletes changes of an epoch that ended with the version `end`. If there are more than fit in one record, the next record
 /// deletes the others.
-fn forget_epoch(batch: &mut Batch, rows: &dyn OrderedStore, end: VersionId, ended: &Ended) -> Result<(), read::Error> {
+fn forget_epoch(
+    batch: &mut Batch,
+    ShardView { catalog: known, rows, .. }: ShardView<'_>,
+    end: VersionId,
+    ended: &Ended,
+) -> Result<(), read::Error> {
     let changes = change::between(ended.collection, &ended.key, ended.epoch, VersionId::ZERO, end);
     let limit = Limit { rows: DOCUMENT_ROWS_FORGOTTEN, bytes: DELTAS_STEP_BYTES };
     let found = rows.scan(&changes, limit, Direction::Forward)?;
     if !limit.is_reached_by(&found) {
         batch.delete(ended::key(end));
+        if known.format >= Format::LINKED_TRANSACTIONS {
+            batch.delete(lineage::key(ended.collection, &ended.key, ended.epoch));
+            // It may have content that only the ended epoch had.
+            batch.delete(fold::key(ended.collection, &ended.key));
+        }
     }
     found.into_iter().for_each(|(key, _)| batch.delete(key));
     Ok(())
@@ -503,6 +513,7 @@ mod tests {
             conflicts: 0,
             fallback: None,
             merge: None,
+            ancestry: Default::default(),
         }
     }
 
@@ -517,7 +528,7 @@ mod tests {
             automerge: None,
             versions: (0..versions).map(|_| version()).collect(),
         };
-        Documents { catalog: Catalog::default().version, documents: vec![effect], push: None }
+        Documents { catalog: Catalog::default().version, documents: vec![effect], push: None, notes: Vec::new() }
     }
 
     fn first(changes: Vec<Documents>) -> Vec<Option<u32>> {

@@ -2,6 +2,7 @@
 //! have. Shard 0 logs each step. Every other shard logs the same steps in the same order, and evaluates requests under
 //! the version that it has reached.
 
+pub mod deletions;
 pub mod indexes;
 pub mod links;
 mod migrated;

@@ -15,7 +15,9 @@ use skerry_model::{CatalogVersion, CollectionId, DocumentKey, Epoch, VersionId};
 use super::keys::change::{self, StoredChanges};
 use super::keys::head::StoredSize;
 use super::keys::version::{self, StoredView, Version};
-use super::record::{DocumentEffect, Documents, FRAME, MergeEffect, PushEffect, SharedVersion, VersionEffect};
+use super::record::{
+    DocumentEffect, Documents, FRAME, LinkNote, MergeEffect, PushEffect, SharedVersion, VersionEffect,
+};
 
 /// The changes that share a record.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +31,9 @@ pub struct FinishedChange {
     /// Logged apart, as CBOR, because verdicts have optional fields.
     #[serde(skip)]
     pub(super) push: Option<Box<PushEffect>>,
+    /// A change with notes is not logged in this form.
+    #[serde(skip)]
+    pub(super) notes: Vec<LinkNote>,
 }
 
 /// The finished form of a [`DocumentEffect`].
@@ -70,6 +75,9 @@ pub(super) struct FinishedMerge {
     pub(super) is_whole_state: bool,
     /// The first row of changes in the next epoch, if this version begins it.
     pub(super) renewed: Option<Bytes>,
+    /// A change with a lineage is not logged in this form.
+    #[serde(skip)]
+    pub(super) lineage: Option<(Epoch, Bytes)>,
 }
 
 impl FinishedChanges {
@@ -86,8 +94,13 @@ impl From<Vec<Documents>> for FinishedChanges {
 }
 
 impl From<Documents> for FinishedChange {
-    fn from(Documents { catalog, documents, push }: Documents) -> Self {
-        Self { catalog, documents: documents.into_iter().map(finish_document).collect(), push: push.map(Box::new) }
+    fn from(Documents { catalog, documents, push, notes }: Documents) -> Self {
+        Self {
+            catalog,
+            documents: documents.into_iter().map(finish_document).collect(),
+            push: push.map(Box::new),
+            notes,
+        }
     }
 }
 
@@ -96,8 +109,8 @@ fn finish_document(effect: DocumentEffect) -> FinishedDocument {
     let mut users = users.into_iter();
     let (mut previous, mut reached) = (expected, epoch);
     let finish = |made: VersionEffect| {
-        if made.merge.as_ref().is_some_and(|merge| merge.renewed.is_some()) {
-            reached = reached.next();
+        if let Some(MergeEffect { renewed: Some(_), lineage, .. }) = &made.merge {
+            reached = lineage.as_ref().map_or(reached.next(), |it| it.0);
         }
         finish_version(made, previous.take(), reached, users.next().flatten())
     };
@@ -111,24 +124,36 @@ fn finish_version(
     epoch: Epoch,
     user: Option<User>,
 ) -> FinishedVersion {
-    let VersionEffect { origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared } = made;
+    let VersionEffect { origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared, ancestry } = made;
     let view = match body {
         StoredView::Whole(_) => ViewKind::Whole,
         StoredView::Splice(_) => ViewKind::Splice,
         StoredView::Deleted => ViewKind::Deleted,
     };
-    let finish = |MergeEffect { changes, seen, state, renewed }| {
+    let finish = |MergeEffect { changes, seen, state, renewed, lineage }| {
         let merge = FinishedMerge {
             row: change::encode(&changes),
             state: state.unwrap_or_default(),
             is_whole_state: state.is_some() && matches!(changes, StoredChanges::Deltas(_)),
             renewed: renewed.map(|delta| change::encode(&StoredChanges::Deltas(vec![delta]))),
+            lineage: lineage.map(|it| (it.0, super::keys::encode(&it.1))),
         };
         (merge, seen)
     };
     let ((merge, seen), has_fallback) = (merge.map(finish).unzip(), fallback.is_some());
-    let row =
-        version::encode(&Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user });
+    let row = version::encode(&Version {
+        previous,
+        origin,
+        time_ms,
+        body,
+        plugin,
+        conflicts,
+        fallback,
+        seen,
+        epoch,
+        user,
+        ancestry,
+    });
     FinishedVersion { row, view, stored, conflicts, has_fallback, merge, shared }
 }
 

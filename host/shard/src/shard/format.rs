@@ -40,11 +40,13 @@ impl Format {
     pub const LIGHT: Self = Self(13);
     /// Collections have indexes and schemas, edges push transactions, and users sign in.
     pub const QUERIES: Self = Self(14);
+    /// Links carry whole transactions with their idempotency keys, and shared documents have epochs.
+    pub const LINKED_TRANSACTIONS: Self = Self(15);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        Self(Self::QUERIES.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
+        Self(Self::LINKED_TRANSACTIONS.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
     }
 
     /// Whether this program can read the format.

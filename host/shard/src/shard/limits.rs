@@ -62,6 +62,12 @@ pub const LINKED_CLUSTERS_MAX: usize = 16;
 pub const LISTED_CLUSTERS_MAX: usize = 256;
 /// Shared collections that have ever existed. The catalog remembers each deleted one.
 pub const ENDED_COLLECTIONS_MAX: usize = 50_000;
+/// The latest deletions of shared collections for which the catalog remembers which writes the home had.
+pub const DELETION_RECEIPTS_MAX: usize = 256;
+/// Writers that the ancestry of a shared strict document names.
+pub const ANCESTORS_MAX: usize = 32;
+/// Changes to one document that are noted because their edges write them again.
+pub const REISSUED_CHANGES_MAX: usize = 100_000;
 /// URLs of one linked cluster.
 pub const LINK_URLS_MAX: usize = 16;
 /// Bytes of one such URL.

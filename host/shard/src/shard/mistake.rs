@@ -44,6 +44,18 @@ pub enum Mistake {
     MajorityOfReachable,
     /// Every cluster writes decided conflicts back, not only the home.
     AllSettle,
+    /// A linked cluster merges the documents of a transaction one by one.
+    TransactionsTorn,
+    /// Idempotency keys stay in their cluster.
+    KeysStay,
+    /// A newer epoch replaces a shared document, with its late changes.
+    LateWritesDropped,
+    /// A cluster on an older copy of its folders goes on under the same name, and nobody checks cursors or digests.
+    RevertsUnnoticed,
+    /// A change counts although its edge has written it again in another cluster.
+    RepeatsKept,
+    /// Writes that cannot be merged are not listed.
+    NothingStranded,
     /// Versions that come from intents do not update indexes.
     IntentsUnindexed,
     /// A query trusts its index, although documents have changed since the query's moment.

@@ -1,6 +1,7 @@
 //! Everything that is the same on all replicas of a shard: the log records, the rows, how a record changes the rows,
 //! how the rows are read, and the catalog of collections, plugins and nodes.
 
+pub mod ancestry;
 pub mod apply;
 pub mod catalog;
 pub mod conflicts;

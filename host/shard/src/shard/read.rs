@@ -381,6 +381,28 @@ pub fn ended_epoch(rows: &dyn OrderedStore) -> Result<Option<VersionId>, Error> 
     Ok(first.first().map(|(key, _)| ended::decode_key(key)).transpose()?)
 }
 
+/// Like [`ended_epoch`], after the version `after`. Linked clusters read a shared document as of the past, so its epoch counts
+/// only if it has ended at the `horizon` or earlier.
+///
+/// # Errors
+/// [`Error`].
+pub fn unused_epoch(
+    rows: &dyn OrderedStore,
+    known: &Catalog,
+    horizon: Scn,
+    after: VersionId,
+) -> Result<Option<VersionId>, Error> {
+    let mut range = ended::all().starting_at(ended::key(after));
+    while let Some((key, row)) = rows.scan(&range, Limit::rows(1), Direction::Forward)?.pop() {
+        let (end, collection) = (ended::decode_key(&key)?, known.collection_by_id(ended::decode(&row)?.collection));
+        if end.scn <= horizon || collection.is_none_or(|(_, collection)| collection.shared().is_none()) {
+            return Ok(Some(end));
+        }
+        range = range.behind(key, Direction::Forward);
+    }
+    Ok(None)
+}
+
 /// The first document in a `range` of heads whose collection was deleted at `before` or earlier.
 ///
 /// # Errors
@@ -391,7 +413,8 @@ pub fn first_of_deleted_collection(
     before: Scn,
     mut range: KeyRange,
 ) -> Result<Option<(CollectionId, DocumentKey)>, Error> {
-    let present: BTreeSet<CollectionId> = known.collections().map(|(_, collection)| collection.id).collect();
+    let present = known.collections().map(|(_, collection)| collection.id);
+    let present: BTreeSet<CollectionId> = present.chain(known.links.deletions.unsalvaged.keys().copied()).collect();
     while let Some((collection, key, _)) = heads(rows, &range, 1)?.pop() {
         let deleted =
             if present.contains(&collection) { None } else { catalog::deleted_at::<Error>(rows, collection)? };
@@ -543,6 +566,30 @@ pub fn newest_state(
     let state = newest_first.iter().rev().try_fold(whole, |state, patch| patch.apply(&state));
     let state = state.map_err(|source| Error::Patch { key: key.clone(), version: head.version, source })?;
     Ok(Some(NewestState { state: Delta(state), patches }))
+}
+
+/// The state of a document at one of its versions.
+///
+/// # Errors
+/// [`Error`].
+pub fn state_at(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+    head: &Head,
+    at: &VersionedView,
+) -> Result<Option<Delta>, Error> {
+    let past = Head { version: at.id, epoch: at.version.epoch, state: StoredSize::default(), ..*head };
+    // The number of patches is not known for an old version. Behind them may be large states, so it reads few rows first.
+    let mut then = if at.id == head.version { *head } else { past };
+    loop {
+        match newest_state(rows, collection, key, &then) {
+            Err(Error::Missing { .. }) if usize::from(then.state.differences) < PATCHES_MAX => {
+                then.state.differences = then.state.differences.saturating_mul(4).saturating_add(3);
+            }
+            found => return Ok(found?.map(|found| found.state)),
+        }
+    }
 }
 
 /// How a document in the state engine got from its version at `after` to the newest one. `None` if that is not known any

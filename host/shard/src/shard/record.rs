@@ -12,12 +12,15 @@ use skerry_channel::push::receiver::Watermark;
 use skerry_channel::token::TokenId;
 use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
+use skerry_model::engine::lineage::Lineage;
 use skerry_model::engine::{Delta, Version as Seen};
 use skerry_model::{
-    CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, Incarnation, Origin, PluginDigest, Scn, Secret,
+    CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, Incarnation, Nonce, Origin, PluginDigest, Scn, Secret,
     Timeline, VersionId,
 };
 
+use super::DocumentId;
+use super::ancestry::Ancestry;
 use super::catalog::CatalogStep;
 use super::catalog::indexes::IndexId;
 use super::finished::FinishedChanges;
@@ -27,16 +30,18 @@ use super::keys::audit::AuditEntry;
 use super::keys::change::StoredChanges;
 use super::keys::compact;
 use super::keys::edge::StoredEdge;
-use super::keys::feed::Received;
+use super::keys::feed::{Received, Tie};
 use super::keys::head::StoredSize;
 use super::keys::horizon::Horizon;
 use super::keys::issuers::Issuers;
 use super::keys::link::PullEffect;
+use super::keys::reissued::Reissued;
+use super::keys::stranded::StrandedDocument;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
 use super::migration::record::{OldRecord, is_old};
 use super::raft::Command;
-use super::transaction::{Attempt, ShardChange};
+use super::transaction::{Answer, Attempt, RequestKey, ShardChange};
 
 /// A record cannot be read: the log is damaged or was written by another version of the program.
 #[derive(Debug, thiserror::Error)]
@@ -226,6 +231,37 @@ pub struct Documents {
     pub documents: Vec<DocumentEffect>,
     /// Set if the change came with a push of an edge.
     pub push: Option<PushEffect>,
+    /// Since format 15.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<LinkNote>,
+}
+
+/// What a linked cluster stores together with the new versions of a change.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum LinkNote {
+    /// The versions have the mark [`Tie::Piece`].
+    Piece,
+    /// The answer of another cluster under an idempotency key. An answer that is stored already stays.
+    Key(RequestKey, Answer),
+    Strand(StrandedDocument),
+    Discard(Nonce),
+    Reissue(DocumentId, Reissued),
+}
+
+impl LinkNote {
+    #[must_use]
+    pub fn approximate_bytes(&self) -> usize {
+        match self {
+            Self::Piece | Self::Discard(_) => 0,
+            Self::Key(_, answer) => answer.approximate_bytes(),
+            Self::Strand(stranded) => FRAME + stranded.approximate_bytes(),
+            Self::Reissue(_, reissued) => FRAME + reissued.changes.iter().map(|change| change.0.len()).sum::<usize>(),
+        }
+    }
+
+    pub(super) const fn tie(&self) -> Option<Tie> {
+        if let Self::Piece = self { Some(Tie::Piece) } else { None }
+    }
 }
 
 /// The new versions of one document.
@@ -269,6 +305,9 @@ pub struct VersionEffect {
     pub merge: Option<MergeEffect>,
     #[serde(default, skip_serializing_if = "SharedVersion::is_unused")]
     pub shared: SharedVersion,
+    /// Set only together with a revision in `shared`.
+    #[serde(default, skip_serializing_if = "Ancestry::is_empty")]
+    pub ancestry: Ancestry,
 }
 
 /// What linked clusters need to know of a version.
@@ -300,6 +339,9 @@ pub struct MergeEffect {
     /// to it. `None` for almost all versions.
     #[serde(default)]
     pub renewed: Option<Delta>,
+    /// The epoch that a shared document has from this version on, with its past. It need not be the next one. Since format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Box<(Epoch, Lineage)>>,
 }
 
 /// The watermark of an edge after a push. It contains the verdicts, so that a repeated push gets the same ones.
@@ -356,7 +398,7 @@ impl VersionEffect {
     pub fn approximate_bytes(&self) -> usize {
         let carried = |merge: &MergeEffect| {
             let renewed = merge.renewed.as_ref().map_or(0, |delta| delta.0.len());
-            merge.changes.carried_bytes() + renewed + FRAME
+            merge.changes.carried_bytes() + renewed + merge.lineage.as_ref().map_or(0, |it| it.1.bytes()) + FRAME
         };
         let changes = self.merge.as_ref().map_or(0, carried);
         FRAME + self.body.carried_bytes() + changes + self.fallback.as_ref().map_or(0, String::len)
@@ -386,7 +428,14 @@ impl Documents {
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
         let verdicts = self.push.iter().map(|push| FRAME + push.watermark.verdicts.len() * FRAME);
-        FRAME + self.documents.iter().map(DocumentEffect::approximate_bytes).sum::<usize>() + verdicts.sum::<usize>()
+        let notes = self.notes.iter().map(LinkNote::approximate_bytes);
+        FRAME + self.documents.iter().map(DocumentEffect::approximate_bytes).chain(verdicts).chain(notes).sum::<usize>()
+    }
+
+    /// Whether [`Effect::Finished`] has room for all of it.
+    fn can_be_finished(&self) -> bool {
+        let mut merges = self.documents.iter().flat_map(|it| &it.versions).filter_map(|version| version.merge.as_ref());
+        self.notes.is_empty() && merges.all(|merge| merge.lineage.is_none())
     }
 }
 
@@ -404,7 +453,9 @@ impl Record {
     #[must_use]
     pub fn new(format: Format, proposed: Scn, effect: Effect) -> Self {
         let effect = match effect {
-            Effect::Documents(changes) if format >= Format::LIGHT => Effect::Finished(changes.into()),
+            Effect::Documents(changes) if format >= Format::LIGHT && changes.iter().all(Documents::can_be_finished) => {
+                Effect::Finished(changes.into())
+            }
             effect => effect,
         };
         Self { format, proposed, effect }

@@ -8,7 +8,7 @@ use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, DocumentChange};
-use skerry_model::{Nonce, Ordinal, PluginDigest, Scn, ShardId, VersionId};
+use skerry_model::{Nonce, Ordinal, PluginDigest, Scn, ShardId, Timeline, VersionId};
 
 use super::DocumentId;
 use super::keys::compact;
@@ -123,6 +123,9 @@ pub struct RequestKey {
 pub struct Answer {
     pub scn: Scn,
     pub documents: Vec<DocumentOutcome>,
+    /// Set if a linked cluster has committed the transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
 }
 
 impl Answer {
@@ -132,7 +135,12 @@ impl Answer {
     pub fn new(first: VersionId, participants: Option<&Participants>, own: Vec<DocumentOutcome>) -> Self {
         let earlier = participants.into_iter().flat_map(|participants| participants.outcomes.iter().cloned());
         let own = own.into_iter().map(|outcome| outcome.logged_at(first.ordinal));
-        Self { scn: first.scn, documents: earlier.chain(own).collect() }
+        Self { scn: first.scn, documents: earlier.chain(own).collect(), timeline: None }
+    }
+
+    #[must_use]
+    pub fn approximate_bytes(&self) -> usize {
+        self.documents.iter().map(|outcome| FRAME / 4 + outcome.at.key.as_str().len() + outcome.read_bytes()).sum()
     }
 }
 

@@ -136,6 +136,7 @@ impl Request {
     #[must_use]
     pub const fn may_be_repeated(&self) -> bool {
         match self {
+            Self::Link(LinkRequest::MergePart { .. }) => false,
             Self::ReadIndex
             | Self::PassScn(_)
             | Self::Archive(_)

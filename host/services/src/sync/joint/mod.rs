@@ -22,19 +22,20 @@ use skerry_channel::message::{Push, Pushed, Refusal};
 use skerry_channel::push::joint::{Cause, JointPush, NextStep, Plan, decide};
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{Nonce, Scn, ShardId};
+use skerry_model::{Scn, ShardId};
 
 use super::SyncService;
 use super::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::messages::sync::{JointPart, PartReply, PartStep};
-use crate::messages::transaction::{Role, TransactionRequest};
+use crate::messages::transaction::Role;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::unknown_outcome;
 use crate::shard::format::Format;
 use crate::shard::mistake::Mistake;
-use crate::shard::transaction::{IntentId, Participants, ShardChange};
+use crate::shard::transaction::Participants;
+use crate::transactions::attempts::{attempt_id, drop_intents};
 use crate::transactions::limits::ATTEMPT_DEADLINE;
 
 /// The result of a round.
@@ -158,12 +159,12 @@ impl SyncService {
         for part in others {
             let role = match &prepared {
                 _ if Mistake::PartsCommitAlone.is_made() => Role::Coordinator { participants: None, key: None },
-                None => Role::First { attempt: self.attempt_id(), coordinator: coordinator.push.shard },
+                None => Role::First { attempt: attempt_id(&self.documents), coordinator: coordinator.push.shard },
                 Some(participants) => Role::Middle(participants.attempt),
             };
             let reply = self.visit(part, PartStep::Log { role, after, time }).await;
             let Ok(PartReply::Prepared(attempt, scn)) = reply else {
-                self.drop_intents(prepared);
+                drop_intents(&self.node, prepared);
                 return reply;
             };
             let first = || Participants { attempt, intents: Vec::new(), outcomes: Vec::new() };
@@ -177,7 +178,7 @@ impl SyncService {
             Err(problem) => problem.outcome == Some(Outcome::Unknown),
         };
         if !may_have_committed {
-            self.drop_intents(prepared);
+            drop_intents(&self.node, prepared);
         }
         reply
     }
@@ -188,36 +189,6 @@ impl SyncService {
         let asked = || Request::JointPart(Arc::clone(part), step.clone());
         let answer = |response| if let Response::JointPart(reply) = response { Some(*reply) } else { None };
         self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await
-    }
-
-    /// Has the intents of an aborted attempt deleted. If that fails, their leaders do it at the deadline.
-    fn drop_intents(&self, prepared: Option<Participants>) {
-        let Some(Participants { attempt, intents, .. }) = prepared else { return };
-        for (shard, scn) in intents {
-            let (node, shard) = (self.node.clone(), Arc::clone(self.checked_shard(shard)));
-            let id = IntentId { scn, attempt: attempt.id };
-            tokio::spawn(async move {
-                let here = || async {
-                    node.ensure_leads(&shard).await?;
-                    node.propose_change(&shard, ShardChange::Drop(id)).await.map(drop)
-                };
-                let asked = || Request::Transaction(TransactionRequest::Drop(id));
-                let answer =
-                    |response| if let Response::Transaction(reply) = response { Some(reply.map(drop)) } else { None };
-                if let Err(problem) =
-                    node.at_leader(&shard, (Lane::Control, PROPOSAL_TIMEOUT), here, asked, answer).await
-                {
-                    tracing::debug!(shard = %shard.id, %problem, "intents stay until their deadline");
-                }
-            });
-        }
-    }
-
-    /// Differs from all others in the cluster.
-    fn attempt_id(&self) -> Nonce {
-        let unique = self.documents.lock_owner(false);
-        let hash = blake3::hash(format!("{} {} {}", unique.node, unique.began_ms, unique.number).as_bytes());
-        Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
     fn checked_shard(&self, id: ShardId) -> &Arc<Shard> {

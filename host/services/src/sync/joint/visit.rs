@@ -135,7 +135,8 @@ impl SyncService {
             Role::Middle(attempt) => *attempt,
             Role::Coordinator { participants, .. } => {
                 let change = |writes| match participants.clone() {
-                    None => ShardChange::Documents(writes),
+                    // Only a Commit tells linked clusters that the documents belong together.
+                    None if !write.context.catalog.links_transactions() => ShardChange::Documents(writes),
                     participants => ShardChange::Commit(Box::new(Commit {
                         part: part(writes),
                         participants,

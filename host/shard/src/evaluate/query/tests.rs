@@ -165,6 +165,7 @@ impl TestShard {
                 fallback: None,
                 merge: None,
                 shared,
+                ancestry: Default::default(),
             }
         };
         let (expected, versions) = (head.map(|head| head.version), totals.iter().map(version).collect());
@@ -177,7 +178,7 @@ impl TestShard {
             versions,
             users: Vec::new(),
         };
-        Documents { catalog: self.catalog.version, documents: vec![effect], push: None }
+        Documents { catalog: self.catalog.version, documents: vec![effect], push: None, notes: Vec::new() }
     }
 
     fn write(&mut self, order: usize, totals: &[Option<u64>]) -> usize {
@@ -299,6 +300,7 @@ fn a_moment_before_too_many_changes_is_answered_by_a_scan() {
         replaced: 0,
         replaced_changes: 0,
         received: None,
+        tie: None,
     });
     for scn in (first.0.bits() + 1..).take(EXAMINED_ROWS_MAX + FEED_STEP) {
         batch.put(feed::key(VersionId::last_of(Scn::from_bits(scn))), of_others.clone());

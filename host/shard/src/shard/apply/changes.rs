@@ -1,7 +1,7 @@
 //! Applies the changes that share a record: writes, pushes, and the steps of transactions. Each change is installed only
 //! if its own preconditions hold. What a leader has checked before only saves time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Nonce, Ordinal, Origin, Scn, VersionId};
@@ -15,11 +15,13 @@ use crate::shard::indexes::IndexUpdater;
 use crate::shard::intents::{Access, StandingIntents};
 use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
 use crate::shard::keys::decision::{self, Decision};
+use crate::shard::keys::feed::Tie;
 use crate::shard::keys::intent::{self, StoredIntents};
+use crate::shard::keys::{self, reissued, stranded};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
 use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, StoredHead};
-use crate::shard::record::Applied;
+use crate::shard::record::{Applied, LinkNote};
 use crate::shard::transaction::{Answer, Attempt, Commit, IntentId, Part, ReadVersion, RequestKey, ShardChange};
 
 type Heads = Vec<Option<StoredHead>>;
@@ -38,6 +40,10 @@ pub(super) struct ChangeInstaller<'a> {
     answered: BTreeSet<Nonce>,
     /// `None` until an answer is counted.
     tally: Option<AnswerTally>,
+    /// Whether each document that was stranded or discarded is listed now.
+    listed: BTreeMap<Nonce, bool>,
+    /// The number of stranded documents. `None` until it changes.
+    stranded: Option<u64>,
     first: Vec<Option<u32>>,
     indexes: IndexUpdater,
     application: Application,
@@ -53,6 +59,8 @@ impl<'a> ChangeInstaller<'a> {
             pushed: BTreeSet::new(),
             answered: BTreeSet::new(),
             tally: None,
+            listed: BTreeMap::new(),
+            stranded: None,
             first: Vec::new(),
             indexes: IndexUpdater::default(),
             application: Application::new(scn),
@@ -78,13 +86,16 @@ impl<'a> ChangeInstaller<'a> {
     pub(super) fn install_writes(&mut self, documents: &'a FinishedChange) -> Result<(), Error> {
         let heads = self.check(documents, &[])?;
         self.first.push(heads.as_ref().map(|_| self.next.ordinal.position));
-        heads.map_or(Ok(()), |heads| self.write(documents, &heads))
+        heads.map_or(Ok(()), |heads| self.write(documents, &heads, documents.notes.iter().find_map(LinkNote::tie)))
     }
 
     pub(super) fn finish(mut self) -> Application {
         self.indexes.finish(&mut self.application.batch);
         if let Some(tally) = &self.tally {
             self.application.batch.put(answer::tally_key(), answer::encode_tally(tally));
+        }
+        if let Some(count) = self.stranded {
+            self.application.batch.put(stranded::tally_key(), keys::encode(&count));
         }
         Application { applied: Applied::Documents { scn: self.next.scn, first: self.first }, ..self.application }
     }
@@ -117,9 +128,51 @@ impl<'a> ChangeInstaller<'a> {
         !self.pushed.contains(replica) && self.shard.intents.on_chain(replica).next().is_none()
     }
 
-    fn write(&mut self, documents: &'a FinishedChange, heads: &Heads) -> Result<(), Error> {
+    fn write(&mut self, documents: &'a FinishedChange, heads: &Heads, tie: Option<Tie>) -> Result<(), Error> {
         let first = self.take_places(documents);
-        self.install_versions(documents, heads, first)
+        self.install_versions(documents, heads, first, tie)
+    }
+
+    /// The mark of a transaction's versions.
+    fn transaction_tie(&self) -> Option<Tie> {
+        self.shard.catalog.links_transactions().then_some(Tie::Transaction)
+    }
+
+    fn install_note(&mut self, note: &LinkNote) -> Result<(), read::Error> {
+        let batch = &mut self.application.batch;
+        match note {
+            LinkNote::Piece => {}
+            LinkNote::Key(key, answer) => {
+                if !self.is_answered(key)? {
+                    self.store_answer(key, Ok(answer.clone()))?;
+                }
+            }
+            LinkNote::Strand(_) if Mistake::NothingStranded.is_made() => {}
+            LinkNote::Strand(document) => {
+                let id = document.id();
+                batch.put(stranded::key(id), keys::encode(document));
+                self.count_stranded(id, true)?;
+            }
+            LinkNote::Discard(id) => {
+                batch.delete(stranded::key(*id));
+                self.count_stranded(*id, false)?;
+            }
+            LinkNote::Reissue((collection, key), changes) => {
+                batch.put(reissued::key(*collection, key), keys::encode(changes))
+            }
+        }
+        Ok(())
+    }
+
+    fn count_stranded(&mut self, id: Nonce, is_listed: bool) -> Result<(), read::Error> {
+        let rows = self.shard.rows;
+        let was_listed = self
+            .listed
+            .insert(id, is_listed)
+            .map_or_else(|| rows.get(&stranded::key(id)).map(|it| it.is_some()), Ok)?;
+        let count = self.stranded.map_or_else(|| stranded::tally(rows), Ok)?;
+        self.stranded = Some(count + u64::from(is_listed) - u64::from(was_listed));
+        Ok(())
     }
 
     /// Gives new versions their places in this record. Returns the id of the first one.
@@ -133,10 +186,17 @@ impl<'a> ChangeInstaller<'a> {
         first
     }
 
-    fn install_versions(&mut self, documents: &FinishedChange, heads: &Heads, first: VersionId) -> Result<(), Error> {
+    fn install_versions(
+        &mut self,
+        documents: &FinishedChange,
+        heads: &Heads,
+        first: VersionId,
+        tie: Option<Tie>,
+    ) -> Result<(), Error> {
+        documents.notes.iter().try_for_each(|note| self.install_note(note))?;
         let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
         conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));
-        install_documents(batch, self.shard, documents, heads, first)?;
+        install_documents(batch, self.shard, documents, heads, (first, tie))?;
         if self.shard.catalog.format >= Format::CONSOLE {
             index_conflicts(batch, rows, documents, heads, first.scn)?;
         }
@@ -177,7 +237,7 @@ impl<'a> ChangeInstaller<'a> {
             return Ok(false);
         }
         let Some(heads) = self.check(writes, &part.reads)? else { return Ok(false) };
-        self.write(writes, &heads)?;
+        self.write(writes, &heads, self.transaction_tie())?;
         let answer = || Answer::new(first, participants.as_ref(), outcomes.clone());
         if let Some(participants) = participants {
             let (attempt, intents) = (participants.attempt, participants.intents.clone());
@@ -202,7 +262,7 @@ impl<'a> ChangeInstaller<'a> {
         let heads =
             writes.documents.iter().map(|effect| read::stored_head(self.shard.rows, effect.collection, &effect.key));
         let heads = heads.collect::<Result<_, _>>()?;
-        self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first })?;
+        self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first }, self.transaction_tie())?;
         self.application.settled.extend(writes.documents.into_iter().map(|effect| (effect.collection, effect.key)));
         Ok(true)
     }

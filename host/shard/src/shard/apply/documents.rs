@@ -12,8 +12,9 @@ use crate::shard::conflicts;
 use crate::shard::finished::{FinishedChange, FinishedDocument, ViewKind};
 use crate::shard::format::Format;
 use crate::shard::keys::ended::Ended;
+use crate::shard::keys::feed::Tie;
 use crate::shard::keys::head::Head;
-use crate::shard::keys::{automerge, change, ended, feed, head, reapplied, tombstone, version, watermark};
+use crate::shard::keys::{automerge, change, ended, feed, head, lineage, reapplied, tombstone, version, watermark};
 use crate::shard::limits::INLINE_VERSION_BYTES_MAX;
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{PushEffect, SharedVersion};
@@ -76,10 +77,10 @@ pub(super) fn install_documents(
     ShardView { catalog, rows, .. }: ShardView<'_>,
     documents: &FinishedChange,
     heads: &[Option<StoredHead>],
-    mut next: VersionId,
+    (mut next, tie): (VersionId, Option<Tie>),
 ) -> Result<(), Error> {
     for (effect, head) in documents.documents.iter().zip(heads) {
-        install_document(batch, catalog.format, effect, head.as_ref(), &mut next);
+        install_document(batch, catalog.format, effect, head.as_ref(), &mut next, tie);
     }
     if let Some(PushEffect { replica, watermark: moved, reapplied: spans, .. }) = documents.push.as_deref() {
         batch.put(watermark::key(replica), watermark::encode(moved));
@@ -98,6 +99,7 @@ fn install_document(
     document: &FinishedDocument,
     before: Option<&StoredHead>,
     next: &mut VersionId,
+    tie: Option<Tie>,
 ) {
     let (collection, key, mut epoch) = (document.collection, &document.key, document.epoch);
     if let Some(id) = &document.automerge {
@@ -123,13 +125,17 @@ fn install_document(
         let is_whole_state = made.merge.as_ref().is_some_and(|merge| merge.is_whole_state);
         let replaced_changes = if previous.is_some() && is_whole_state { state.differences + 1 } else { 0 };
         let SharedVersion { received, revision } = made.shared;
-        let entry = feed::Entry { collection, key: key.clone(), epoch, previous, replaced, replaced_changes, received };
+        let entry =
+            feed::Entry { collection, key: key.clone(), epoch, previous, replaced, replaced_changes, received, tie };
         if let Some(merge) = &made.merge {
             batch.put(change::key(collection, key, epoch, id), merge.row.clone());
             if let Some(renewed) = &merge.renewed {
                 batch.put(ended::key(id), ended::encode(&Ended { collection, key: key.clone(), epoch }));
-                epoch = epoch.next();
+                epoch = merge.lineage.as_ref().map_or(epoch.next(), |(reached, _)| *reached);
                 batch.put(change::key(collection, key, epoch, id), renewed.clone());
+            }
+            if let Some((_, row)) = &merge.lineage {
+                batch.put(lineage::key(collection, key, epoch), row.clone());
             }
         }
         batch.put(feed::key(id), feed::encode(&entry));

@@ -7,13 +7,15 @@ use skerry_channel::limits::SHARDS_MAX;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
 use skerry_model::{
-    CatalogVersion, ClusterId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
+    CatalogVersion, ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
 };
 
+use super::deletions::{DeletionReceipt, Deletions};
 use super::indexes::SharedIndexes;
 use super::schemas::SharedSchema;
 use super::shared::{Birth, Description, End, Member, Members, Shared, SharedCollection, Sharing};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin};
+use crate::shard::format::{Format, Release, is_default};
 use crate::shard::limits::{
     ARRIVING_EDGES_MAX, AUTHORITY_BYTES_MAX, ENDED_COLLECTIONS_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX,
     LINKED_CLUSTERS_MAX, LISTED_CLUSTERS_MAX, VERSION_CHARS_MAX,
@@ -32,6 +34,8 @@ pub struct Links {
     pub ended: BTreeMap<Birth, End>,
     /// This cluster's own settings for each of the other members.
     links: BTreeMap<ClusterId, Link>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deletions: Deletions,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +106,9 @@ pub struct CatchUp {
     pub arriving: BTreeSet<MovingEdge>,
     /// Removed clusters whose edges wait to move here. The other cluster may have their last changes.
     pub removed: BTreeSet<ClusterId>,
+    /// A backlog arrives in pieces that may divide transactions. So transactions that read several documents wait.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_pieces: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -165,6 +172,13 @@ pub enum LinkStep {
     },
     /// Takes newer definitions of a collection's indexes from another cluster.
     Indexes(CollectionName, SharedIndexes),
+    /// Sets [`CatchUp::is_in_pieces`]. Since format 15, like the next three steps.
+    Pieces(ClusterId),
+    /// This cluster runs on an older copy of its folders, and another one has read what it has lost.
+    Reverted(ClusterId),
+    Receipt(DeletionReceipt),
+    /// The unseen writes to a deleted collection are listed.
+    Salvaged(CollectionId),
 }
 
 impl LinkStep {
@@ -320,6 +334,24 @@ impl Links {
         self.check_caught_up(|catch_up| catch_up.is_restore)
     }
 
+    /// Checks that no transaction of a linked cluster is in a collection only in part.
+    ///
+    /// # Errors
+    /// [`Error::CatchingUp`].
+    pub fn check_whole(&self, collection: &Collection) -> Result<(), Error> {
+        let is_only_writer = !collection.policy.merges() && self.own.is_some_and(|own| collection.is_home(own.cluster));
+        self.check_caught_up(|catch_up| catch_up.is_in_pieces && collection.shared().is_some() && !is_only_writer)
+    }
+
+    /// The removed and the paused clusters. They may have changes that this one has stopped waiting for.
+    pub fn away(&self) -> impl Iterator<Item = ClusterId> {
+        let is_own = |id: &ClusterId| self.own.is_some_and(|own| own.cluster == *id);
+        self.members
+            .keys()
+            .copied()
+            .filter(move |id| !is_own(id) && !self.other(*id).is_ok_and(|(_, link)| !link.is_paused))
+    }
+
     /// Checks that this cluster has all changes that the edges of a removed cluster have brought to any other one.
     /// Paused links count too. They would bring the changes a second time when they are resumed.
     ///
@@ -465,6 +497,18 @@ impl Links {
             .for_each(|name| self.await_writes(&name, cluster, version));
     }
 
+    /// Lets a route that names nodes follow them when they are replaced.
+    fn follow_nodes(&mut self, cluster: ClusterId, new: &Description) {
+        let old = self.members.get(&cluster).map(|member| &member.description).filter(|old| *old < new);
+        let route = self.links.get_mut(&cluster).and_then(|link| link.route.as_mut());
+        let (Some(old), Some(Route { urls, .. }), Some(first)) = (old, route, new.urls.first()) else { return };
+        let named = urls.len();
+        urls.retain(|url| new.urls.contains(url) || !old.urls.contains(url));
+        if urls.len() < named && !urls.iter().any(|url| new.urls.contains(url)) {
+            urls.push(first.clone());
+        }
+    }
+
     /// Lets a strict collection wait for the writes of its previous home.
     fn await_writes(&mut self, name: &CollectionName, previous: ClusterId, version: CatalogVersion) {
         let awaited = match self.other(previous) {
@@ -492,6 +536,34 @@ pub fn fits(urls: &[String], authority: Option<&str>) -> bool {
 }
 
 impl Catalog {
+    /// Whether this cluster was ever linked, and keeps the facts with which links carry whole transactions.
+    #[must_use]
+    pub fn links_transactions(&self) -> bool {
+        self.format >= Format::LINKED_TRANSACTIONS && self.links.own.is_some()
+    }
+
+    /// Whether this cluster and another one pull each other's shards as one merged feed. Older releases pull each shard apart.
+    #[must_use]
+    pub fn merges_feeds_with(&self, cluster: ClusterId) -> bool {
+        let format = self.links.members.get(&cluster).map(|it| Release::read_announced(&it.description.release).reads);
+        self.links_transactions() && format >= Some(Format::LINKED_TRANSACTIONS)
+    }
+
+    /// How many feeds this cluster pulls from another one.
+    #[must_use]
+    pub fn feeds_of(&self, cluster: ClusterId) -> u16 {
+        let shards = self.links.members.get(&cluster).map_or(0, |member| member.description.shards);
+        if self.merges_feeds_with(cluster) { 1 } else { shards }
+    }
+
+    /// Whether this cluster may begin epochs of a shared collection's documents now.
+    #[must_use]
+    pub fn may_renew(&self, collection: &Collection) -> bool {
+        self.links_transactions()
+            && self.links.own.is_some_and(|own| collection.is_home(own.cluster))
+            && self.links.others().all(|(id, ..)| self.merges_feeds_with(id))
+    }
+
     /// Like [`Catalog::check`].
     pub fn check_link_step(&self, step: &LinkStep) -> Result<bool, super::Error> {
         let links = &self.links;
@@ -505,7 +577,10 @@ impl Catalog {
             LinkStep::Member(cluster, member) => links.check_member(*cluster, member)?,
             LinkStep::Join { members, .. } => links.check_join(members, self.version).map(|()| true)?,
             LinkStep::Pause(cluster, is_paused) => links.other(*cluster)?.1.is_paused != *is_paused,
-            LinkStep::Recopy(cluster) => links.other(*cluster).map(|_| true)?,
+            LinkStep::Recopy(cluster) | LinkStep::Reverted(cluster) => links.other(*cluster).map(|_| true)?,
+            LinkStep::Pieces(cluster) => links.other(*cluster)?.1.catch_up.as_ref().is_none_or(|it| !it.is_in_pieces),
+            LinkStep::Receipt(receipt) => self.links_transactions() && links.deletions.is_new(receipt),
+            LinkStep::Salvaged(id) => links.deletions.unsalvaged.contains_key(id),
             LinkStep::Arrive(cluster, edge) => links.check_arrival(*cluster, edge)?,
             LinkStep::Remove { cluster, home } => self.check_removal(*cluster, *home).map(|()| true)?,
             LinkStep::SetHome { name, home } => {
@@ -630,7 +705,19 @@ impl Catalog {
                 links.own.get_or_insert(own);
                 self.collections.values_mut().for_each(|known| known.sharing = links.sharing_of_new(known));
             }
-            LinkStep::Member(cluster, member) => links.take_member(cluster, &member, version),
+            LinkStep::Member(cluster, member) => {
+                if self.format >= Format::LINKED_TRANSACTIONS {
+                    links.follow_nodes(cluster, &member.description);
+                }
+                links.take_member(cluster, &member, version);
+            }
+            LinkStep::Pieces(cluster) => links.change(cluster, |link| link.catch_up_from(version).is_in_pieces = true),
+            LinkStep::Reverted(cluster) => links.change(cluster, |link| {
+                link.round = link.round.wrapping_add(1);
+                link.catch_up_from(version).is_restore = true;
+            }),
+            LinkStep::Receipt(receipt) => links.deletions.take(receipt),
+            LinkStep::Salvaged(id) => drop(links.deletions.unsalvaged.remove(&id)),
             LinkStep::Join { members, route } => {
                 members.iter().for_each(|(cluster, member)| links.take_member(*cluster, member, version));
                 if let Some((cluster, route)) = route {
@@ -652,7 +739,12 @@ impl Catalog {
                     *known = end.max(*known);
                 }
             }
-            LinkStep::Delete { name, .. } => self.delete_collection(&name),
+            LinkStep::Delete { name, birth } => {
+                if let Some((own, known)) = links.own.zip(self.collections.get(&name)) {
+                    links.deletions.follow(own.cluster, (known.id, &name), birth);
+                }
+                self.delete_collection(&name);
+            }
             LinkStep::Plugin { name, mut plugin } => {
                 // A local collection may name an older version. The others are dropped after the step.
                 let before = self.plugins.remove(&name).into_iter().flat_map(|known| known.versions);
@@ -681,13 +773,19 @@ impl Catalog {
         self.take_over(name);
     }
 
-    /// If this cluster has just become the home of a strict collection, lets it wait for the writes of the previous home.
+    /// If this cluster has just become the home of a collection, lets it wait for the writes of the previous home.
     fn take_over(&mut self, name: &CollectionName) {
-        let strict = self.collections.get(name).filter(|collection| !collection.policy.merges());
-        if let Some(Shared { home, previous_home: Some(previous), .. }) = strict.and_then(Collection::shared)
-            && self.links.own.is_some_and(|own| own.cluster == *home)
-        {
-            self.links.await_writes(name, *previous, self.version);
+        let Some(collection) = self.collections.get(name) else { return };
+        let Some(&Shared { home, previous_home: Some(previous), .. }) = collection.shared() else { return };
+        match self.links.own {
+            Some(own) if own.cluster == home && !collection.policy.merges() => {
+                self.links.await_writes(name, previous, self.version)
+            }
+            // The previous home may just have begun an epoch.
+            Some(own) if own.cluster == home && self.links_transactions() => {
+                self.links.change(previous, |link| _ = link.catch_up_from(self.version))
+            }
+            _ => {}
         }
     }
 

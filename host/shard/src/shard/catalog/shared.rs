@@ -14,6 +14,7 @@ use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginName, PublicKey, Timeline};
 
+use super::deletions::DeletionReceipt;
 use super::indexes::SharedIndexes;
 use super::links::{Error, LinkStep};
 use super::schemas::SharedSchema;
@@ -136,6 +137,8 @@ pub struct SharedCatalog {
     pub schemas: BTreeMap<CollectionName, SharedSchema>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub indexes: BTreeMap<CollectionName, SharedIndexes>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub receipts: BTreeSet<DeletionReceipt>,
 }
 
 /// What a cluster tells another one before they are linked.
@@ -199,6 +202,7 @@ impl Catalog {
             plugins: self.plugins.clone(),
             collections: collections.collect(),
             indexes: self.shared_indexes(),
+            receipts: self.links.deletions.receipts.clone(),
         }
     }
 
@@ -206,7 +210,7 @@ impl Catalog {
     /// whether it is newer than the entry here, or clashes with it.
     #[must_use]
     pub fn steps_to_follow(&self, theirs: SharedCatalog) -> Vec<LinkStep> {
-        let SharedCatalog { members, mut ended, plugins, collections, schemas, indexes } = theirs;
+        let SharedCatalog { members, mut ended, plugins, collections, schemas, indexes, receipts } = theirs;
         ended.retain(|birth, end| self.links.ended.get(birth) < Some(&*end));
         let is_deleted = |birth| ended.get(birth).max(self.links.ended.get(birth)) == Some(&End::Deleted);
         let deleted = self.collections.iter().filter_map(|(name, collection)| {
@@ -218,6 +222,7 @@ impl Catalog {
         let (linked, removed): (Vec<_>, Vec<_>) = members.into_iter().partition(|(_, member)| member.is_linked());
         let members = removed.into_iter().chain(linked);
         let mut steps: Vec<_> = members.map(|(id, member)| LinkStep::Member(id, Box::new(member))).collect();
+        steps.extend(receipts.into_iter().map(LinkStep::Receipt));
         steps.push(LinkStep::Ended(ended));
         steps.extend(deleted);
         steps.extend(plugins.into_iter().map(|(name, plugin)| LinkStep::Plugin { name, plugin }));

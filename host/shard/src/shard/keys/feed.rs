@@ -2,6 +2,7 @@
 //! content, since the version's own row contains it.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Scn, Timeline, VersionId};
 use skerry_store::{KeyRange, OrderedStore};
@@ -9,7 +10,7 @@ use skerry_store::{KeyRange, OrderedStore};
 use super::{RowKind, Unreadable, compact};
 
 /// The document that changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize_tuple)]
 pub struct Entry {
     pub collection: CollectionId,
     pub key: DocumentKey,
@@ -26,8 +27,37 @@ pub struct Entry {
     #[serde(default)]
     pub replaced_changes: u16,
     /// Set if all changes of the version came from a linked cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub received: Option<Received>,
+    /// Only in a linked cluster, since format 15.
+    #[serde(default)]
+    pub tie: Option<Tie>,
+}
+
+/// Why a version must not appear alone in a linked cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tie {
+    /// It belongs to a transaction, whose versions have the same SCN in all shards.
+    #[serde(rename = "t")]
+    Transaction,
+    /// It belongs to a backlog that has arrived in pieces, which may divide transactions.
+    #[serde(rename = "p")]
+    Piece,
+}
+
+/// Leaves out the unused fields at the end, so that the rows of older formats keep their bytes.
+impl Serialize for Entry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { collection, key, epoch, previous, replaced, replaced_changes, received, tie } = self;
+        let previous = previous.map(compact::numbers);
+        if tie.is_some() {
+            (collection, key, epoch, previous, replaced, replaced_changes, received, tie).serialize(serializer)
+        } else if received.is_some() {
+            (collection, key, epoch, previous, replaced, replaced_changes, received).serialize(serializer)
+        } else {
+            (collection, key, epoch, previous, replaced, replaced_changes).serialize(serializer)
+        }
+    }
 }
 
 /// Where the changes of a version came from.

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_channel::pull::Position;
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, ShardId, Timeline, VersionId};
+use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, Scn, ShardId, Timeline, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, Unreadable};
+use crate::shard::format::is_default;
 use crate::shard::read::Error;
 
 /// One shard of a linked cluster.
@@ -47,6 +48,32 @@ pub struct LinkCursor {
     /// The version of the source's catalog. After a batch of shard 0, the reader has followed it.
     pub catalog: CatalogVersion,
     pub position: Position,
+    /// Set if the position is in the merged feed of all shards. Since format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merged: Option<MergedCursor>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MergedCursor {
+    /// The reader has the idempotency keys that were stored up to this SCN.
+    pub keys: Scn,
+    /// How far each shard of the source had applied its log.
+    pub indexes: Vec<u64>,
+    /// A hash of their [landmarks](super::landmark) there. A source on an older copy of its folders has others.
+    pub landmarks: u64,
+}
+
+/// How far this cluster has compared its digests with those of the source.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Verification {
+    /// When the last step ended, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The collection of the next step, and the last key that was compared in it. `None` between two passes.
+    pub next: Option<(CollectionName, Option<DocumentKey>)>,
+    /// A document of this pass whose view differs at the same version.
+    pub differing: Option<Address>,
+    /// The same for the last complete pass.
+    pub differed: Option<Address>,
 }
 
 /// Everything that this cluster stores about a [`RemoteShard`], except its holds.
@@ -63,6 +90,8 @@ pub struct LinkProgress {
     /// Why entries of the other cluster's catalog cannot be taken. Only for its shard 0.
     pub clashes: Vec<String>,
     pub retry: Retry,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub verification: Verification,
 }
 
 /// When the holds and clashes were last tried again.
@@ -85,6 +114,9 @@ pub struct Hold {
     pub reason: String,
     /// This cluster has the document's changes up to this version of the other cluster.
     pub after: VersionId,
+    /// Whether it belongs to a held transaction. All such documents are merged together.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_tied: bool,
 }
 
 /// Changes the rows of a [`RemoteShard`], if no other record has changed them meanwhile.

@@ -30,9 +30,12 @@ pub mod index;
 pub mod intent;
 pub mod issuers;
 pub mod landmark;
+pub mod lineage;
 pub mod link;
 pub mod plugin;
 pub mod reapplied;
+pub mod reissued;
+pub mod stranded;
 pub mod token;
 pub mod tombstone;
 pub mod version;
@@ -80,6 +83,8 @@ pub(super) enum RowKind {
     AnswerTally = 0x44,
     LinkProgress = 0x50,
     Hold = 0x51,
+    Stranded = 0x52,
+    StrandedTally = 0x53,
     IndexStates = 0x60,
     IndexEntry = 0x61,
 }

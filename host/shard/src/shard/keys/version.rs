@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ciborium_ll::{Decoder, Header, simple};
-use serde::{Deserialize, Serialize};
-use serde_tuple::{Deserialize_tuple, Serialize_tuple};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_tuple::Deserialize_tuple;
 use skerry_channel::user::User;
 use skerry_model::document::Splice;
 use skerry_model::engine::Version as Seen;
@@ -11,8 +11,9 @@ use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Origin, PluginDige
 use skerry_store::{KeyRange, value};
 
 use super::{RowKind, Unreadable, compact};
+use crate::shard::ancestry::Ancestry;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize_tuple)]
 pub struct Version {
     /// The version before it, or `None` for the first.
     #[serde(with = "compact::optional")]
@@ -34,8 +35,27 @@ pub struct Version {
     #[serde(default)]
     pub epoch: Epoch,
     /// The user who wrote it. Since format 14.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub user: Option<User>,
+    /// Since format 15.
+    #[serde(default)]
+    pub ancestry: Ancestry,
+}
+
+/// Leaves out the unused fields at the end, so that the rows of older formats keep their bytes.
+impl Serialize for Version {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry } = self;
+        let previous = previous.map(compact::numbers);
+        if !ancestry.is_empty() {
+            (previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry)
+                .serialize(serializer)
+        } else if user.is_some() {
+            (previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user).serialize(serializer)
+        } else {
+            (previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch).serialize(serializer)
+        }
+    }
 }
 
 /// A view in its stored form.
@@ -190,6 +210,7 @@ mod tests {
                     seen: Some(Seen::default()),
                     epoch: Epoch::new(0),
                     user: None,
+                    ancestry: Default::default(),
                 });
                 assert_eq!(plain_view(&row).is_some(), body == whole && plugin.is_none());
                 assert_eq!(decode_body(&row).unwrap(), (body.clone(), plugin));

@@ -97,7 +97,7 @@ fn documents(OldDocuments { catalog, documents, push }: OldDocuments) -> Documen
         watermark,
         reapplied: Vec::new(),
     });
-    Documents { catalog, documents: documents.into_iter().map(document).collect(), push }
+    Documents { catalog, documents: documents.into_iter().map(document).collect(), push, notes: Vec::new() }
 }
 
 fn document(OldDocument { collection, key, epoch, expected, automerge, mut versions }: OldDocument) -> DocumentEffect {

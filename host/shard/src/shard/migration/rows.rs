@@ -114,8 +114,16 @@ impl<E: From<Error>> Converter<'_, E> {
         let (collection, key) = head::decode_key(&head_key).map_err(Error::from)?;
         let OldHead { version, epoch, live, conflicts, stored } = decode("head", row).map_err(Error::from)?;
         let versions = version::from(collection, &key, version);
-        let entry =
-            feed::Entry { collection, key, epoch, previous: None, replaced: 0, replaced_changes: 0, received: None };
+        let entry = feed::Entry {
+            collection,
+            key,
+            epoch,
+            previous: None,
+            replaced: 0,
+            replaced_changes: 0,
+            received: None,
+            tie: None,
+        };
         let mut history = History { entry, since_whole: 0, state: None };
         self.each(versions, Direction::Backward, |converter, key, row| {
             Ok(history.add(converter.old, &mut converter.batch, key, &row)?)
@@ -163,8 +171,19 @@ impl History {
         self.since_whole = self.since_whole.saturating_add(1);
         self.entry.previous = Some(id);
         batch.put(feed::key(id), feed::encode(&entry));
-        let converted =
-            Version { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user: None };
+        let converted = Version {
+            previous,
+            origin,
+            time_ms,
+            body,
+            plugin,
+            conflicts,
+            fallback,
+            seen,
+            epoch,
+            user: None,
+            ancestry: Default::default(),
+        };
         batch.put(key, version::encode(&converted));
         Ok(())
     }

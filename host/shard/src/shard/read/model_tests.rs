@@ -84,6 +84,7 @@ impl TestShard {
                 fallback: None,
                 merge: None,
                 shared: SharedVersion::default(),
+                ancestry: Default::default(),
             });
             history.push((VersionId { scn: Scn::at_millis(index), ordinal: Ordinal { index, position } }, view));
         }
@@ -100,6 +101,7 @@ impl TestShard {
             catalog: self.catalog.version,
             documents: vec![effect],
             push: None,
+            notes: Vec::new(),
         }]))
     }
 

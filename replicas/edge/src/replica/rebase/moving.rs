@@ -16,9 +16,10 @@ use serde::de::DeserializeOwned;
 use skerry_channel::change::{Change, Original};
 use skerry_channel::message::{Catalog, Collection};
 use skerry_model::ids::shard_of;
-use skerry_model::{CollectionId, CollectionName, Incarnation, Nonce, Secret, ShardId};
+use skerry_model::{CollectionId, CollectionName, Epoch, Incarnation, Nonce, Secret, ShardId};
 use skerry_store::KeyRange;
 
+use super::classify::ChangeId;
 use crate::keys::cursor::CursorRole;
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::OutboxEntry;
@@ -64,7 +65,7 @@ impl Replica {
     /// Stores all rows as they are called in the cluster `found`, which has this catalog.
     pub(super) fn translate_ids(&mut self, found: KnownCluster, catalog: &Catalog) -> Result<(), Error> {
         let ids = IdTranslation::new(&self.known, catalog, found.shards);
-        self.forget_ended_epochs()?;
+
         self.translate_changes(&ids)?;
         self.translate_documents(&keys::document::ROWS.all(), &ids)?;
         self.translate_documents(&keys::unsettled::ROWS.all(), &ids)?;
@@ -91,16 +92,31 @@ impl Replica {
         self.load()
     }
 
-    /// Forgets the kept changes to documents that have begun a new epoch since. These documents contain the changes, but can
-    /// no longer tell.
-    fn forget_ended_epochs(&mut self) -> Result<(), Error> {
+    /// The kept changes to documents that have begun a new epoch since, with their own epochs.
+    fn kept_in_ended_epochs(&self) -> Result<Vec<(KeptSlot, Incarnation, Epoch)>, Error> {
+        let mut ended = Vec::new();
         for kept in self.kept_slots(usize::MAX)? {
             let entry = self.kept_entry(kept)?;
             let epoch = entry.change()?.epoch;
             if self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
-                self.forget_kept(kept)?;
-                self.leave_transaction(&entry)?;
+                ended.push((kept, entry.incarnation, epoch));
             }
+        }
+        Ok(ended)
+    }
+
+    /// See [`Lookup::ended`](skerry_channel::message::Lookup::ended).
+    pub(crate) fn ended_epochs(&self) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
+        let ended = self.kept_in_ended_epochs()?.into_iter();
+        Ok(ended.map(|(kept, incarnation, epoch)| ((kept.slot.position, incarnation), epoch)).collect())
+    }
+
+    /// The documents of an older core contain the changes of their ended epochs, but can no longer tell.
+    pub(super) fn forget_ended_epochs(&mut self) -> Result<(), Error> {
+        for (kept, ..) in self.kept_in_ended_epochs()? {
+            let entry = self.kept_entry(kept)?;
+            self.forget_kept(kept)?;
+            self.leave_transaction(&entry)?;
         }
         Ok(())
     }

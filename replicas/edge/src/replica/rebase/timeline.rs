@@ -126,6 +126,9 @@ impl Replica {
     ) -> Result<(), Error> {
         if let Some(left) = self.identity.home.filter(|left| left.cluster != found.cluster) {
             tracing::warn!(from = %left.cluster, to = %found.cluster, "this edge moves to a linked cluster");
+            if !restored.linked.is_some_and(|linked| linked.has_lineages) {
+                self.forget_ended_epochs()?;
+            }
             self.translate_ids(found, &catalog)?;
         } else if let Some(left) = self.identity.home.replace(found) {
             self.identity.left.push(left.timeline);

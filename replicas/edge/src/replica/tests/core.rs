@@ -199,7 +199,12 @@ impl Core {
             protocol: hello.protocol,
             may: Rights::all(),
             restored: restored.map(|_| Restored {
-                linked: is_move.then_some(LinkedRestore { replay: true, is_move, is_name_removed: false }),
+                linked: is_move.then_some(LinkedRestore {
+                    replay: true,
+                    is_move,
+                    is_name_removed: false,
+                    has_lineages: false,
+                }),
                 replay: self.replay,
                 confirmed: (0..self.shards).map(confirmed).collect(),
             }),

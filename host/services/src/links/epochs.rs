@@ -1,0 +1,133 @@
+//! Begins epochs of shared documents outside of writes: to end a fork, and to drop deleted content. A tombstone must stay, because
+//! a linked cluster may come back after any time. So after the rejoin window, the home *purges* it with an empty epoch.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use skerry_model::policy::EngineKind;
+use skerry_model::request::Address;
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Epoch, Scn};
+use skerry_store::{Direction, KeyRange, OrderedStore};
+use tokio::time::sleep;
+
+use super::LinkService;
+use super::limits::{LINK_POLL, PURGED_EVERY};
+use crate::documents::latches::Latching;
+use crate::documents::limits::SCAN_STEP;
+use crate::documents::write_path::{Footprint, Loader};
+use crate::evaluate::renew_shared;
+use crate::messages::link::LinkRequest;
+use crate::node::Shard;
+use crate::node::refused::Refused;
+use crate::shard::keys::head::{self, Head};
+use crate::shard::keys::lineage;
+use crate::shard::read;
+use crate::shard::transaction::earlier;
+
+impl LinkService {
+    /// Tells the evaluations of this node whether a new epoch would make few changes late.
+    pub(super) fn note_current_links(&self) {
+        let is_current = self.catalog().links.others().all(|(id, _, link)| {
+            link.catch_up.is_none()
+                && self.is_in_contact(id)
+                && self.reports.latest(id).shards.values().all(|it| it.read.is_some())
+        });
+        self.documents.has_current_links.store(is_current, Ordering::Relaxed);
+    }
+
+    /// Ends an epoch that cannot be merged with that of another cluster, if this one is the home. The document stays held until then.
+    pub(super) async fn end_fork(&self, at: Address, epoch: Epoch) {
+        let catalog = self.catalog();
+        if catalog.collection(&at.collection).is_some_and(|known| catalog.may_renew(known))
+            && let Err(problem) = self
+                .log_at_leader(self.node.shard_of(&at.collection, &at.key), LinkRequest::Renew(at.clone(), epoch))
+                .await
+        {
+            tracing::warn!(document = %at, %problem, "a held document has not begun a new epoch");
+        }
+    }
+
+    /// Lets a document begin a new epoch, if this cluster is its home and its head is still `due`.
+    pub(super) async fn renew_here(
+        &self,
+        shard: &Shard,
+        at: &Address,
+        due: impl FnOnce(&Head) -> bool + Send + 'static,
+    ) -> Result<(), Refused> {
+        let id = (self.documents.collection_here(shard, &at.collection).await?, at.key.clone());
+        let footprint = Footprint::writing([id.clone()]);
+        let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
+        let attempt = write.attempt().await?;
+        let permit = attempt.permit([&id], attempt.stored_bytes([&id])?).await;
+        let renew = move |loader: &mut Loader| {
+            let (working, context) = (loader.load(&id)?, &loader.context);
+            let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
+            let is_due = context.catalog.may_renew(collection) && working.head().is_some_and(due);
+            if is_due { renew_shared(context, collection, working) } else { Ok(None) }
+        };
+        let effect = attempt.evaluate(permit, renew).await??;
+        attempt.propose(attempt.record(effect), []).await.map(drop)
+    }
+
+    /// Purges the documents that were deleted before the `window`, while this node leads the shard. Runs until the node stops.
+    pub async fn purge_deleted(self, shard: Arc<Shard>, window: Duration) {
+        self.until_linked().await;
+        loop {
+            sleep(window.clamp(LINK_POLL, PURGED_EVERY)).await;
+            let (catalog, before) =
+                (shard.state.catalog(), earlier(Scn::at_millis(self.node.clock().now_ms()), window));
+            if !shard.raft.is_leader() || catalog.links.check_restored(self.node.timeline()).is_err() {
+                continue;
+            }
+            for (name, known) in catalog.collections().filter(|(_, known)| known.shared().is_some()) {
+                if catalog.may_renew(known)
+                    && catalog.engine(&known.policy) == EngineKind::Json
+                    && let Err(refused) = self.purge(&shard, (name, known.id), before).await
+                {
+                    tracing::debug!(collection = %name, ?refused, "deleted documents were not purged; trying again later");
+                }
+            }
+        }
+    }
+
+    async fn purge(
+        &self,
+        shard: &Shard,
+        (name, id): (&CollectionName, CollectionId),
+        before: Scn,
+    ) -> Result<(), Refused> {
+        let (mut rest, mut result) = (Some(head::range(id, "")), Ok(()));
+        while let Some(range) = rest.filter(|_| shard.raft.is_leader()) {
+            let rows = shard.state.store();
+            let (keys, next) = self.read_aside(move || unpurged(&rows, range, before)).await?;
+            rest = next;
+            for key in keys {
+                let at = Address { collection: name.clone(), key };
+                result = result.and(self.renew_here(shard, &at, move |head| is_old_tombstone(head, before)).await);
+            }
+        }
+        result
+    }
+}
+
+fn is_old_tombstone(head: &Head, before: Scn) -> bool {
+    !head.live && head.version.scn < before
+}
+
+/// The documents to purge among the first heads of a range, and the rest of the range.
+fn unpurged(
+    rows: &dyn OrderedStore,
+    range: KeyRange,
+    before: Scn,
+) -> Result<(Vec<DocumentKey>, Option<KeyRange>), read::Error> {
+    let (heads, mut keys) = (read::heads(rows, &range, SCAN_STEP)?, Vec::new());
+    let rest = heads.get(SCAN_STEP - 1).map(|(id, key, _)| range.behind(head::key(*id, key), Direction::Forward));
+    for (id, key, head) in heads.into_iter().filter(|(.., head)| is_old_tombstone(head, before)) {
+        let seen = read::version(rows, id, &key, head.version)?.version.seen;
+        if seen.as_ref() != Some(lineage::read(rows, id, &key, head.epoch)?.start()) {
+            keys.push(key);
+        }
+    }
+    Ok((keys, rest))
+}

@@ -1,0 +1,155 @@
+//! Idempotency keys travel with their writes, so a request can be repeated in any cluster that has its write. The source reads the
+//! stored answers in the order of their SCNs, beside its feed. A refusal stays in its cluster, because it has written nothing.
+
+use std::collections::BTreeMap;
+
+use skerry_model::Scn;
+use skerry_model::problem::Problem;
+use skerry_model::request::{Address, DocumentChange};
+
+use super::LinkService;
+use super::feed::LinkFeed;
+use super::limits::LINK_KEYS_STEP;
+use super::message::LinkedKey;
+use crate::messages::link::LinkRequest;
+use crate::node::Node;
+use crate::shard::keys::answer::{self, StoredAnswer};
+use crate::shard::keys::stranded::{Cause, StrandedDocument};
+use crate::shard::mistake::Mistake;
+use crate::shard::read::{self, Error};
+use crate::shard::record::LinkNote;
+use crate::shard::transaction::{Answer, RequestKey, earlier};
+use crate::transactions::limits::ANSWER_KEPT;
+
+/// The keys that a source has stored after an SCN.
+pub(super) struct StoredKeys {
+    after: Scn,
+    /// Also has the SCNs of the answers that do not travel, so that the cursor passes them.
+    by_scn: Vec<(Scn, Vec<LinkedKey>)>,
+    pub(super) complete_to: Scn,
+}
+
+impl StoredKeys {
+    /// The keys up to an SCN, and the position of the reader after them.
+    pub(super) fn up_to(mut self, last: Scn) -> (Vec<LinkedKey>, Scn) {
+        self.by_scn.retain(|(scn, _)| *scn <= last);
+        let reached = self.by_scn.last().map_or(self.after, |(scn, _)| *scn);
+        (self.by_scn.into_iter().flat_map(|(_, keys)| keys).collect(), reached)
+    }
+}
+
+impl LinkedKey {
+    /// The documents that the request has changed.
+    pub(super) fn written(&self) -> impl Iterator<Item = &Address> {
+        let changed =
+            self.answer.documents.iter().filter(|it| it.change.is_some_and(|it| it != DocumentChange::Unchanged));
+        changed.map(|outcome| &outcome.at)
+    }
+
+    pub(super) fn note(&self) -> LinkNote {
+        LinkNote::Key(self.key, self.answer.clone())
+    }
+}
+
+impl LinkFeed<'_> {
+    /// The first keys after one SCN and up to another. They stay within the budget if `is_paced`.
+    pub(super) fn keys(&self, (after, up_to): (Scn, Scn), is_paced: bool) -> Result<StoredKeys, Error> {
+        let [from, before] = [after, up_to].map(|scn| Scn::from_bits(scn.bits().saturating_add(1)));
+        let decode = |key: &[u8], row: &[u8]| {
+            Ok(answer::decode_age(key, row).map(|(scn, name, counted)| (scn, (name, counted)))?)
+        };
+        let mut ages = self.cut.by_scn(&answer::stored_between(from, before), decode);
+        let (mut found, mut count, mut bytes) = (StoredKeys { after, by_scn: Vec::new(), complete_to: up_to }, 0, 0);
+        while let Some((scn, names)) = ages.next()? {
+            count += names.len();
+            let mut keys = Vec::new();
+            // Claims and the commits of open transactions are not counted.
+            for (shard, (name, _)) in names.into_iter().filter(|(_, (_, counted))| *counted > 0) {
+                if let Some(StoredAnswer { request, result: Ok(answer) }) =
+                    answer::read::<Error>(self.cut.0[shard].1, name)?
+                {
+                    let key = RequestKey { name, request, is_counted: true };
+                    keys.extend(self.for_reader(answer).map(|answer| LinkedKey { key, answer }));
+                }
+            }
+            bytes += keys.iter().map(|key| key.answer.approximate_bytes()).sum::<usize>();
+            found.by_scn.push((scn, keys));
+            if count >= LINK_KEYS_STEP || (is_paced && bytes >= self.budget.send) {
+                return Ok(StoredKeys { complete_to: scn, ..found });
+            }
+        }
+        Ok(found)
+    }
+
+    /// An answer without the documents of local collections. `None` if the reader does not need it.
+    fn for_reader(&self, mut answer: Answer) -> Option<Answer> {
+        answer
+            .documents
+            .retain(|it| self.catalog.collection(&it.at.collection).is_some_and(|known| known.shared().is_some()));
+        // Each cluster keeps a key for a day from its arrival, so an old one could circulate.
+        let is_needed = *answer.timeline.get_or_insert(self.timeline) != self.reader
+            && answer.scn >= earlier(Scn::at_millis(self.now_ms), ANSWER_KEPT)
+            && answer.documents.iter().any(|outcome| outcome.change.is_some());
+        (is_needed && !Mistake::KeysStay.is_made()).then_some(answer)
+    }
+}
+
+impl LinkService {
+    /// The keys that this cluster does not have yet. If it has run one of the requests too, lists the documents of that request.
+    pub(super) async fn new_keys(&self, keys: Vec<LinkedKey>) -> Result<Vec<LinkedKey>, Problem> {
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let node = self.node.clone();
+        let (new, repeated) = self.read_aside(move || sort_keys(&node, keys)).await?;
+        for (key, own) in repeated {
+            for at in key.written() {
+                self.list_repeated(at.clone(), [own, key.answer.scn]).await?;
+            }
+        }
+        Ok(new)
+    }
+
+    async fn list_repeated(&self, at: Address, mut commits: [Scn; 2]) -> Result<(), Problem> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let Some(id) = shard.state.catalog().collection(&at.collection).map(|known| known.id) else { return Ok(()) };
+        let (rows, key) = (shard.state.store(), at.key.clone());
+        let content = self.read_aside(move || read::live(&rows, id, &key)).await?.and_then(|found| found.view);
+        commits.sort_unstable();
+        let reason = format!(
+            "two clusters have run a request with one Idempotency-Key before they heard of each other, at the SCNs {} and {}: \
+             undo one of the two writes, in one cluster",
+            commits[0], commits[1]
+        );
+        let time_ms = i64::try_from(self.node.clock().now_ms()).unwrap_or(i64::MAX);
+        let stranded = StrandedDocument { at, cause: Cause::Repeated, reason, time_ms, content };
+        self.log_at_leader(shard, LinkRequest::Note(vec![LinkNote::Strand(stranded)])).await
+    }
+}
+
+/// A key whose request was run twice, with the SCN of the other commit.
+type RepeatedKey = (LinkedKey, Scn);
+
+fn sort_keys(node: &Node, keys: Vec<LinkedKey>) -> Result<(Vec<LinkedKey>, Vec<RepeatedKey>), Error> {
+    let stores: Vec<_> = node.shards().iter().map(|shard| shard.state.store()).collect();
+    let (mut new, mut repeated) = (Vec::new(), Vec::new());
+    for key in keys {
+        let stored = stores.iter().filter_map(|rows| answer::read::<Error>(rows, key.key.name).transpose());
+        let stored = stored.collect::<Result<Vec<_>, _>>()?;
+        let mut same =
+            stored.iter().filter(|it| it.request == key.key.request).filter_map(|it| it.result.as_ref().ok());
+        match same.find(|own| is_other_commit(own, &key.answer)) {
+            Some(own) => repeated.push((key, own.scn)),
+            None if stored.is_empty() => new.push(key),
+            None => {}
+        }
+    }
+    Ok((new, repeated))
+}
+
+/// A restore changes the timeline under which a cluster passes its own answers on, so only the versions identify a commit.
+fn is_other_commit(own: &Answer, theirs: &Answer) -> bool {
+    let versions: BTreeMap<_, _> = own.documents.iter().map(|outcome| (&outcome.at, &outcome.version)).collect();
+    own.scn != theirs.scn
+        || theirs.documents.iter().any(|it| versions.get(&it.at).is_some_and(|own| **own != it.version))
+}

@@ -1,0 +1,134 @@
+//! Merges a document that is in another epoch in the linked cluster. The higher epoch stays, and gets copies of the other one's
+//! late changes. Both clusters do the same, so neither waits for the other. `replicas/model/src/engine/lineage.rs` has the rules.
+
+use std::mem::swap;
+
+use skerry_model::Epoch;
+use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch, SharedDocument};
+use skerry_model::engine::{Error, MergeDocument};
+use skerry_model::policy::Chooser;
+use skerry_model::problem::{Problem, ProblemKind};
+
+use super::{LinkedMerge, merge_document, note_source};
+use crate::evaluate::limits::LINKED_HISTORY_BYTES_MAX;
+use crate::evaluate::{WorkingDocument, chooser};
+use crate::messages::link::{LinkedChanges, LinkedContent, MergeOutcome};
+use crate::shard::keys::feed::Received;
+use crate::shard::keys::stranded::Cause;
+use crate::shard::mistake::Mistake;
+
+/// The side with the lower epoch.
+struct OldSide {
+    document: Box<dyn MergeDocument>,
+    number: Epoch,
+    lineage: Lineage,
+    /// Whether it is the document that this cluster has stored.
+    is_own: bool,
+}
+
+impl OldSide {
+    fn epoch(&mut self) -> OldEpoch<'_> {
+        OldEpoch { document: &mut *self.document, number: self.number, lineage: &self.lineage }
+    }
+}
+
+pub(super) fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {
+    document.as_shared().expect("both engines support linked clusters")
+}
+
+impl LinkedMerge<'_> {
+    pub(super) fn merge_epochs(&mut self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
+        let Self { context, collection, document, .. } = *self;
+        let (Some(own), Some(_)) = (working.merge.as_deref_mut(), &document.facts) else {
+            return Ok(MergeOutcome::Held("the two clusters have it in different epochs: upgrade both".to_owned()));
+        };
+        let is_own = working.epoch < document.epoch;
+        if !is_own && shared(own).inherits(&working.lineage, std::slice::from_ref(&document.version))[0] {
+            return Ok(MergeOutcome::Complete);
+        }
+        let (Some(changes @ LinkedChanges { content: LinkedContent::Deltas(deltas), .. }), Some(lineage)) =
+            (&document.changes, document.lineage())
+        else {
+            return Ok(MergeOutcome::OtherEpoch);
+        };
+        if !is_own && changes.rest.is_some() {
+            return Ok(MergeOutcome::Held(
+                "the other cluster must first move its late writes to the new epoch".to_owned(),
+            ));
+        }
+        let mut old =
+            OldSide { document: self.load(deltas)?, number: document.epoch, lineage: lineage.clone(), is_own };
+        if is_own {
+            swap(&mut old.document, working.merge.as_mut().expect("it was checked above"));
+            swap(&mut old.number, &mut working.epoch);
+            swap(&mut old.lineage, &mut working.lineage);
+        }
+        let resolver = context.resolver(&collection.policy)?;
+        let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(document.key.as_str());
+        let shown = working.view.clone();
+        if let Some(reason) = self.rebase(working, &mut old, changes, chooser)? {
+            let content = old.document.view(chooser)?.view;
+            if content != working.view {
+                self.strand(
+                    Cause::NotMerged,
+                    format!("writes to an earlier epoch cannot be merged: {reason}"),
+                    content,
+                );
+            }
+        }
+        self.check_reissued(working, shown);
+        Ok(if working.epoch == document.epoch { self.outcome(working) } else { MergeOutcome::Complete })
+    }
+
+    /// Gives `working`, which has the higher epoch, the late changes. Returns the reason if some were refused.
+    fn rebase(
+        &self,
+        working: &mut WorkingDocument,
+        old: &mut OldSide,
+        changes: &LinkedChanges,
+        chooser: Chooser<'_>,
+    ) -> Result<Option<String>, Problem> {
+        let mut copied = merge_document(working).scratch();
+        let before = copied.version();
+        let copies = match working.head().is_none() || Mistake::LateWritesDropped.is_made() {
+            true => Ok(Copies::default()),
+            false => shared(&mut *copied).copy_late(&working.lineage, old.epoch(), chooser),
+        };
+        let Copies { mut deltas, refusal } = match copies {
+            Err(Error::Limit { .. }) if copied.as_json().is_some() => return self.absorb(working, old, chooser),
+            copies => copies?,
+        };
+        working.merge = Some(copied);
+        if old.is_own {
+            let new = self.concluded(working, &before, &mut deltas)?;
+            working.push_epoch(self.context, self.collection, changes.time_ms, new)?;
+            let received = Received { from: self.from, is_copy: before == self.document.version };
+            note_source(working, changes, deltas.is_empty().then_some(received));
+        } else if !deltas.is_empty() {
+            let new = self.concluded(working, &before, &mut deltas)?;
+            self.push(working, changes, new, Some(deltas), None);
+        }
+        Ok(refusal)
+    }
+
+    /// Merges many late changes at once, and begins a further epoch. Only the home does that, if it can get the history.
+    fn absorb(
+        &self,
+        working: &mut WorkingDocument,
+        old: &mut OldSide,
+        chooser: Chooser<'_>,
+    ) -> Result<Option<String>, Problem> {
+        // Rows take more bytes than the history in memory.
+        let is_long = old.document.as_json().is_some_and(|json| json.history_bytes() > LINKED_HISTORY_BYTES_MAX / 2);
+        if !(self.collection.is_home(self.context.cluster) || (old.is_own && is_long)) {
+            return Err(Problem::new(
+                ProblemKind::Refused,
+                "its home must first merge the late writes to an earlier epoch",
+            ));
+        }
+        let json = working.merge.as_deref_mut().and_then(MergeDocument::as_json).expect("the caller has checked it");
+        let (content, refusal) = json.absorb_late(&working.lineage, old.epoch(), chooser)?;
+        working.end_epoch(self.context, self.collection, content)?;
+        Ok(refusal)
+    }
+}

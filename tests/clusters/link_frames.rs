@@ -1,6 +1,10 @@
-//! The messages between linked clusters: the documented bytes, and damaged ones.
+//! The messages between linked clusters: the documented bytes, damaged ones, and those that need several requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write, copy};
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,6 +23,11 @@ use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, CollectionName, Epoch, Nonce, PublicKey, Secret, ShardId, Timeline,
     VersionId,
 };
+use skerry_tests::cities::city;
+
+use super::lines::{large, proxy, short_bodies};
+use super::links::{link, put, until_read};
+use super::requests::{BINARIES, create};
 
 const DOCUMENT: &str = include_str!("../../docs/reference/sync-protocol.md");
 const BERLIN: ClusterId = ClusterId::from_bytes([1; 16]);
@@ -43,6 +52,7 @@ fn pull() -> Request {
         removed: BTreeSet::new(),
         wish: Wish::Batch(Urgency::Patient),
         ahead: None,
+        is_merged: false,
     };
     let call = Call::Linked { to: BERLIN, clock_ahead_ms: None, exchange: Exchange::Pull(Box::new(question), 65_536) };
     Request { protocol: PROTOCOL, from: MUNICH, call }
@@ -63,9 +73,16 @@ fn reply(catalog: Option<SharedCatalog>) -> Reply {
             content: LinkedContent::Strict { revision: 5, view },
             rest: None,
         }),
+        facts: None,
     };
     let (version, after) = (CatalogVersion::new(9), VersionId::ZERO);
-    let to = LinkCursor { source: AT_BERLIN, reader: AT_MUNICH, catalog: version, position: Position::Feed { after } };
+    let to = LinkCursor {
+        source: AT_BERLIN,
+        reader: AT_MUNICH,
+        catalog: version,
+        position: Position::Feed { after },
+        merged: None,
+    };
     let reach = Reach::Batch { after, to, more: false };
     let answer = Answer {
         version,
@@ -74,6 +91,9 @@ fn reply(catalog: Option<SharedCatalog>) -> Reply {
         documents: vec![document],
         reach,
         is_ahead: false,
+        is_piece: false,
+        keys: Vec::new(),
+        announced: Vec::new(),
     };
     Reply { received_ms: 1_000, sent_ms: 1_001, body: ReplyBody::Answer(Box::new(answer)) }
 }
@@ -146,4 +166,63 @@ fn a_damaged_catalog_is_refused_or_leaves_a_valid_one() {
         assert_eq!(ciborium::from_reader(&cbor(&for_edges)[..]).ok(), Some(for_edges));
     }
     assert!(taken > 0 && refused > 0, "{taken} steps were taken, and {refused} refused");
+}
+
+/// Sends changes of 300 kB in both directions over a line. One cluster connects, so they are in requests and in replies.
+fn check_large_changes_cross(carry: fn(TcpStream, TcpStream)) {
+    let clusters = ["berlin", "munich"].map(|name| city(BINARIES, name, 1, 1));
+    clusters.iter().for_each(|cluster| create(&cluster.url(0), "items", "lww"));
+    link(&clusters[1], &proxy(&clusters[0].url(0), carry));
+    for (seed, from, to) in [(1, 0, 1), (2, 1, 0), (3, 1, 0)] {
+        let (name, document) = (format!("items/{seed}"), large(300_000, seed));
+        put(&clusters[from].url(0), &name, &document);
+        until_read(&clusters[to].url(0), &name, &document);
+    }
+}
+
+/// Closes the connection after `bytes`.
+fn pass(from: &TcpStream, mut to: &TcpStream, bytes: u64) {
+    let _ = copy(&mut from.take(bytes), &mut to);
+    let _ = from.shutdown(Shutdown::Both);
+    let _ = to.shutdown(Shutdown::Both);
+}
+
+#[test]
+fn a_large_change_crosses_a_line_that_breaks_before_it_has_passed() {
+    const CONNECTION_BYTES: u64 = 50_000;
+    check_large_changes_cross(|client, server| {
+        thread::scope(|scope| {
+            scope.spawn(|| pass(&server, &client, CONNECTION_BYTES));
+            pass(&client, &server, CONNECTION_BYTES);
+        });
+    });
+}
+
+#[test]
+fn a_large_change_passes_a_proxy_that_takes_short_bodies() {
+    check_large_changes_cross(short_bodies);
+}
+
+/// The line changes the path of each part, so that the node does not know the route, like one of an older release.
+#[test]
+fn a_cluster_that_takes_no_parts_gets_whole_frames() {
+    const PART: &[u8] = b"PUT /v1/link/frames/";
+    static PARTS: AtomicUsize = AtomicUsize::new(0);
+    check_large_changes_cross(|client, server| {
+        thread::scope(|scope| {
+            scope.spawn(|| pass(&server, &client, u64::MAX));
+            let mut buffer = [0; 4_096];
+            while let Ok(length @ 1..) = (&client).read(&mut buffer) {
+                if buffer[..length].starts_with(PART) {
+                    buffer[..PART.len()].copy_from_slice(b"PUT /v1/link/absent/");
+                    PARTS.fetch_add(1, Ordering::Relaxed);
+                }
+                if (&server).write_all(&buffer[..length]).is_err() {
+                    break;
+                }
+            }
+            let _ = server.shutdown(Shutdown::Both);
+        });
+    });
+    assert!(PARTS.load(Ordering::Relaxed) > 0, "no frame was long enough for parts");
 }

@@ -102,6 +102,8 @@ POST   /v1/replicas/none/pause                          admin
 POST   /v1/replicas/none/resume                         admin
 POST   /v1/replicas/none/recopy                         admin
 POST   /v1/link                                         peer
+GET    /v1/link/frames/none                             peer
+PUT    /v1/link/frames/none                             peer
 PUT    /v1/cluster/name                                 admin
 PUT    /v1/collections/items/home                       admin
 POST   /v1/replicas/none/block                          admin

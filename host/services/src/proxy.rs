@@ -1,8 +1,7 @@
-//! Decides which HTTP requests of a node go through a web proxy.
-
-use std::net::IpAddr;
+//! The HTTP clients of a node, for requests that may go through a web proxy.
 
 use reqwest::{Client, ClientBuilder, Proxy, Url};
+use skerry_api::proxy;
 
 /// HTTP clients with the same options, with and without a proxy.
 #[derive(Debug)]
@@ -27,16 +26,8 @@ impl HttpClients {
     }
 }
 
-/// A network's general proxy cannot reach this machine's loopback. Clouds serve credentials at link-local addresses,
-/// and no proxy may see those.
 fn is_direct(url: &str, has_own_proxy: bool) -> bool {
-    let url = Url::parse(url).ok();
-    let host = url.as_ref().and_then(Url::host_str).unwrap_or_default();
-    match host.trim_matches(['[', ']']).parse() {
-        Ok(IpAddr::V4(address)) if address.is_link_local() => true,
-        Ok(address) => address.is_loopback() && !has_own_proxy,
-        Err(_) => host == "localhost" && !has_own_proxy,
-    }
+    Url::parse(url).is_ok_and(|url| proxy::is_direct(url.host_str().unwrap_or_default(), has_own_proxy))
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ pub mod origin;
 #[cfg(feature = "http")]
 pub mod payload;
 pub mod problem;
+pub mod proxy;
 pub mod queries;
 #[cfg(feature = "http")]
 pub mod reconnect;
@@ -57,6 +58,7 @@ mod tcp;
 #[cfg(feature = "http")]
 pub mod tickets;
 pub mod transactions;
+pub mod transport;
 #[cfg(feature = "http")]
 pub mod wait;
 #[cfg(feature = "http")]

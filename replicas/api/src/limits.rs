@@ -156,6 +156,15 @@ pub const LOCKED_AT_ONCE_MAX: usize = 20;
 pub const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
 /// The longest pause before a retry.
 pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
+/// The first pause before an interrupted frame is resumed. Each further pause is twice as long.
+pub const RESUME_DELAY_MIN: Duration = Duration::from_millis(200);
+/// The longest such pause.
+pub const RESUME_DELAY_MAX: Duration = Duration::from_secs(5);
+/// After this many attempts in a row without a new byte, a link tries another node. An edge is more patient, but here
+/// writes with `wait=clusters` may be waiting.
+pub const LINK_RESUMES_MAX: usize = 4;
+/// How much the sender of a frame reads of a response that is no frame, such as an error, in bytes.
+pub const SHORT_BODY_BYTES_MAX: usize = 16 << 10;
 
 const _: () = assert!(DOCUMENT_BODY_BYTES_MAX > DOCUMENT_BYTES_MAX);
 const _: () = assert!(CBOR_DEPTH_MAX > skerry_model::limits::DOCUMENT_DEPTH_MAX);

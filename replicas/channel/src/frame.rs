@@ -89,6 +89,12 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
     Ok(message)
 }
 
+/// The name of a frame whose transfer takes several requests: its BLAKE3 hash in hexadecimal.
+#[must_use]
+pub fn digest(frame: &[u8]) -> String {
+    blake3::hash(frame).to_string()
+}
+
 /// Stops after `most` bytes.
 fn inflate(packed: &[u8], most: usize) -> std::io::Result<Vec<u8>> {
     // With a known length, zstd needs no window of its own, and no buffer grows.

@@ -7,6 +7,7 @@ pub mod automerge;
 mod bounded;
 pub mod change;
 pub mod checked;
+pub mod clock;
 mod compact;
 pub mod echo;
 #[cfg(not(target_family = "wasm"))]

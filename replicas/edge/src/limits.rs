@@ -89,7 +89,7 @@ pub const PULL_PAUSE_DURING_PUSHES: Duration = Duration::from_secs(1);
 /// bytes after decompression.
 pub const SHORT_ANSWER_BYTES_MAX: usize = 16 << 10;
 /// How much of the body of an error response is read, in bytes.
-pub const ERROR_BYTES_MAX: usize = 16 << 10;
+pub const ERROR_BYTES_MAX: usize = skerry_api::limits::SHORT_BODY_BYTES_MAX;
 /// How long a request waits for the core when this edge does not know the collection.
 pub const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the edge waits for a connection to the core.

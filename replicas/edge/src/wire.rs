@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+pub use skerry_api::transport::{HttpRequest, NetworkError};
 use skerry_channel::message::Answer;
 use skerry_model::{PluginDigest, PluginName};
 
-pub use self::client::{HttpClient, HttpRequest, HttpResponse, NetworkError};
+pub use self::client::{HttpClient, HttpResponse};
 pub use self::http::HttpWire;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::native::NativeClient;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Answers to an edge of at least this many bytes are held. If the connection breaks, the edge asks only for the rest.
+/// Answers to frames are held from this many bytes on. If the connection breaks, the edge or cluster asks only for the rest.
 pub const ANSWER_HELD_BYTES_MIN: usize = 16 << 10;
 /// How far a node may be behind the leaders to count as ready.
 pub const READY_STALENESS: Duration = Duration::from_secs(1);

@@ -1,11 +1,12 @@
-//! `POST /v1/link`: the requests of linked clusters. One frame in, one frame out.
+//! `POST /v1/link`: the requests of linked clusters. One frame in, one frame out. A long frame may take several requests.
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Extension, State};
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
-use axum::routing::post;
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, Extension, Path, State};
+use axum::response::Response;
+use axum::routing::{get, post};
 use skerry_api::access::Principal;
+use skerry_api::extract::Parameters;
 use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
 use skerry_api::memory::ANSWERS;
 use skerry_api::openapi::OpenApi;
@@ -13,34 +14,50 @@ use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::serve::Client;
 use skerry_channel::frame;
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::ProblemKind;
 
+use super::parts::{self, PartParameters};
 use super::{Services, audit};
 use crate::env::executor::compute;
 use crate::links::limits::LINK_FRAME_BYTES_MAX;
 use crate::links::message::{Call, Request};
-use crate::sync::frames;
+use crate::sync::frames::{self, Frames};
 
-pub(super) fn routes(services: Services) -> Router {
+const LINK: &str = "/v1/link";
+const FRAMES: &str = "/v1/link/frames/{digest}";
+
+pub(super) fn routes(services: Services, frames: &Frames) -> Router {
+    let frames = frames.of_route(LINK);
     Router::new()
-        .route("/v1/link", post(exchange))
+        .route(LINK, post(exchange))
+        .route(FRAMES, get(parts::rest_of_answer).with_state(frames.clone()).put(take_part))
         .layer(DefaultBodyLimit::max(LINK_FRAME_BYTES_MAX))
-        .with_state(services)
+        .with_state((services, frames))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    let mut exchange = api.post("/v1/link", "Replicates with a linked cluster: takes a frame and answers with one");
-    exchange.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE);
-    exchange.problems(&[
-        ProblemKind::CursorGone,
-        ProblemKind::Paused,
-        ProblemKind::CollectionNotFound,
-        ProblemKind::NotWritableHere,
-    ]);
+    const PROBLEMS: &[ProblemKind] =
+        &[ProblemKind::CursorGone, ProblemKind::Paused, ProblemKind::CollectionNotFound, ProblemKind::NotWritableHere];
+    let mut exchange = api.post(LINK, "Replicates with a linked cluster: takes a frame and answers with one");
+    exchange.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(PROBLEMS);
+    parts::describe_routes(api, FRAMES, PROBLEMS);
+}
+
+async fn take_part(
+    State((services, frames)): State<(Services, Frames)>,
+    sender: Extension<Principal>,
+    client: Option<Extension<Client>>,
+    Path(digest): Path<String>,
+    Parameters(part): Parameters<PartParameters>,
+    body: Body,
+) -> Result<Response, ProblemResponse> {
+    let state = State((services, frames.clone()));
+    let answer = |frame| exchange(state, sender, client, RawBody(frame));
+    parts::take(frames, &digest, part, body, LINK_FRAME_BYTES_MAX, answer).await
 }
 
 async fn exchange(
-    State(Services { node, links, access, .. }): State<Services>,
+    State((Services { node, links, access, .. }, frames)): State<(Services, Frames)>,
     Extension(sender): Extension<Principal>,
     client: Option<Extension<Client>>,
     RawBody(body): RawBody,
@@ -53,11 +70,11 @@ async fn exchange(
         let (client, path) = (client.map(|Extension(client)| client), format!("/v1/link (cluster {cluster} joins)"));
         audit::note(&access, (&sender, client), "POST".to_owned(), path).await;
     }
-    let encoded = compute(node.readers(), move || frame::encode(&reply)).await.ok_or_else(frames::failed)?;
-    let frame = encoded.map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
+    let encoded = compute(node.readers(), move || parts::encode(&frames, &reply)).await.ok_or_else(frames::failed)?;
+    let (frame, digest) = encoded?;
     let frame = match frame.len() {
         ..LARGE_REQUEST_BYTES_MIN => frame,
         bytes => ANSWERS.reserve(bytes).await?.hold(frame),
     };
-    Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], frame).into_response())
+    Ok(parts::respond(frame, digest))
 }

@@ -17,6 +17,7 @@ pub mod limits;
 mod links;
 mod metrics;
 mod openapi;
+mod parts;
 mod plugins;
 mod replicas;
 mod restores;
@@ -55,6 +56,7 @@ use crate::plugins::PluginService;
 use crate::plugins::audit::AuditOptions;
 use crate::queries::QueryService;
 use crate::sync::SyncService;
+use crate::sync::frames::Frames;
 use crate::telemetry::metrics::Metrics;
 use crate::transactions::TransactionService;
 
@@ -159,9 +161,10 @@ pub(crate) fn dispatcher(
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
     let of_documents = DocumentRoutes::of_core(documents.clone(), transactions, links).with_queries(Arc::new(queries));
+    let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())
-        .merge(links::routes(services.clone()))
+        .merge(links::routes(services.clone(), &frames))
         .merge(history::routes(documents.clone()))
         .merge(schemas::trials(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
@@ -169,7 +172,7 @@ pub(crate) fn dispatcher(
         .merge(plugins::trials(plugins))
         .merge(console::routes(services.clone()))
         .merge(administration)
-        .merge(sync::routes(node.clone(), sync.clone(), metrics.clone()))
+        .merge(sync::routes(node.clone(), sync.clone(), metrics.clone(), &frames))
         .merge(events::routes(node.clone()))
         .merge(tickets::routes(tokens.clone()))
         .merge(automerge::routes(node, sync, metrics.clone(), tokens))

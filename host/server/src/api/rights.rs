@@ -17,7 +17,7 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "enrol"] | ["v1", "console", "session"]) => return Ok(Needed::Nothing),
         (false, ["v1", "console", "ticket"]) => return Ok(Needed::Credentials),
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
-        (false, ["v1", "link"]) => Right::Peer,
+        (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {
             Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))
         }

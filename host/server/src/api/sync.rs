@@ -3,21 +3,16 @@
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, Extension, Path, State};
-use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG, USER_AGENT};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, USER_AGENT};
+use axum::response::Response;
 use axum::routing::{get, post};
-use futures::StreamExt;
-use schemars::JsonSchema;
-use serde::Deserialize;
 use skerry_api::access::{Principal, Tenure};
-use skerry_api::bodies::FrameReceived;
 use skerry_api::extract::Parameters;
-use skerry_api::memory::{REQUESTS, Reserved};
+use skerry_api::memory::Reserved;
 use skerry_api::openapi::OpenApi;
-use skerry_api::payload::{RawBody, unreadable};
+use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
-use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
 use skerry_channel::message::{Answer, Hello, OLDEST_PROTOCOL, Pull, Push, Refusal, Request};
@@ -25,7 +20,7 @@ use skerry_channel::subscription::Subscription;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use crate::api::limits::ANSWER_HELD_BYTES_MIN;
+use super::parts::{self, PartParameters};
 use crate::env::executor::compute;
 use crate::node::Node;
 use crate::shard::limits::VERSION_CHARS_MAX;
@@ -33,28 +28,23 @@ use crate::sync::SyncService;
 use crate::sync::frames::{self, Frames, failed};
 use crate::telemetry::metrics::Metrics;
 
-pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics) -> Router {
-    let route = Router::new().route("/v1/sync", post(sync));
-    let route = route.route("/v1/sync/frames/{digest}", get(rest_of_answer).put(take_part));
-    route.layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)).with_state(Core {
-        node,
-        service,
-        metrics,
-        frames: Frames::default(),
-    })
+const SYNC: &str = "/v1/sync";
+const FRAMES: &str = "/v1/sync/frames/{digest}";
+
+pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics, frames: &Frames) -> Router {
+    let frames = frames.of_route(SYNC);
+    Router::new()
+        .route(SYNC, post(sync))
+        .route(FRAMES, get(parts::rest_of_answer).with_state(frames.clone()).put(take_part))
+        .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))
+        .with_state(Core { node, service, metrics, frames })
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    const GONE: &[ProblemKind] = &[ProblemKind::CursorGone];
-    const PAUSED: &[ProblemKind] = &[ProblemKind::Paused];
-    const FRAMES: &str = "/v1/sync/frames/{digest}";
-    let mut frame = api.post("/v1/sync", "Syncs with an edge: takes a frame and answers with one");
-    frame.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(GONE).problems(PAUSED);
-    let mut part = api.put(FRAMES, "Takes a part of a long frame; the last part gets the answer to the frame");
-    part.query::<PartParameters>().takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE);
-    part.answers::<FrameReceived>(202).problems(GONE).problems(PAUSED);
-    let mut rest = api.get(FRAMES, "Sends the rest of an answer that was cut off");
-    rest.query::<RestParameters>().answers_as(200, frame::MEDIA_TYPE).problems(GONE);
+    const PROBLEMS: &[ProblemKind] = &[ProblemKind::CursorGone, ProblemKind::Paused];
+    let mut frame = api.post(SYNC, "Syncs with an edge: takes a frame and answers with one");
+    frame.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(PROBLEMS);
+    parts::describe_routes(api, FRAMES, PROBLEMS);
 }
 
 #[derive(Clone)]
@@ -65,71 +55,17 @@ struct Core {
     frames: Frames,
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct PartParameters {
-    /// Offset of the part in the frame.
-    at: usize,
-    /// Length of the whole frame.
-    length: usize,
-}
-
-/// Receives one part of a frame. The request that completes the frame gets the answer to the frame.
 async fn take_part(
     State(core): State<Core>,
     sender: Extension<Principal>,
     tenure: Option<Extension<Tenure>>,
     Path(digest): Path<String>,
-    Parameters(PartParameters { mut at, length }): Parameters<PartParameters>,
+    Parameters(part): Parameters<PartParameters>,
     body: Body,
 ) -> Result<Response, ProblemResponse> {
-    if length == 0 || length > REQUEST_BYTES_MAX {
-        let detail = format!("length is {length}, but must be from 1 to {REQUEST_BYTES_MAX} bytes");
-        let kind = if length == 0 { ProblemKind::Malformed } else { ProblemKind::TooLarge };
-        return Err(Problem::new(kind, detail).into());
-    }
-    check_digest(&digest)?;
-
-    // Looked up for each use, so that a slow request does not keep a frame in memory that the node has dropped.
-    let part = || core.frames.arriving(&digest, length);
-    let mut chunks = body.into_data_stream();
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk.map_err(|error| unreadable(&error))?;
-        part().add(at, &chunk);
-        at = at.saturating_add(chunk.len());
-    }
-    let is_complete = part().received() == length;
-    let memory = if is_complete { Some(REQUESTS.reserve(length).await?) } else { None };
-    let Some(frame) = memory.and_then(|memory| Some(memory.hold(part().whole()?))) else {
-        return Ok((StatusCode::ACCEPTED, Json(FrameReceived { received: part().received() })).into_response());
-    };
-    if frames::digest(&frame) != digest {
-        core.frames.forget(&digest);
-        return Err(Problem::new(ProblemKind::Malformed, "the frame does not match its digest: send it again").into());
-    }
-    sync(State(core), sender, tenure, HeaderMap::new(), RawBody(frame)).await
-}
-
-fn check_digest(digest: &str) -> Result<(), Problem> {
-    let wrong = |_| Problem::new(ProblemKind::Malformed, "the path must end with the frame's BLAKE3 hash");
-    blake3::Hash::from_hex(digest).map(drop).map_err(wrong)
-}
-
-#[derive(Deserialize, JsonSchema)]
-struct RestParameters {
-    /// Number of bytes of the answer that the edge already has.
-    from: usize,
-}
-
-async fn rest_of_answer(
-    State(core): State<Core>,
-    Path(digest): Path<String>,
-    Parameters(RestParameters { from }): Parameters<RestParameters>,
-) -> Result<Response, ProblemResponse> {
-    check_digest(&digest)?;
-    let answer = core.frames.answer(&digest).filter(|answer| from <= answer.len());
-    let answer =
-        answer.ok_or_else(|| Problem::new(ProblemKind::CursorGone, "this answer is gone: send the request again"))?;
-    Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], answer.slice(from..)).into_response())
+    let frames = core.frames.clone();
+    let answer = |frame| sync(State(core), sender, tenure, HeaderMap::new(), RawBody(frame));
+    parts::take(frames, &digest, part, body, REQUEST_BYTES_MAX, answer).await
 }
 
 async fn sync(
@@ -148,22 +84,17 @@ async fn sync(
         Err(problem) => metrics.refused(problem.kind.name()),
     }
     let (answer, reserved) = answered?;
-    let encode = move || {
-        let frame = frame::encode(&answer)?;
-        let digest = (frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| frames.keep(&frame));
-        Ok::<_, frame::Error>((frame, digest))
-    };
+    let encode = move || parts::encode(&frames, &answer);
     let encoded = match reserved {
         Some(_) => compute(node.readers(), encode).await.ok_or_else(failed)?,
         None => encode(),
     };
-    let (frame, digest) = encoded.map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
+    let (frame, digest) = encoded?;
     let frame = match reserved {
         Some(reserved) => reserved.hold(frame),
         None => frame,
     };
-    let tag = digest.map(|digest| [(ETAG, format!("\"{digest}\""))]);
-    Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], tag, frame).into_response())
+    Ok(parts::respond(frame, digest))
 }
 
 async fn answer(

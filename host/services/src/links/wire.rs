@@ -1,24 +1,33 @@
 //! Sends requests to the nodes of another cluster, over HTTP or in a simulation.
 
-use std::error::Error as _;
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use futures::stream::{StreamExt as _, TryStreamExt as _};
 use reqwest::StatusCode;
-use reqwest::header::CONTENT_TYPE;
-use skerry_api::limits::CONNECT_TIMEOUT;
+use reqwest::header::ETAG;
+use skerry_api::limits::{CONNECT_TIMEOUT, LINK_RESUMES_MAX};
+use skerry_api::transport::{Endpoint, Error, FrameRoute, HttpRequest, NetworkError, Response, Transport, within};
 use skerry_api::wire::problem_in;
 use skerry_channel::frame;
+use skerry_model::causes::causes;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_tls::Trust;
-use tokio::time::timeout;
 
 use super::message::{Reply, Request};
 use crate::env::executor::{Executor, compute};
 use crate::links::limits::{LINK_FRAME_BYTES_MAX, LINK_SILENCE_MAX, SLOWEST_LINK_BYTES_PER_SECOND};
 use crate::proxy::HttpClients;
+
+const LINK: FrameRoute = FrameRoute {
+    path: "/v1/link",
+    bytes_max: LINK_FRAME_BYTES_MAX,
+    silence: LINK_SILENCE_MAX,
+    resumes_max: LINK_RESUMES_MAX,
+};
 
 /// How to reach another cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,54 +108,113 @@ impl Dialer for OverHttp {
                 .tls_backend_preconfigured(tls.clone())
         };
         let http = HttpClients::new(builder, None).map_err(|error| refused(&error))?;
-        Ok(Box::new(HttpWire { http, token: target.token.clone() }))
+        let (token, transport) = (target.token.clone(), Transport::new(LINK));
+        Ok(Box::new(HttpWire { http, token, transport, sends_whole: AtomicBool::new(false) }))
     }
 }
 
 struct HttpWire {
     http: HttpClients,
     token: Option<String>,
+    transport: Transport,
+    /// Set if parts did not arrive: the other cluster is older, or a load balancer spreads them over its nodes. Parts get a
+    /// new chance when a whole frame fails.
+    sends_whole: AtomicBool,
 }
 
 #[async_trait]
 impl Wire for HttpWire {
     async fn post(&self, url: &str, frame: Bytes) -> Result<Bytes, Problem> {
-        let broken = |reason: &dyn Display| {
-            Problem::unavailable(
-                Outcome::NotProposed,
-                format!("no answer from {url} ({reason}): check the URL and the network"),
-            )
-        };
-        let cause = |error: reqwest::Error| match std::iter::successors(error.source(), |&cause| cause.source()).last()
-        {
-            Some(cause) => broken(&cause),
-            None => broken(&error),
-        };
-        let patience = LINK_SILENCE_MAX + Duration::from_secs(frame.len() as u64 / SLOWEST_LINK_BYTES_PER_SECOND);
-        let mut request =
-            self.http.for_url(url).post(format!("{url}/v1/link")).header(CONTENT_TYPE, frame::MEDIA_TYPE).body(frame);
-        if let Some(token) = &self.token {
-            request = request.bearer_auth(token);
-        }
-        let mut response = timeout(patience, request.send()).await.map_err(|late| broken(&late))?.map_err(cause)?;
-        let mut body = BytesMut::new();
-        while let Some(chunk) =
-            timeout(LINK_SILENCE_MAX, response.chunk()).await.map_err(|late| broken(&late))?.map_err(cause)?
-        {
-            if body.len() + chunk.len() > LINK_FRAME_BYTES_MAX {
-                return Err(not_understood(
-                    url,
-                    &format_args!("its answer is longer than {LINK_FRAME_BYTES_MAX} bytes"),
-                ));
-            }
-            body.extend_from_slice(&chunk);
-        }
-        if response.status().is_success() { Ok(body.freeze()) } else { Err(refusal(url, response.status(), &body)) }
+        let node = RemoteNode { wire: self, url };
+        let response = self.send(&node, &frame).await.map_err(|error| failure(url, error))?;
+        self.transport.receive(&node, response).await.map_err(|error| failure(url, error))
     }
 }
 
-fn refusal(url: &str, status: StatusCode, body: &[u8]) -> Problem {
-    match problem_in(body) {
+impl HttpWire {
+    async fn send(&self, node: &RemoteNode<'_>, frame: &Bytes) -> Result<Response, Error<Refusal>> {
+        if !self.sends_whole.load(Ordering::Relaxed) {
+            match self.transport.send(node, frame, LINK.silence).await {
+                Err(Error::Refused(refusal)) if refusal.is_against_parts() => {}
+                Err(Error::PartsLost) => {}
+                answered => return answered,
+            }
+        }
+        let answered = self.transport.send_whole(node, frame, LINK.silence).await;
+        self.sends_whole.store(answered.is_ok(), Ordering::Relaxed);
+        answered
+    }
+}
+
+struct RemoteNode<'a> {
+    wire: &'a HttpWire,
+    url: &'a str,
+}
+
+impl Endpoint for RemoteNode<'_> {
+    type Refusal = Refusal;
+
+    async fn send(&self, request: &HttpRequest, silence: Duration) -> Result<Response, Error<Refusal>> {
+        let (Self { wire, url }, HttpRequest { method, path, headers, body }) = (self, request);
+        let mut request =
+            wire.http.for_url(url).request(method.parse().expect("it is a method"), format!("{url}{path}"));
+        request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        if let Some(token) = &wire.token {
+            request = request.bearer_auth(token);
+        }
+        let mut patience = silence;
+        if let Some(body) = body {
+            patience += Duration::from_secs(body.len() as u64 / SLOWEST_LINK_BYTES_PER_SECOND);
+            request = request.body(body.clone());
+        }
+        let response = within(patience, async { Ok(request.send().await?) }).await.map_err(Error::Broken)?;
+        let etag = response.headers().get(ETAG).and_then(|tag| Some(tag.to_str().ok()?.to_owned()));
+        let (status, body) = (response.status(), response.bytes_stream().map_err(NetworkError::from).boxed());
+        let response = Response { status: status.as_u16(), etag, body };
+        if status.is_success() {
+            return Ok(response);
+        }
+        let problem = problem_in(&response.beginning(silence).await.map_err(Error::Broken)?);
+        // A node's own 413 is about the whole frame or its reply, so shorter parts would not help.
+        let is_proxy_limit = status == StatusCode::PAYLOAD_TOO_LARGE && problem.is_none();
+        let refusal = Refusal { is_of_part: *method == "PUT", status, problem };
+        Err(if is_proxy_limit { Error::BodyRefused(refusal) } else { Error::Refused(refusal) })
+    }
+}
+
+/// A response without success.
+struct Refusal {
+    is_of_part: bool,
+    status: StatusCode,
+    /// `None` if a proxy or another server has answered.
+    problem: Option<Problem>,
+}
+
+impl Refusal {
+    /// Whether the route for parts is missing. An older node asks for the right `admin` on a route that it does not know,
+    /// and a proxy may pass only whole frames.
+    fn is_against_parts(&self) -> bool {
+        let is_unknown =
+            |problem: &Problem| matches!(problem.kind, ProblemKind::RouteNotFound | ProblemKind::NotAllowed);
+        self.is_of_part && self.problem.as_ref().map_or(!self.status.is_server_error(), is_unknown)
+    }
+}
+
+fn failure(url: &str, error: Error<Refusal>) -> Problem {
+    match error {
+        Error::Broken(error) => {
+            let reason = causes(&*error).last().map_or_else(|| error.to_string(), ToString::to_string);
+            let detail = format!("no answer from {url} ({reason}): check the URL and the network");
+            Problem::unavailable(Outcome::NotProposed, detail)
+        }
+        Error::BodyRefused(refusal) | Error::Refused(refusal) => explain(url, refusal),
+        Error::TooLarge { max } => not_understood(url, &format_args!("its answer is longer than {max} bytes")),
+        Error::PartsLost => not_understood(url, &"it loses parts of a long message"),
+    }
+}
+
+fn explain(url: &str, Refusal { status, problem, .. }: Refusal) -> Problem {
+    match problem {
         Some(problem) if problem.kind == ProblemKind::RouteNotFound => {
             let detail =
                 format!("{url} is an edge, or runs an older release of Skerry: name a core node, or upgrade it");

@@ -1,5 +1,5 @@
 //! Decodes frames, and keeps those that need several HTTP requests, because a connection is slow or unstable, or a proxy rejects large
-//! bodies. An edge sends a long frame in parts, and asks for the rest of an answer that was cut off.
+//! bodies. An edge or a linked cluster sends a long frame in parts, and asks for the rest of an answer that was cut off.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,9 +60,11 @@ pub fn failed() -> Problem {
 }
 
 /// Unfinished frames and recent answers, by their digest. Abandoned frames are dropped when a new frame is added. If
-/// the memory is full, the least used frames are dropped too. The edge of a dropped frame starts again.
+/// the memory is full, the least used frames are dropped too. The sender of a dropped frame starts again.
 #[derive(Clone)]
 pub struct Frames {
+    /// Begins each key, so that the right for one route gives no access to the frames of another.
+    route: &'static str,
     arriving: Arc<Mutex<HeldFrames<ArrivingFrame>>>,
     answers: Arc<Mutex<HeldFrames<Bytes>>>,
 }
@@ -88,7 +90,7 @@ struct Held<F> {
 }
 
 impl<F> Held<F> {
-    /// An edge may still be receiving a long answer that it asked for long ago.
+    /// A client may still be receiving a long answer that it asked for long ago.
     fn is_abandoned(&self, now: Instant) -> bool {
         let transfer = Duration::from_secs(self.length as u64 / SLOWEST_LINE_BYTES_PER_SECOND);
         now >= self.used + transfer + FRAME_UNUSED_MAX
@@ -131,43 +133,49 @@ impl<F: Clone> HeldFrames<F> {
 
 impl Default for Frames {
     fn default() -> Self {
-        Self { arriving: HeldFrames::shared(), answers: HeldFrames::shared() }
+        Self { route: "", arriving: HeldFrames::shared(), answers: HeldFrames::shared() }
     }
 }
 
 impl Frames {
+    /// The frames of one route. All routes share the memory.
+    #[must_use]
+    pub fn of_route(&self, route: &'static str) -> Self {
+        Self { route, ..self.clone() }
+    }
+
+    fn key(&self, digest: &str) -> String {
+        [self.route, digest].concat()
+    }
+
     /// The part of a frame that has arrived so far. `length` is the length of the complete frame.
     pub fn arriving(&self, digest: &str, length: usize) -> FramePart {
-        let mut arriving = self.arriving.lock();
-        let known = arriving.get(digest).filter(|known| known.length == length);
+        let (key, mut arriving) = (self.key(digest), self.arriving.lock());
+        let known = arriving.get(&key).filter(|known| known.length == length);
         FramePart(known.unwrap_or_else(|| {
             let new = ArrivingFrame { length, bytes: Arc::default() };
-            arriving.insert(digest.to_owned(), new.clone(), length);
+            arriving.insert(key, new.clone(), length);
             new
         }))
     }
 
     /// Removes a complete frame that does not match its digest.
     pub fn forget(&self, digest: &str) {
-        self.arriving.lock().cache.remove(digest);
+        self.arriving.lock().cache.remove(&self.key(digest));
     }
 
-    /// Keeps an answer in case the edge does not receive all of it. Returns the digest by which the edge asks for the
+    /// Keeps an answer in case the client does not receive all of it. Returns the digest by which it asks for the
     /// rest.
     pub fn keep(&self, answer: &[u8]) -> String {
         // The encoder's buffer can be twice as large as the answer, so only a copy is kept.
-        let (digest, copy) = (digest(answer), Bytes::copy_from_slice(answer));
-        self.answers.lock().insert(digest.clone(), copy, answer.len());
+        let (digest, copy) = (frame::digest(answer), Bytes::copy_from_slice(answer));
+        self.answers.lock().insert(self.key(&digest), copy, answer.len());
         digest
     }
 
     pub fn answer(&self, digest: &str) -> Option<Bytes> {
-        self.answers.lock().get(digest)
+        self.answers.lock().get(&self.key(digest))
     }
-}
-
-pub fn digest(frame: &[u8]) -> String {
-    blake3::hash(frame).to_string()
 }
 
 pub struct FramePart(ArrivingFrame);
@@ -233,6 +241,16 @@ mod tests {
         tokio::time::advance(2 * FRAME_UNUSED_MAX).await;
         frames.keep(b"new");
         assert!(frames.answer(&long).is_some());
+    }
+
+    #[test]
+    fn a_route_sees_only_its_own_frames() {
+        let frames = Frames::default();
+        let routes = ["/v1/link", "/v1/sync"].map(|route| frames.of_route(route));
+        let digest = routes[0].keep(b"reply");
+        routes[0].arriving("d", 6).add(0, b"abc");
+        let seen = routes.map(|route| (route.answer(&digest).is_some(), route.arriving("d", 6).received()));
+        assert_eq!(seen, [(true, 3), (false, 0)]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use skerry_channel::clock::ClockOffset;
 use skerry_channel::limits::MANIFEST_ENTRIES_MAX;
 use skerry_channel::message::{Batch, Catalog, Collection, Document, Manifest, MergeState, Pull, Welcome};
 use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
@@ -220,13 +221,11 @@ impl Replica {
     /// Corrects this edge's time by the core's clock, in milliseconds since 1970.
     fn set_clock(&mut self, sent_ms: u64, core_ms: u64) {
         self.set_time(i64::try_from(core_ms).unwrap_or(i64::MAX));
-        // The core read its clock during the round trip. Assuming the midpoint is wrong by at most half the round trip.
-        let uncertainty_ms = self.clock.counted_ms().saturating_sub(sent_ms) / 2;
-        let signed = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
-        let offset = signed(core_ms.saturating_add(uncertainty_ms)).saturating_sub(signed(self.clock.now_ms()));
+        let round_trip_ms = self.clock.counted_ms().saturating_sub(sent_ms);
+        let offset = ClockOffset::estimate(core_ms, core_ms, self.clock.now_ms(), round_trip_ms);
         // Only an offset that is certainly wrong is replaced. Otherwise a slow line would shift a clock that is right.
-        if offset.abs_diff(self.identity.clock_offset_ms) >= uncertainty_ms + limits::CLOCK_OFFSET_STEP_MS {
-            self.identity.clock_offset_ms = offset;
+        if offset.correction_ms(self.identity.clock_offset_ms).unsigned_abs() >= limits::CLOCK_OFFSET_STEP_MS {
+            self.identity.clock_offset_ms = offset.likely_ms();
         }
     }
 

@@ -3,20 +3,16 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, TryStreamExt as _};
-use serde::de::DeserializeOwned;
-use skerry_api::tasks::timeout;
+use futures::stream::BoxStream;
+use skerry_api::transport::{HttpRequest, NetworkError, Response, within};
 
 use crate::core_client::Error;
 use crate::limits;
 
 /// The length to which the text of an error response is cut, in characters.
 const DETAIL_CHARS_MAX: usize = 300;
-
-/// Why a connection failed.
-pub type NetworkError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Sends single HTTP requests with the credential of the edge.
 pub trait HttpClient: Debug + Send + Sync + 'static {
@@ -33,19 +29,6 @@ pub trait HttpClient: Debug + Send + Sync + 'static {
         request: &'a HttpRequest,
         silence: Duration,
     ) -> BoxFuture<'a, Result<HttpResponse, Error>>;
-}
-
-/// A request to a core node, without a credential.
-#[derive(Debug)]
-pub struct HttpRequest {
-    /// In capitals.
-    pub method: &'static str,
-    /// The path and the query.
-    pub path: String,
-    /// Names and values.
-    pub headers: &'static [(&'static str, &'static str)],
-    /// `None` for a `GET`.
-    pub body: Option<Bytes>,
 }
 
 /// A response whose headers have arrived. Dropping it cancels the request.
@@ -68,43 +51,23 @@ impl HttpResponse {
         silence: Duration,
         response: impl Future<Output = Result<Self, NetworkError>>,
     ) -> Result<Self, Error> {
-        let response = within(url, silence, response).await?;
+        let broken = |source| unreachable(url, source);
+        let response = within(silence, response).await.map_err(broken)?;
         match response.status {
             200..300 => Ok(response),
             status => {
-                Err(Error::Status { url: url.to_owned(), status, detail: detail(&response.beginning(url).await?) })
+                let body = response.into_transport().beginning(limits::EXCHANGE_TIMEOUT).await.map_err(broken)?;
+                Err(Error::Status { url: url.to_owned(), status, detail: detail(&body) })
             }
         }
     }
 
-    pub(super) async fn chunk(&mut self, url: &str) -> Result<Option<Bytes>, Error> {
-        within(url, limits::EXCHANGE_TIMEOUT, self.body.try_next()).await
-    }
-
-    /// Reads a short body.
-    pub(super) async fn json<T: DeserializeOwned>(self, url: &str) -> Result<T, Error> {
-        serde_json::from_slice(&self.beginning(url).await?).map_err(|error| unreachable(url, error.into()))
-    }
-
-    async fn beginning(mut self, url: &str) -> Result<BytesMut, Error> {
-        let mut body = BytesMut::new();
-        while let Some(chunk) = self.chunk(url).await?.filter(|_| body.len() < limits::ERROR_BYTES_MAX) {
-            body.extend_from_slice(&chunk);
-        }
-        Ok(body)
+    pub(super) fn into_transport(self) -> Response {
+        Response { status: self.status, etag: self.etag, body: self.body }
     }
 }
 
-async fn within<T>(
-    url: &str,
-    silence: Duration,
-    step: impl Future<Output = Result<T, NetworkError>>,
-) -> Result<T, Error> {
-    let done = timeout(silence, step).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    done.map_err(|source| unreachable(url, source))
-}
-
-fn unreachable(url: &str, source: NetworkError) -> Error {
+pub(super) fn unreachable(url: &str, source: NetworkError) -> Error {
     Error::Unreachable { url: url.to_owned(), source }
 }
 

@@ -1,39 +1,37 @@
-//! Frames and plugins over HTTP. Interrupted transfers continue where they stopped: long frames are sent in parts, and the
-//! rest of an answer is requested again.
+//! Frames and plugins over HTTP. The [`Transport`] resumes interrupted transfers.
 
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBuilder};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use skerry_api::bodies::FrameReceived;
-use skerry_api::tasks::{Instant, sleep};
+use skerry_api::transport::{self, Endpoint, FrameRoute, Response, Transport};
 use skerry_channel::message::Answer;
-use skerry_channel::pace::Pace;
 use skerry_channel::{frame, limits as channel_limits};
 use skerry_model::{PluginDigest, PluginName, bytecode};
 
-use super::{HttpClient, HttpRequest, HttpResponse, Wire};
+use super::{HttpClient, HttpRequest, Wire};
 use crate::core_client::Error;
 use crate::limits;
 
-const FRAMES: &[(&str, &str)] = &[("content-type", frame::MEDIA_TYPE), ("accept", frame::MEDIA_TYPE)];
+const SYNC: FrameRoute = FrameRoute {
+    path: "/v1/sync",
+    bytes_max: channel_limits::FRAME_BYTES_MAX,
+    silence: limits::EXCHANGE_TIMEOUT,
+    resumes_max: limits::RESUMES_MAX,
+};
 const PLUGINS: &[(&str, &str)] = &[("accept", "application/wasm")];
-/// The status while parts of a frame are missing.
-const ACCEPTED: u16 = 202;
 
 /// A [`Wire`] over the HTTP client of a platform.
 #[derive(Debug)]
 pub struct HttpWire<C> {
     client: C,
-    /// The longest body that is sent in one request. Longer frames are sent in parts.
-    parts: Pace,
+    transport: Transport,
 }
 
 impl<C: HttpClient> HttpWire<C> {
     /// A wire that sends its requests with this client.
     pub fn new(client: C) -> Self {
-        Self { client, parts: Pace::new(channel_limits::FRAME_BYTES_MAX) }
+        Self { client, transport: Transport::new(SYNC) }
     }
 
     /// Like [`Wire::component`], but downloads the plugin's [`bytecode`].
@@ -47,105 +45,9 @@ impl<C: HttpClient> HttpWire<C> {
 
     async fn download(&self, url: &str, path: String, bytes_max: usize) -> Result<Bytes, Error> {
         let from = |at| HttpRequest { method: "GET", path: format!("{path}&from={at}"), headers: PLUGINS, body: None };
-        let response = self.client.send(url, &from(0), limits::EXCHANGE_TIMEOUT).await?;
-        self.read(url, response, bytes_max, |at| Some(from(at))).await
-    }
-
-    /// Sends a frame, in parts if it is long, and waits until the answer begins.
-    async fn send(&self, url: &str, frame: &Bytes, silence: Duration) -> Result<HttpResponse, Error> {
-        let pace = self.parts.bytes();
-        if frame.len() <= pace {
-            let (path, body) = ("/v1/sync".to_owned(), Some(frame.clone()));
-            let request = HttpRequest { method: "POST", path, headers: FRAMES, body };
-            let began = Instant::now();
-            match self.client.send(url, &request, silence).await {
-                Err(Error::Status { status: 413, .. }) if self.parts.refused(frame.len().max(2)) => {}
-                answered => {
-                    match &answered {
-                        // If the core was asked to wait, the time says nothing about the connection.
-                        Ok(_) if silence <= limits::EXCHANGE_TIMEOUT => {
-                            self.parts.went(pace, frame.len(), began.elapsed());
-                        }
-                        Err(Error::Unreachable { .. }) => self.parts.slow_down(pace),
-                        Ok(_) | Err(_) => {}
-                    }
-                    return answered;
-                }
-            }
-        }
-        self.send_in_parts(url, frame, silence).await
-    }
-
-    async fn send_in_parts(&self, url: &str, frame: &Bytes, silence: Duration) -> Result<HttpResponse, Error> {
-        let address = format!("/v1/sync/frames/{}?length={}", blake3::hash(frame), frame.len());
-        let mut pauses = pauses();
-        // An empty part asks how much of the frame has arrived already.
-        let (mut at, mut part) = (0, 0);
-        let mut losses = self::pauses();
-        loop {
-            let end = frame.len().min(at + part);
-            let (path, body) = (format!("{address}&at={at}"), Some(frame.slice(at..end)));
-            let request = HttpRequest { method: "PUT", path, headers: FRAMES, body };
-            let began = Instant::now();
-            match self.client.send(url, &request, silence).await {
-                Ok(response) if response.status == ACCEPTED => {
-                    let FrameReceived { received } = response.json(url).await?;
-                    if part > 0 {
-                        self.parts.went(part, part, began.elapsed());
-                    }
-                    if received > at {
-                        pauses = self::pauses();
-                    } else if received < at {
-                        sleep(losses.next().ok_or_else(|| Error::PartsLost { url: url.to_owned() })?).await;
-                    }
-                    (at, part) = (received.min(frame.len()), self.parts.bytes());
-                }
-                Ok(answered) => return Ok(answered),
-                Err(Error::Status { status: 413, .. }) if self.parts.refused(part) => part = self.parts.bytes(),
-                Err(error @ Error::Unreachable { .. }) => {
-                    self.parts.slow_down(part);
-                    sleep(pauses.next().ok_or(error)?).await;
-                    part = 0;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Reads the body of an answer. When the connection breaks, `rest` makes the request for the bytes from a position
-    /// on.
-    async fn read(
-        &self,
-        url: &str,
-        mut response: HttpResponse,
-        bytes_max: usize,
-        rest: impl Fn(usize) -> Option<HttpRequest>,
-    ) -> Result<Bytes, Error> {
-        let mut body = BytesMut::new();
-        let mut pauses = pauses();
-        loop {
-            let broke = match response.chunk(url).await {
-                Ok(Some(chunk)) if body.len() + chunk.len() > bytes_max => {
-                    return Err(Error::TooLarge { url: url.to_owned(), max: bytes_max });
-                }
-                Ok(Some(chunk)) => {
-                    body.extend_from_slice(&chunk);
-                    pauses = self::pauses();
-                    continue;
-                }
-                Ok(None) => return Ok(body.freeze()),
-                Err(error) => error,
-            };
-            response = loop {
-                let (Some(request), Some(pause)) = (rest(body.len()), pauses.next()) else { return Err(broke) };
-                sleep(pause).await;
-                match self.client.send(url, &request, limits::EXCHANGE_TIMEOUT).await {
-                    Ok(response) => break response,
-                    Err(Error::Unreachable { .. }) => {}
-                    Err(_) => return Err(broke),
-                }
-            };
-        }
+        let response = self.client.send(url, &from(0), limits::EXCHANGE_TIMEOUT).await?.into_transport();
+        let node = CoreNode { client: &self.client, url };
+        self.transport.read(&node, response, bytes_max, |at| Some(from(at))).await.map_err(|error| failure(url, error))
     }
 }
 
@@ -156,13 +58,9 @@ impl<C: HttpClient> Wire for HttpWire<C> {
 
     fn exchange<'a>(&'a self, url: &'a str, frame: Bytes, silence: Duration) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
-            let mut response = self.send(url, &frame, silence).await?;
-            let tag = response.etag.take();
-            let rest = |from| {
-                let path = format!("/v1/sync/frames/{}?from={from}", tag.as_ref()?.trim_matches('"'));
-                Some(HttpRequest { method: "GET", path, headers: &[], body: None })
-            };
-            decode(self.read(url, response, channel_limits::FRAME_BYTES_MAX, rest).await?).await
+            let (node, failed) = (CoreNode { client: &self.client, url }, |error| failure(url, error));
+            let response = self.transport.send(&node, &frame, silence).await.map_err(failed)?;
+            decode(self.transport.receive(&node, response).await.map_err(failed)?).await
         })
     }
 
@@ -173,6 +71,34 @@ impl<C: HttpClient> Wire for HttpWire<C> {
         digest: &'a PluginDigest,
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(self.download(url, format!("/v1/plugins/{name}?digest={digest}"), limits::COMPONENT_BYTES_MAX))
+    }
+}
+
+struct CoreNode<'a, C> {
+    client: &'a C,
+    url: &'a str,
+}
+
+impl<C: HttpClient> Endpoint for CoreNode<'_, C> {
+    type Refusal = Error;
+
+    async fn send(&self, request: &HttpRequest, silence: Duration) -> Result<Response, transport::Error<Error>> {
+        match self.client.send(self.url, request, silence).await {
+            Ok(response) => Ok(response.into_transport()),
+            Err(Error::Unreachable { source, .. }) => Err(transport::Error::Broken(source)),
+            Err(error @ Error::Status { status: 413, .. }) => Err(transport::Error::BodyRefused(error)),
+            Err(error) => Err(transport::Error::Refused(error)),
+        }
+    }
+}
+
+fn failure(url: &str, error: transport::Error<Error>) -> Error {
+    let url = url.to_owned();
+    match error {
+        transport::Error::Broken(source) => Error::Unreachable { url, source },
+        transport::Error::BodyRefused(error) | transport::Error::Refused(error) => error,
+        transport::Error::TooLarge { max } => Error::TooLarge { url, max },
+        transport::Error::PartsLost => Error::PartsLost { url },
     }
 }
 
@@ -190,13 +116,4 @@ async fn decode(answer: Bytes) -> Result<Answer, Error> {
 #[cfg(target_family = "wasm")]
 async fn decode(answer: Bytes) -> Result<Answer, Error> {
     Ok(frame::decode(&answer)?)
-}
-
-/// The pauses between attempts that transfer nothing new. After the last one the transfer fails.
-fn pauses() -> impl Iterator<Item = Duration> {
-    ExponentialBuilder::default()
-        .with_min_delay(limits::RETRY_DELAY_MIN)
-        .with_max_delay(limits::RETRY_DELAY_MAX)
-        .with_max_times(limits::RESUMES_MAX)
-        .build()
 }

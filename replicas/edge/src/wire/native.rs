@@ -1,16 +1,17 @@
 //! The HTTP client of an edge on a real machine, with its token or key.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::{StreamExt as _, TryStreamExt as _};
-use reqwest::RequestBuilder;
 use reqwest::header::{AUTHORIZATION, ETAG};
+use reqwest::{RequestBuilder, Url};
 use skerry_api::bodies::{Enrol, Enrolled};
+use skerry_api::proxy;
 use skerry_tls::Trust;
 
+use super::client::unreachable;
 use super::{HttpClient, HttpRequest, HttpResponse, NetworkError};
 use crate::core_client::Error;
 use crate::core_token::CoreToken;
@@ -19,7 +20,9 @@ use crate::{CoreTrust, limits};
 
 #[derive(Debug)]
 pub(crate) struct NativeClient {
-    client: reqwest::Client,
+    direct: reqwest::Client,
+    /// Follows `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    proxied: reqwest::Client,
     token: Arc<CoreToken>,
     /// Signs the requests while there is no token.
     signer: Option<Signer>,
@@ -34,13 +37,21 @@ impl NativeClient {
     pub(crate) fn new(cores: &[String], trust: &CoreTrust, heard_ms: u64) -> Result<Self, Error> {
         let authorities = Trust::of(cores, trust.authority.as_deref());
         let time = CoreTime::new(heard_ms);
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(skerry_tls::client_at(authorities, time.heard_ms())?)
-            .connect_timeout(limits::CONNECT_TIMEOUT)
-            .redirect(reqwest::redirect::Policy::none());
-        // Without `no_proxy`, the client uses the proxy that HTTPS_PROXY or HTTP_PROXY names.
-        let client = if cores.iter().all(|url| is_loopback(url)) { client.no_proxy() } else { client }.build();
-        Ok(Self { client: client.map_err(Error::Client)?, token: Arc::default(), signer: None, time })
+        let tls = skerry_tls::client_at(authorities, time.heard_ms())?;
+        let builder = || {
+            reqwest::Client::builder()
+                .tls_backend_preconfigured(tls.clone())
+                .connect_timeout(limits::CONNECT_TIMEOUT)
+                .redirect(reqwest::redirect::Policy::none())
+        };
+        let direct = builder().no_proxy().build().map_err(Error::Client)?;
+        let proxied = builder().build().map_err(Error::Client)?;
+        Ok(Self { direct, proxied, token: Arc::default(), signer: None, time })
+    }
+
+    fn client(&self, url: &str) -> &reqwest::Client {
+        let is_direct = Url::parse(url).is_ok_and(|url| proxy::is_direct(url.host_str().unwrap_or_default(), false));
+        if is_direct { &self.direct } else { &self.proxied }
     }
 
     pub(crate) fn with_token(self, token: Arc<CoreToken>) -> Self {
@@ -65,8 +76,9 @@ impl NativeClient {
     }
 
     async fn enrol(&self, url: &str, request: &Enrol) -> Result<Enrolled, Error> {
-        let request = self.client.post(format!("{url}/v1/enrol")).json(request);
-        self.ask(url, request, limits::EXCHANGE_TIMEOUT).await?.json(url).await
+        let request = self.client(url).post(format!("{url}/v1/enrol")).json(request);
+        let response = self.ask(url, request, limits::EXCHANGE_TIMEOUT).await?.into_transport();
+        response.json(limits::EXCHANGE_TIMEOUT).await.map_err(|source| unreachable(url, source))
     }
 
     /// Sends a request with the credential of the edge, and waits for the headers of the answer. An answer without success
@@ -120,7 +132,7 @@ impl HttpClient for NativeClient {
         HttpRequest { method, path, headers, body }: &'a HttpRequest,
         silence: Duration,
     ) -> BoxFuture<'a, Result<HttpResponse, Error>> {
-        let mut request = self.client.request(method.parse().expect("it is a method"), format!("{url}{path}"));
+        let mut request = self.client(url).request(method.parse().expect("it is a method"), format!("{url}{path}"));
         request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         if let Some(body) = body {
             request = request.body(body.clone());
@@ -131,10 +143,4 @@ impl HttpClient for NativeClient {
 
 fn without_url(error: reqwest::Error) -> NetworkError {
     error.without_url().into()
-}
-
-fn is_loopback(url: &str) -> bool {
-    let url = reqwest::Url::parse(url).ok();
-    let host = url.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default();
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

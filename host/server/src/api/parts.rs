@@ -1,0 +1,110 @@
+//! Frames that take several requests, of edges and of linked clusters. [`skerry_api::transport`] is the client.
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use skerry_api::bodies::FrameReceived;
+use skerry_api::extract::Parameters;
+use skerry_api::memory::REQUESTS;
+use skerry_api::openapi::OpenApi;
+use skerry_api::payload::unreadable;
+use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
+use skerry_channel::frame;
+use skerry_model::problem::{Problem, ProblemKind};
+
+use crate::api::limits::ANSWER_HELD_BYTES_MIN;
+use crate::sync::frames::Frames;
+
+/// `problems` are those with which a whole frame can be answered.
+pub(super) fn describe_routes(api: &mut OpenApi, path: &str, problems: &[ProblemKind]) {
+    let mut part = api.put(path, "Takes a part of a long frame; the last part gets the answer to the frame");
+    part.query::<PartParameters>().takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE);
+    part.answers::<FrameReceived>(202).problems(problems);
+    let mut rest = api.get(path, "Sends the rest of an answer that was cut off");
+    rest.query::<RestParameters>().answers_as(200, frame::MEDIA_TYPE).problems(&[ProblemKind::CursorGone]);
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PartParameters {
+    /// Offset of the part in the frame.
+    at: usize,
+    /// Length of the whole frame.
+    length: usize,
+}
+
+/// Receives one part of a frame of at most `bytes_max` bytes. The request that completes the frame gets its `answer`.
+pub(super) async fn take<F: Future<Output = Result<Response, ProblemResponse>>>(
+    frames: Frames,
+    digest: &str,
+    PartParameters { mut at, length }: PartParameters,
+    body: Body,
+    bytes_max: usize,
+    answer: impl FnOnce(Bytes) -> F,
+) -> Result<Response, ProblemResponse> {
+    if length == 0 || length > bytes_max {
+        let detail = format!("length is {length}, but must be from 1 to {bytes_max} bytes");
+        let kind = if length == 0 { ProblemKind::Malformed } else { ProblemKind::TooLarge };
+        return Err(Problem::new(kind, detail).into());
+    }
+    check_digest(digest)?;
+
+    // Looked up for each use, so that a slow request does not keep a frame in memory that the node has dropped.
+    let part = || frames.arriving(digest, length);
+    let mut chunks = body.into_data_stream();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| unreadable(&error))?;
+        part().add(at, &chunk);
+        at = at.saturating_add(chunk.len());
+    }
+    let is_complete = part().received() == length;
+    let memory = if is_complete { Some(REQUESTS.reserve(length).await?) } else { None };
+    let Some(frame) = memory.and_then(|memory| Some(memory.hold(part().whole()?))) else {
+        return Ok((StatusCode::ACCEPTED, Json(FrameReceived { received: part().received() })).into_response());
+    };
+    if frame::digest(&frame) != digest {
+        frames.forget(digest);
+        return Err(Problem::new(ProblemKind::Malformed, "the frame does not match its digest: send it again").into());
+    }
+    answer(frame).await
+}
+
+fn check_digest(digest: &str) -> Result<(), Problem> {
+    let wrong = |_| Problem::new(ProblemKind::Malformed, "the path must end with the frame's BLAKE3 hash");
+    blake3::Hash::from_hex(digest).map(drop).map_err(wrong)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct RestParameters {
+    /// Number of bytes of the answer that the client already has.
+    from: usize,
+}
+
+pub(super) async fn rest_of_answer(
+    State(frames): State<Frames>,
+    Path(digest): Path<String>,
+    Parameters(RestParameters { from }): Parameters<RestParameters>,
+) -> Result<Response, ProblemResponse> {
+    check_digest(&digest)?;
+    let answer = frames.answer(&digest).filter(|answer| from <= answer.len());
+    let answer =
+        answer.ok_or_else(|| Problem::new(ProblemKind::CursorGone, "this answer is gone: send the request again"))?;
+    Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], answer.slice(from..)).into_response())
+}
+
+/// Encodes an answer. A long one is kept for [`rest_of_answer`], and comes with its digest.
+pub(super) fn encode(frames: &Frames, answer: &impl Serialize) -> Result<(Bytes, Option<String>), Problem> {
+    let frame = frame::encode(answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
+    let digest = (frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| frames.keep(&frame));
+    Ok((frame, digest))
+}
+
+pub(super) fn respond(frame: Bytes, digest: Option<String>) -> Response {
+    let tag = digest.map(|digest| [(ETAG, format!("\"{digest}\""))]);
+    ([(CONTENT_TYPE, frame::MEDIA_TYPE)], tag, frame).into_response()
+}

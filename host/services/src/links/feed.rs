@@ -22,6 +22,7 @@ use crate::shard::keys::head;
 use crate::shard::limits::FEED_STEP;
 use crate::shard::mistake::Mistake;
 use crate::shard::read::Error;
+use crate::shard::transaction::RequestKey;
 
 /// The documents of one answer.
 pub(super) struct LinkFeed<'a> {
@@ -60,6 +61,7 @@ impl Budget {
 pub(super) struct Delivery {
     pub(super) documents: Vec<LinkedDocument>,
     pub(super) keys: Vec<LinkedKey>,
+    pub(super) announced: Vec<RequestKey>,
     pub(super) is_piece: bool,
 }
 
@@ -128,7 +130,7 @@ impl<'a> LinkFeed<'a> {
             }
             Position::Start | Position::Copy { .. } | Position::Feed { .. } => self.compare(self.cut.end(), None)?,
         };
-        let delivery = Delivery { documents, keys: Vec::new(), is_piece: true };
+        let delivery = Delivery { documents, is_piece: true, ..Delivery::default() };
         Ok(LinkBatch { delivery, to, keys, more: true, is_comparison: true, awaits_shards: false })
     }
 
@@ -206,7 +208,12 @@ impl<'a> LinkFeed<'a> {
         }
         let (keys, keys_to) = keys.map(|keys| keys.up_to(if more { to.scn } else { up_to })).unzip();
         let is_piece = changed.documents.values().any(|document| document.is_piece);
-        let delivery = Delivery { documents: self.finish(changed, swept)?, keys: keys.unwrap_or_default(), is_piece };
+        let delivery = Delivery {
+            documents: self.finish(changed, swept)?,
+            keys: keys.unwrap_or_default(),
+            announced: Vec::new(),
+            is_piece,
+        };
         let (to, more) = (Position::Feed { after: to }, more || is_piece || up_to < end);
         Ok(Some(LinkBatch { delivery, to, keys: keys_to, more, is_comparison: false, awaits_shards }))
     }

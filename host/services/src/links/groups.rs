@@ -24,7 +24,7 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::mistake::Mistake;
-use crate::shard::record::Documents;
+use crate::shard::record::{Documents, LinkNote};
 use crate::shard::transaction::{Attempt, Commit, Part, Participants, ShardChange, later};
 use crate::sync::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
 use crate::transactions::attempts::{attempt_id, drop_intents};
@@ -97,7 +97,7 @@ impl LinkService {
     /// Visits the leaders of the `chosen` documents, in the order of their shards.
     async fn attempt(
         &self,
-        Arrival { cluster, from, .. }: Arrival,
+        Arrival { cluster, from, is_piece }: Arrival,
         (documents, chosen): (&[BornDocument], &[usize]),
         keys: &[&LinkedKey],
         (mut after, time): Window,
@@ -116,7 +116,7 @@ impl LinkService {
             };
             let (documents, notes) = (
                 positions.iter().map(|at| documents[*at].clone()).collect(),
-                keys.iter().map(|key| key.note()).collect(),
+                keys.iter().map(|key| key.note()).chain(is_piece.then_some(LinkNote::Piece)).collect(),
             );
             let request = LinkRequest::MergePart {
                 part: Arc::new(LinkedPart { cluster, from, documents, notes }),

@@ -1,15 +1,18 @@
 //! Idempotency keys travel with their writes, so a request can be repeated in any cluster that has its write. The source reads the
 //! stored answers in the order of their SCNs, beside its feed. A refusal stays in its cluster, because it has written nothing.
+//!
+//! Pieces can bring a write before its key. So the source first *announces* its keys. A request with such a key gets 503 until
+//! the answer has arrived.
 
 use std::collections::BTreeMap;
 
 use skerry_model::Scn;
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::{Address, DocumentChange};
 
 use super::LinkService;
 use super::feed::LinkFeed;
-use super::limits::LINK_KEYS_STEP;
+use super::limits::{LINK_BATCH_BYTES_MAX, LINK_KEYS_STEP};
 use super::message::LinkedKey;
 use crate::messages::link::LinkRequest;
 use crate::node::Node;
@@ -27,6 +30,8 @@ pub(super) struct StoredKeys {
     /// Also has the SCNs of the answers that do not travel, so that the cursor passes them.
     by_scn: Vec<(Scn, Vec<LinkedKey>)>,
     pub(super) complete_to: Scn,
+    /// The keys that were only announced to the source itself.
+    announced: Vec<RequestKey>,
 }
 
 impl StoredKeys {
@@ -59,26 +64,39 @@ impl LinkFeed<'_> {
             Ok(answer::decode_age(key, row).map(|(scn, name, counted)| (scn, (name, counted)))?)
         };
         let mut ages = self.cut.by_scn(&answer::stored_between(from, before), decode);
-        let (mut found, mut count, mut bytes) = (StoredKeys { after, by_scn: Vec::new(), complete_to: up_to }, 0, 0);
+        let (mut found, mut count, mut bytes) =
+            (StoredKeys { after, by_scn: Vec::new(), complete_to: up_to, announced: Vec::new() }, 0, 0);
         while let Some((scn, names)) = ages.next()? {
             count += names.len();
             let mut keys = Vec::new();
             // Claims and the commits of open transactions are not counted.
             for (shard, (name, _)) in names.into_iter().filter(|(_, (_, counted))| *counted > 0) {
-                if let Some(StoredAnswer { request, result: Ok(answer) }) =
-                    answer::read::<Error>(self.cut.0[shard].1, name)?
-                {
-                    let key = RequestKey { name, request, is_counted: true };
-                    keys.extend(self.for_reader(answer).map(|answer| LinkedKey { key, answer }));
-                }
+                let Some(stored) = answer::read::<Error>(self.cut.0[shard].1, name)? else { continue };
+                let key = RequestKey { name, request: stored.request, is_counted: true };
+                found.announced.extend(stored.is_announcement().then_some(key));
+                keys.extend(
+                    stored
+                        .result
+                        .ok()
+                        .and_then(|answer| self.for_reader(answer))
+                        .map(|answer| LinkedKey { key, answer }),
+                );
             }
             bytes += keys.iter().map(|key| key.answer.approximate_bytes()).sum::<usize>();
             found.by_scn.push((scn, keys));
-            if count >= LINK_KEYS_STEP || (is_paced && bytes >= self.budget.send) {
+            if count >= LINK_KEYS_STEP || bytes >= if is_paced { self.budget.send } else { LINK_BATCH_BYTES_MAX } {
                 return Ok(StoredKeys { complete_to: scn, ..found });
             }
         }
         Ok(found)
+    }
+
+    /// The first keys after an SCN, also those that no batch could have yet. Returns the SCN up to which that is all.
+    pub(super) fn announce(&self, after: Scn) -> Result<(Vec<RequestKey>, Scn), Error> {
+        let StoredKeys { by_scn, mut announced, complete_to, .. } =
+            self.keys((after, Scn::from_bits(u64::MAX)), false)?;
+        announced.extend(by_scn.iter().flat_map(|(_, keys)| keys).map(|key| key.key));
+        Ok((announced, complete_to.min(self.cut.end().scn)))
     }
 
     /// An answer without the documents of local collections. `None` if the reader does not need it.
@@ -95,6 +113,20 @@ impl LinkFeed<'_> {
 }
 
 impl LinkService {
+    /// Stores the announced keys that this cluster does not have.
+    pub(super) async fn take_announced(&self, keys: Vec<RequestKey>) -> Result<(), Problem> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let node = self.node.clone();
+        let if_new =
+            move |key: RequestKey| stored_under(&node, &key).map(|stored| stored.is_empty().then_some(key)).transpose();
+        let new = self.read_aside(move || keys.into_iter().filter_map(if_new).collect()).await?;
+        let detail = "a linked cluster has run this request, and its answer has not arrived here yet: try again";
+        let note = LinkNote::Announce(new, Problem::unavailable(Outcome::Unknown, detail));
+        self.log_at_leader(self.node.catalog_shard(), LinkRequest::Note(vec![note])).await
+    }
+
     /// The keys that this cluster does not have yet. If it has run one of the requests too, lists the documents of that request.
     pub(super) async fn new_keys(&self, keys: Vec<LinkedKey>) -> Result<Vec<LinkedKey>, Problem> {
         if keys.is_empty() {
@@ -130,17 +162,19 @@ impl LinkService {
 /// A key whose request was run twice, with the SCN of the other commit.
 type RepeatedKey = (LinkedKey, Scn);
 
+fn stored_under(node: &Node, key: &RequestKey) -> Result<Vec<StoredAnswer>, Error> {
+    node.shards().iter().filter_map(|shard| answer::read(&shard.state.store(), key.name).transpose()).collect()
+}
+
 fn sort_keys(node: &Node, keys: Vec<LinkedKey>) -> Result<(Vec<LinkedKey>, Vec<RepeatedKey>), Error> {
-    let stores: Vec<_> = node.shards().iter().map(|shard| shard.state.store()).collect();
     let (mut new, mut repeated) = (Vec::new(), Vec::new());
     for key in keys {
-        let stored = stores.iter().filter_map(|rows| answer::read::<Error>(rows, key.key.name).transpose());
-        let stored = stored.collect::<Result<Vec<_>, _>>()?;
+        let stored = stored_under(node, &key.key)?;
         let mut same =
             stored.iter().filter(|it| it.request == key.key.request).filter_map(|it| it.result.as_ref().ok());
         match same.find(|own| is_other_commit(own, &key.answer)) {
             Some(own) => repeated.push((key, own.scn)),
-            None if stored.is_empty() => new.push(key),
+            None if stored.iter().all(StoredAnswer::is_announcement) => new.push(key),
             None => {}
         }
     }

@@ -141,6 +141,8 @@ pub enum Urgency {
     /// The source answers at once, but first makes sure that its node has everything that its cluster has committed. The
     /// reader's catalog had this version when it asked.
     CatchUp(CatalogVersion),
+    /// The same, but the source has `more` as long as it gets pieces from a third cluster.
+    Whole,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
@@ -180,6 +182,9 @@ pub enum Then {
         /// See [`Answer::is_piece`].
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_piece: bool,
+        /// Whether that completes an [`Urgency::Whole`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_whole: bool,
     },
     /// The reader has tried its held documents again: all of them, or those up to `last`.
     Retried { last: Option<Address> },
@@ -206,6 +211,9 @@ pub struct Answer {
     /// The idempotency keys of the batch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<LinkedKey>,
+    /// Keys whose writes may be among the pieces, although their answers come later.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub announced: Vec<RequestKey>,
 }
 
 /// An idempotency key, and the answer that its request has got.
@@ -256,7 +264,7 @@ impl Answer {
     /// A problem of the kind `malformed`.
     pub fn check(&self) -> Result<(), Problem> {
         within("documents", self.documents.len(), PULL_DOCUMENTS_MAX)?;
-        within("idempotency keys", self.keys.len(), LINK_KEYS_MAX)?;
+        within("idempotency keys", self.keys.len() + self.announced.len(), LINK_KEYS_MAX)?;
         within("collections", self.births.len(), COLLECTIONS_MAX)?;
         let mut named = BTreeSet::new();
         let is_wrong = |it: &&LinkedDocument| !self.births.contains_key(&it.collection) || !named.insert(it.address());

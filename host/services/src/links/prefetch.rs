@@ -85,6 +85,7 @@ mod tests {
             is_ahead: true,
             is_piece: false,
             keys: Vec::new(),
+            announced: Vec::new(),
         }
     }
 

@@ -93,7 +93,16 @@ impl LinkService {
             (Wish::Batch(urgency), Reach::Batch { after, to, more }) if to.reader == question.reader => {
                 let caught_up =
                     if let (Urgency::CatchUp(since), false) = (urgency, more) { Some(*since) } else { None };
-                (Vec::new(), Then::Advance { after, to, caught_up, is_piece: answer.is_piece })
+                (
+                    Vec::new(),
+                    Then::Advance {
+                        after,
+                        to,
+                        caught_up,
+                        is_piece: answer.is_piece,
+                        is_whole: *urgency == Urgency::Whole && !more,
+                    },
+                )
             }
             (Wish::Verify(range), Reach::Verified(verified, last)) => {
                 count(&self.counts.verified, verified);
@@ -117,6 +126,9 @@ impl LinkService {
             return self.question(remote, false);
         };
         if wanted.is_empty() {
+            if let Then::Advance { is_whole: true, .. } = then {
+                self.step(LinkStep::Whole(cluster)).await?;
+            }
             let is_advance = matches!(then, Then::Advance { .. });
             self.finish(&mut update, then);
             self.log(update).await?;
@@ -226,6 +238,7 @@ impl LinkService {
         let mut open: Vec<_> = taken.iter_mut().filter(|taken| taken.outcome.is_none()).collect();
         let born: Vec<_> =
             open.iter().map(|it| (answer.births[&it.document.collection], it.document.clone())).collect();
+        self.take_announced(answer.announced).await?;
         let mut keys = self.new_keys(answer.keys).await?;
         for (taken, outcome) in open.iter_mut().zip(self.merge_patiently(arrival, &born, &mut keys).await?) {
             let at = taken.document.address();
@@ -316,6 +329,7 @@ impl LinkService {
                 retry_wish(&rows, remote, retry.after.as_ref()).map_err(|error| storage_problem(&error))?
             }
             Some(_) => Wish::Batch(Urgency::CatchUp(catalog.version)),
+            None if link.is_torn && catalog.merges_feeds_with(remote.cluster) => Wish::Batch(Urgency::Whole),
             None if is_due => Wish::Batch(Urgency::AtOnce),
             None => Wish::Batch(Urgency::Patient),
         };

@@ -17,7 +17,7 @@ use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
 use crate::messages::link::LinkRequest;
 use crate::shard::catalog::CatalogStep;
-use crate::shard::catalog::deletions::DeletionReceipt;
+use crate::shard::catalog::deletions::{DeletionReceipt, Unsalvaged};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
@@ -43,7 +43,13 @@ impl LinkService {
                 read.insert(cluster, self.read_of(cluster, &name).map_err(|error| storage_problem(&error))?);
             }
             let time_ms = self.node.clock().now_ms();
-            self.step(LinkStep::Receipt(DeletionReceipt { time_ms, birth: shared.birth, read })).await?;
+            self.step(LinkStep::Receipt(DeletionReceipt {
+                time_ms,
+                birth: shared.birth,
+                home: self.node.timeline(),
+                read,
+            }))
+            .await?;
         }
         self.node.change_catalog_if(CatalogStep::DeleteCollection { name }, conditions).await
     }
@@ -69,24 +75,24 @@ impl LinkService {
         self.until_linked().await;
         loop {
             sleep(STEER_PAUSE).await;
-            for (id, (name, after)) in &self.catalog().links.deletions.unsalvaged {
+            for (id, deleted) in &self.catalog().links.deletions.unsalvaged {
                 if self.node.catalog_shard().raft.is_leader()
-                    && let Err(problem) = self.salvage(*id, name, *after).await
+                    && let Err(problem) = self.salvage(*id, deleted).await
                 {
-                    tracing::debug!(collection = %name, %problem, "the writes to a deleted collection are not listed yet");
+                    tracing::debug!(collection = %deleted.name, %problem, "the writes to a deleted collection are not listed yet");
                 }
             }
         }
     }
 
-    async fn salvage(&self, id: CollectionId, name: &CollectionName, after: VersionId) -> Result<(), Problem> {
+    async fn salvage(&self, id: CollectionId, deleted: &Unsalvaged) -> Result<(), Problem> {
         self.be_complete(self.node.shards()).await?;
         let time_ms = i64::try_from(self.node.clock().now_ms()).unwrap_or(i64::MAX);
         for shard in self.node.shards() {
             let mut rest = Some(head::range(id, ""));
             while let Some(range) = rest {
-                let (rows, name) = (shard.state.store(), name.clone());
-                let (notes, next) = self.read_aside(move || unseen(&rows, range, &name, after, time_ms)).await?;
+                let (rows, deleted) = (shard.state.store(), deleted.clone());
+                let (notes, next) = self.read_aside(move || unseen(&rows, range, &deleted, time_ms)).await?;
                 rest = next;
                 if !notes.is_empty() {
                     self.log_at_leader(shard, LinkRequest::Note(notes)).await?;
@@ -97,23 +103,25 @@ impl LinkService {
     }
 }
 
-/// The first documents of a range that were written `after` a version, and the rest of the range.
+/// The first documents of a range with writes that the home has not seen, and the rest of the range.
 fn unseen(
     rows: &dyn OrderedStore,
     range: KeyRange,
-    name: &CollectionName,
-    after: VersionId,
+    Unsalvaged { name, seen, home }: &Unsalvaged,
     time_ms: i64,
 ) -> Result<(Vec<LinkNote>, Option<KeyRange>), read::Error> {
     let (mut notes, mut bytes, mut last) = (Vec::new(), 0, None);
     for stored in read::documents(rows, &range, Deleted::None, SCAN_STEP)? {
         last = Some(head::key(stored.collection, &stored.key));
-        if stored.head.version <= after {
+        if stored.head.version <= *seen {
             continue;
         }
-        // The cluster from which a copy has come lists it, unless that is the home.
+
         let entry = rows.get(&feed::key(stored.head.version))?.map(|row| feed::decode(&row)).transpose()?;
-        if entry.and_then(|entry| entry.received).is_some_and(|received| received.is_copy) {
+        if entry
+            .and_then(|entry| entry.received)
+            .is_some_and(|received| received.is_copy && Some(received.from) == *home)
+        {
             continue;
         }
         let reason = "the home has deleted the collection before it had the latest writes to this document".to_owned();

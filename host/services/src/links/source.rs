@@ -60,7 +60,8 @@ impl LinkService {
         let bytes = bytes.clamp(PULL_BYTES_MIN, LINK_BATCH_BYTES_MAX);
         match &question.wish {
             Wish::Batch(urgency) => {
-                let answer = self.next_batch(shards, question, (round, ahead.or(cursor)), *urgency, bytes).await?;
+                let answer =
+                    self.next_batch(shards, (cluster, question), (round, ahead.or(cursor)), *urgency, bytes).await?;
                 Ok(Answer { is_ahead: ahead.is_some(), ..answer })
             }
             Wish::Documents { wanted, then } => {
@@ -102,8 +103,12 @@ impl LinkService {
         // Another node may have named these documents, which was ahead of this one.
         self.be_complete(shards).await?;
         let (position, keys) = (to.and_then(in_feed), (keys_of(from), keys_of(to)));
+        let announced = question.is_merged.then(|| announced_of(to));
         let read = move |mut feed: LinkFeed<'_>| {
-            let (delivery, covered) = feed.wanted(&wanted, position)?;
+            let (mut delivery, covered) = feed.wanted(&wanted, position)?;
+            if let Some(after) = announced.filter(|_| delivery.is_piece) {
+                (delivery.announced, _) = feed.announce(after)?;
+            }
             Ok((Delivery { keys: feed.keys(keys, false)?.up_to(keys.1).0, ..delivery }, covered))
         };
         let (catalog, (delivery, covered)) = self.read(shards, question, bytes, read).await?;
@@ -183,11 +188,17 @@ impl LinkService {
         Ok(true)
     }
 
+    /// Whether a backlog arrives in pieces from another cluster than the `reader`.
+    async fn gets_pieces(&self, reader: ClusterId) -> Result<bool, Problem> {
+        let catalog = self.node.newest_catalog().await?;
+        Ok(catalog.links.others().any(|(id, _, link)| id != reader && link.is_in_pieces() && !link.is_paused))
+    }
+
     /// Reads the batch after a cursor. If it has no news and the reader is patient, waits for some.
     async fn next_batch(
         &self,
         shards: &[Arc<Shard>],
-        question: &Question,
+        (cluster, question): (ClusterId, &Question),
         (source, cursor): (Round, Option<&LinkCursor>),
         urgency: Urgency,
         bytes: usize,
@@ -195,9 +206,10 @@ impl LinkService {
         let knows_removals =
             |catalog: &Catalog| question.removed.iter().all(|cluster| catalog.links.other(*cluster).is_err());
         let awaits_removals = !knows_removals(&self.catalog());
-        let lets_edges_go = self.close_chains(&question.arriving).await? && !awaits_removals;
-        let urgency = if lets_edges_go { urgency } else { Urgency::Patient };
-        if cursor.is_none() || matches!(urgency, Urgency::CatchUp(_)) {
+        let is_torn = urgency == Urgency::Whole && self.gets_pieces(cluster).await?;
+        let can_confirm = self.close_chains(&question.arriving).await? && !awaits_removals && !is_torn;
+        let urgency = if can_confirm { urgency } else { Urgency::Patient };
+        if cursor.is_none() || matches!(urgency, Urgency::CatchUp(_) | Urgency::Whole) {
             self.be_complete(shards).await?;
         }
         let (known, mut position) =
@@ -211,14 +223,15 @@ impl LinkService {
                 self.align(shards).await?;
             }
             watches.iter_mut().for_each(|watch| watch.mark_unchanged());
-            let from = position.clone();
+            let (from, announced) = (position.clone(), announced_of(cursor));
             let (catalog, (batch, merged)) =
-                self.read(shards, question, bytes, move |feed| read_batch(feed, &from, keys)).await?;
+                self.read(shards, question, bytes, move |feed| read_batch(feed, &from, keys, announced)).await?;
             let LinkBatch { delivery, to, more, is_comparison, .. } = batch;
             let Delivery { documents, .. } = &delivery;
             let has_news = is_comparison
                 || !documents.is_empty()
                 || !delivery.keys.is_empty()
+                || delivery.is_piece
                 || sends_catalog(question, known, &catalog)
                 || (awaits_removals && knows_removals(&catalog));
             if has_news || urgency != Urgency::Patient || Instant::now() >= deadline {
@@ -228,7 +241,7 @@ impl LinkService {
                 let to = LinkCursor { source, reader: question.reader, catalog: catalog.version, position: to, merged };
                 let to = cursor.filter(|cursor| is_same_place(cursor, &to)).cloned().unwrap_or(to);
                 let after = if is_comparison { VersionId::ZERO } else { after };
-                let reach = Reach::Batch { after, to, more: more || !lets_edges_go };
+                let reach = Reach::Batch { after, to, more: more || !can_confirm };
                 return Ok(answer(question, known, &catalog, delivery, reach));
             }
             // The entries up to here came from the reader itself, or belong to local collections.
@@ -295,12 +308,21 @@ fn read_batch(
     mut feed: LinkFeed<'_>,
     from: &Position,
     keys: Option<Scn>,
+    mut announced: Scn,
 ) -> Result<(LinkBatch, Option<MergedCursor>), read::Error> {
-    let (batch, indexes) =
+    let (mut batch, indexes) =
         (feed.batch(from, keys)?, Vec::from_iter(feed.cut.0.iter().map(|(progress, _)| progress.index)));
-    let merged = batch
-        .keys
-        .map(|keys| reverts::landmarks(feed.cut, &indexes).map(|landmarks| MergedCursor { keys, indexes, landmarks }));
+    if batch.delivery.is_piece && keys.is_some() {
+        (batch.delivery.announced, announced) = feed.announce(announced)?;
+        // The pieces wait until all keys are announced.
+        if announced < feed.cut.end().scn {
+            (batch.delivery.documents, batch.delivery.keys, batch.to, batch.keys) =
+                (Vec::new(), Vec::new(), from.clone(), keys);
+        }
+    }
+    let merged = batch.keys.map(|keys| {
+        reverts::landmarks(feed.cut, &indexes).map(|landmarks| MergedCursor { keys, announced, indexes, landmarks })
+    });
     Ok((batch, merged.transpose()?))
 }
 
@@ -313,9 +335,15 @@ fn keys_of(cursor: Option<&LinkCursor>) -> Scn {
     cursor.and_then(|cursor| cursor.merged.as_ref()).map_or(Scn::ZERO, |merged| merged.keys)
 }
 
+fn announced_of(cursor: Option<&LinkCursor>) -> Scn {
+    cursor.and_then(|cursor| cursor.merged.as_ref()).map_or(Scn::ZERO, |merged| merged.announced.max(merged.keys))
+}
+
 /// Whether two cursors differ only in the indexes of the logs. Storing a cursor raises these, so idle clusters would never rest.
 fn is_same_place(one: &LinkCursor, other: &LinkCursor) -> bool {
-    let place = |it: &LinkCursor| (it.source, it.reader, it.catalog, it.merged.as_ref().map(|merged| merged.keys));
+    let place = |it: &LinkCursor| {
+        (it.source, it.reader, it.catalog, it.merged.as_ref().map(|merged| (merged.keys, merged.announced)))
+    };
     one.position == other.position && place(one) == place(other)
 }
 
@@ -328,7 +356,7 @@ fn answer(
     question: &Question,
     known: Option<CatalogVersion>,
     catalog: &Catalog,
-    Delivery { mut documents, keys, is_piece }: Delivery,
+    Delivery { mut documents, keys, announced, is_piece }: Delivery,
     reach: Reach,
 ) -> Answer {
     if !question.is_merged {
@@ -348,5 +376,6 @@ fn answer(
         is_ahead: false,
         is_piece: is_piece && question.is_merged,
         keys,
+        announced,
     }
 }

@@ -73,9 +73,7 @@ impl LinkService {
                 ReplicaState::Silent
             }
             None => ReplicaState::Copying,
-            Some(_) if link.catch_up.as_ref().is_some_and(|it| it.is_in_pieces || it.is_restore) => {
-                ReplicaState::Copying
-            }
+            Some(_) if link.is_torn || link.catch_up.as_ref().is_some_and(|it| it.is_restore) => ReplicaState::Copying,
             Some(_) if holds => ReplicaState::Holding,
             Some(lag_ms) if u128::from(lag_ms) > BEHIND_AFTER.as_millis() => ReplicaState::Behind,
             Some(_) => ReplicaState::Current,
@@ -161,7 +159,7 @@ impl LinkService {
                 ahead_ms.abs()
             ));
         }
-        if link.catch_up.is_some() && !link.is_paused {
+        if (link.catch_up.is_some() || link.is_torn) && !link.is_paused {
             advice.push(format!(
                 "some requests wait until this cluster has the latest writes of {name}: pause the link if it is away"
             ));

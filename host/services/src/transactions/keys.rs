@@ -63,7 +63,7 @@ fn hash(value: &impl Serialize) -> Nonce {
 /// The answer to a request whose key has an answer already. `may_be_own` if this very request may have stored it.
 pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer, may_be_own: bool) -> MarkedAnswer {
     if stored.request == key.request {
-        return Marked { result: stored.result, is_repeated: !may_be_own };
+        return Marked { is_repeated: !may_be_own && !stored.is_announcement(), result: stored.result };
     }
     Marked::first(Err(reused()))
 }
@@ -103,7 +103,11 @@ impl TransactionService {
             return Ok(None);
         }
         // An answer can outlive its claim, and those of earlier releases have none.
-        let stored = self.stored_anywhere(key).await?.into_iter().max_by_key(|stored| stored.request == key.request);
+        let stored = self
+            .stored_anywhere(key)
+            .await?
+            .into_iter()
+            .max_by_key(|stored| (stored.request == key.request, !stored.is_announcement()));
         if stored.is_some() {
             return Ok(stored);
         }

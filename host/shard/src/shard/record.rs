@@ -14,6 +14,7 @@ use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine::lineage::Lineage;
 use skerry_model::engine::{Delta, Version as Seen};
+use skerry_model::problem::Problem;
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, Incarnation, Nonce, Origin, PluginDigest, Scn, Secret,
     Timeline, VersionId,
@@ -30,7 +31,7 @@ use super::keys::audit::AuditEntry;
 use super::keys::change::StoredChanges;
 use super::keys::compact;
 use super::keys::edge::StoredEdge;
-use super::keys::feed::{Received, Tie};
+use super::keys::feed::Received;
 use super::keys::head::StoredSize;
 use super::keys::horizon::Horizon;
 use super::keys::issuers::Issuers;
@@ -239,10 +240,12 @@ pub struct Documents {
 /// What a linked cluster stores together with the new versions of a change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum LinkNote {
-    /// The versions have the mark [`Tie::Piece`].
+    /// The versions have the mark [`Tie::Piece`](super::keys::feed::Tie::Piece).
     Piece,
-    /// The answer of another cluster under an idempotency key. An answer that is stored already stays.
+    /// The answer of another cluster under an idempotency key. It replaces only an announcement.
     Key(RequestKey, Answer),
+    /// The writes of these keys may arrive before their answers. Until then each key has this problem, of the kind `unavailable`.
+    Announce(Vec<RequestKey>, Problem),
     Strand(StrandedDocument),
     Discard(Nonce),
     Reissue(DocumentId, Reissued),
@@ -253,14 +256,11 @@ impl LinkNote {
     pub fn approximate_bytes(&self) -> usize {
         match self {
             Self::Piece | Self::Discard(_) => 0,
+            Self::Announce(keys, _) => FRAME + keys.len() * FRAME / 8,
             Self::Key(_, answer) => answer.approximate_bytes(),
             Self::Strand(stranded) => FRAME + stranded.approximate_bytes(),
             Self::Reissue(_, reissued) => FRAME + reissued.changes.iter().map(|change| change.0.len()).sum::<usize>(),
         }
-    }
-
-    pub(super) const fn tie(&self) -> Option<Tie> {
-        if let Self::Piece = self { Some(Tie::Piece) } else { None }
     }
 }
 

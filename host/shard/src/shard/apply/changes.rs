@@ -86,7 +86,7 @@ impl<'a> ChangeInstaller<'a> {
     pub(super) fn install_writes(&mut self, documents: &'a FinishedChange) -> Result<(), Error> {
         let heads = self.check(documents, &[])?;
         self.first.push(heads.as_ref().map(|_| self.next.ordinal.position));
-        heads.map_or(Ok(()), |heads| self.write(documents, &heads, documents.notes.iter().find_map(LinkNote::tie)))
+        heads.map_or(Ok(()), |heads| self.write(documents, &heads, None))
     }
 
     pub(super) fn finish(mut self) -> Application {
@@ -138,12 +138,14 @@ impl<'a> ChangeInstaller<'a> {
         self.shard.catalog.links_transactions().then_some(Tie::Transaction)
     }
 
-    fn install_note(&mut self, note: &LinkNote) -> Result<(), read::Error> {
+    fn install_note(&mut self, note: &LinkNote) -> Result<(), Error> {
         let batch = &mut self.application.batch;
         match note {
             LinkNote::Piece => {}
+            LinkNote::Announce(keys, problem) => keys.iter().try_for_each(|key| self.refuse(key, problem).map(drop))?,
             LinkNote::Key(key, answer) => {
-                if !self.is_answered(key)? {
+                let stored = answer::read::<read::Error>(self.shard.rows, key.name)?;
+                if !self.answered.contains(&key.name) && stored.is_none_or(|stored| stored.is_announcement()) {
                     self.store_answer(key, Ok(answer.clone()))?;
                 }
             }
@@ -193,6 +195,7 @@ impl<'a> ChangeInstaller<'a> {
         first: VersionId,
         tie: Option<Tie>,
     ) -> Result<(), Error> {
+        let tie = if documents.notes.contains(&LinkNote::Piece) { Some(Tie::Piece) } else { tie };
         documents.notes.iter().try_for_each(|note| self.install_note(note))?;
         let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
         conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));

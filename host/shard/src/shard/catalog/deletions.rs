@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use skerry_model::{ClusterId, CollectionId, CollectionName, VersionId};
+use skerry_model::{ClusterId, CollectionId, CollectionName, Timeline, VersionId};
 
 use super::shared::Birth;
 use crate::shard::limits::{DELETION_RECEIPTS_MAX, LISTED_CLUSTERS_MAX};
@@ -13,8 +13,17 @@ use crate::shard::limits::{DELETION_RECEIPTS_MAX, LISTED_CLUSTERS_MAX};
 pub struct Deletions {
     /// The latest ones.
     pub receipts: BTreeSet<DeletionReceipt>,
-    /// Deleted collections whose versions after this one must still be salvaged. Their rows stay until then.
-    pub unsalvaged: BTreeMap<CollectionId, (CollectionName, VersionId)>,
+    /// The rows of these deleted collections stay until they are salvaged.
+    pub unsalvaged: BTreeMap<CollectionId, Unsalvaged>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unsalvaged {
+    pub name: CollectionName,
+    /// The home has seen the versions up to this one.
+    pub seen: VersionId,
+    /// It has also seen the documents that came from this timeline.
+    pub home: Option<Timeline>,
 }
 
 /// The writes that the home had when it was about to delete a collection.
@@ -23,6 +32,8 @@ pub struct DeletionReceipt {
     /// In milliseconds since 1970.
     pub time_ms: u64,
     pub birth: Birth,
+    /// The timeline of the home.
+    pub home: Timeline,
     /// For each cluster, the version up to which the home had its writes.
     pub read: BTreeMap<ClusterId, VersionId>,
 }
@@ -42,12 +53,12 @@ impl Deletions {
 
     /// Notes that the cluster `own` follows the deletion of a collection.
     pub(super) fn follow(&mut self, own: ClusterId, (id, name): (CollectionId, &CollectionName), birth: Birth) {
-        let read = match self.receipts.iter().rfind(|receipt| receipt.birth == birth) {
-            Some(receipt) => receipt.read.get(&own).copied(),
-            // Its receipt may have been dropped.
-            None if self.receipts.len() == DELETION_RECEIPTS_MAX => None,
-            None => return,
-        };
-        self.unsalvaged.insert(id, (name.clone(), read.unwrap_or(VersionId::ZERO)));
+        let receipt = self.receipts.iter().rfind(|receipt| receipt.birth == birth);
+        // A home of an older release gives no receipt. If there is no room, the receipt may have been dropped.
+        if receipt.is_some() || self.receipts.len() == DELETION_RECEIPTS_MAX {
+            let seen = receipt.and_then(|receipt| receipt.read.get(&own).copied()).unwrap_or(VersionId::ZERO);
+            self.unsalvaged
+                .insert(id, Unsalvaged { name: name.clone(), seen, home: receipt.map(|receipt| receipt.home) });
+        }
     }
 }

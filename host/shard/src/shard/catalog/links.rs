@@ -57,6 +57,10 @@ pub struct Link {
     pub catch_up: Option<CatchUp>,
     /// The edges of the last [`CatchUp`] that had any. They may move here now.
     pub arrived: BTreeSet<MovingEdge>,
+    /// Whether this cluster may have only parts of transactions from the other one. Transactions that read several documents wait.
+    /// It outlasts [`CatchUp::is_in_pieces`] while the other cluster gets pieces of a third one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_torn: bool,
 }
 
 /// An edge that moves from one linked cluster to another.
@@ -106,7 +110,7 @@ pub struct CatchUp {
     pub arriving: BTreeSet<MovingEdge>,
     /// Removed clusters whose edges wait to move here. The other cluster may have their last changes.
     pub removed: BTreeSet<ClusterId>,
-    /// A backlog arrives in pieces that may divide transactions. So transactions that read several documents wait.
+    /// A backlog arrives in pieces that may divide transactions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_pieces: bool,
 }
@@ -172,8 +176,10 @@ pub enum LinkStep {
     },
     /// Takes newer definitions of a collection's indexes from another cluster.
     Indexes(CollectionName, SharedIndexes),
-    /// Sets [`CatchUp::is_in_pieces`]. Since format 15, like the next three steps.
+    /// Sets [`CatchUp::is_in_pieces`] and [`Link::is_torn`]. Since format 15, like the further steps.
     Pieces(ClusterId),
+    /// Ends [`Link::is_torn`].
+    Whole(ClusterId),
     /// This cluster runs on an older copy of its folders, and another one has read what it has lost.
     Reverted(ClusterId),
     Receipt(DeletionReceipt),
@@ -248,6 +254,12 @@ pub enum Error {
 }
 
 impl Link {
+    /// See [`CatchUp::is_in_pieces`].
+    #[must_use]
+    pub fn is_in_pieces(&self) -> bool {
+        self.catch_up.as_ref().is_some_and(|catch_up| catch_up.is_in_pieces)
+    }
+
     /// Lets this cluster wait for everything that the other one has at this version of the catalog.
     fn catch_up_from(&mut self, version: CatalogVersion) -> &mut CatchUp {
         let catch_up = self.catch_up.get_or_insert_default();
@@ -340,7 +352,9 @@ impl Links {
     /// [`Error::CatchingUp`].
     pub fn check_whole(&self, collection: &Collection) -> Result<(), Error> {
         let is_only_writer = !collection.policy.merges() && self.own.is_some_and(|own| collection.is_home(own.cluster));
-        self.check_caught_up(|catch_up| catch_up.is_in_pieces && collection.shared().is_some() && !is_only_writer)
+        let torn = self.others().find(|(.., link)| link.is_torn && !link.is_paused);
+        let torn = torn.filter(|_| collection.shared().is_some() && !is_only_writer);
+        torn.map_or(Ok(()), |(id, ..)| Err(Error::CatchingUp(self.name_of(id))))
     }
 
     /// The removed and the paused clusters. They may have changes that this one has stopped waiting for.
@@ -559,9 +573,14 @@ impl Catalog {
     /// Whether this cluster may begin epochs of a shared collection's documents now.
     #[must_use]
     pub fn may_renew(&self, collection: &Collection) -> bool {
+        // Another cluster may have an epoch that this one has lost, or that the previous home has begun.
+        let previous = collection.shared().and_then(|shared| shared.previous_home);
+        let is_awaited = |id, link: &Link| {
+            !link.is_paused && link.catch_up.as_ref().is_some_and(|it| it.is_restore || previous == Some(id))
+        };
         self.links_transactions()
             && self.links.own.is_some_and(|own| collection.is_home(own.cluster))
-            && self.links.others().all(|(id, ..)| self.merges_feeds_with(id))
+            && self.links.others().all(|(id, _, link)| self.merges_feeds_with(id) && !is_awaited(id, link))
     }
 
     /// Like [`Catalog::check`].
@@ -578,7 +597,8 @@ impl Catalog {
             LinkStep::Join { members, .. } => links.check_join(members, self.version).map(|()| true)?,
             LinkStep::Pause(cluster, is_paused) => links.other(*cluster)?.1.is_paused != *is_paused,
             LinkStep::Recopy(cluster) | LinkStep::Reverted(cluster) => links.other(*cluster).map(|_| true)?,
-            LinkStep::Pieces(cluster) => links.other(*cluster)?.1.catch_up.as_ref().is_none_or(|it| !it.is_in_pieces),
+            LinkStep::Pieces(cluster) => !links.other(*cluster)?.1.is_in_pieces(),
+            LinkStep::Whole(cluster) => links.other(*cluster).map(|(_, link)| link.is_torn && !link.is_in_pieces())?,
             LinkStep::Receipt(receipt) => self.links_transactions() && links.deletions.is_new(receipt),
             LinkStep::Salvaged(id) => links.deletions.unsalvaged.contains_key(id),
             LinkStep::Arrive(cluster, edge) => links.check_arrival(*cluster, edge)?,
@@ -711,7 +731,11 @@ impl Catalog {
                 }
                 links.take_member(cluster, &member, version);
             }
-            LinkStep::Pieces(cluster) => links.change(cluster, |link| link.catch_up_from(version).is_in_pieces = true),
+            LinkStep::Pieces(cluster) => links.change(cluster, |link| {
+                link.catch_up_from(version).is_in_pieces = true;
+                link.is_torn = true;
+            }),
+            LinkStep::Whole(cluster) => links.change(cluster, |link| link.is_torn = false),
             LinkStep::Reverted(cluster) => links.change(cluster, |link| {
                 link.round = link.round.wrapping_add(1);
                 link.catch_up_from(version).is_restore = true;

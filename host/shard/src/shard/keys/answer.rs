@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Nonce, Scn};
 use skerry_store::{KeyRange, OrderedStore};
 
@@ -15,6 +15,14 @@ pub struct StoredAnswer {
     /// A hash of the request.
     pub request: Nonce,
     pub result: Result<Answer, Problem>,
+}
+
+impl StoredAnswer {
+    /// See [`LinkNote::Announce`](crate::shard::record::LinkNote::Announce). No other temporary problem is ever stored.
+    #[must_use]
+    pub fn is_announcement(&self) -> bool {
+        self.result.as_ref().is_err_and(|problem| problem.kind == ProblemKind::Unavailable)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize_tuple, Deserialize_tuple)]

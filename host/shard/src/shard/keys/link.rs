@@ -57,6 +57,8 @@ pub struct LinkCursor {
 pub struct MergedCursor {
     /// The reader has the idempotency keys that were stored up to this SCN.
     pub keys: Scn,
+    /// The keys up to this SCN were announced to it.
+    pub announced: Scn,
     /// How far each shard of the source had applied its log.
     pub indexes: Vec<u64>,
     /// A hash of their [landmarks](super::landmark) there. A source on an older copy of its folders has others.

@@ -101,6 +101,9 @@ DELETE /v1/replicas/none                                admin
 POST   /v1/replicas/none/pause                          admin
 POST   /v1/replicas/none/resume                         admin
 POST   /v1/replicas/none/recopy                         admin
+GET    /v1/stranded-documents                           admin
+GET    /v1/stranded-documents/none                      admin
+DELETE /v1/stranded-documents/none                      admin
 POST   /v1/link                                         peer
 GET    /v1/link/frames/none                             peer
 PUT    /v1/link/frames/none                             peer

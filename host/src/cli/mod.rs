@@ -17,6 +17,7 @@ mod replica;
 mod restore;
 mod schema;
 mod serve;
+mod stranded;
 mod token;
 
 use std::path::PathBuf;
@@ -110,6 +111,9 @@ enum Command {
     /// List all nodes, edges and linked clusters; link, pause, compare and remove them; block the key of an edge
     #[command(subcommand, after_help = "Example:\n  skerry replica list")]
     Replica(replica::Replica),
+    /// List, show and discard documents that linked clusters could not merge. An edge has `skerry-edge stranded`
+    #[command(subcommand, after_help = "Example:\n  skerry stranded list")]
+    Stranded(stranded::Stranded),
     /// Create, list and revoke tokens, with which people and programs use guarded nodes
     #[command(subcommand, after_help = "Example:\n  skerry token list")]
     Token(token::Token),
@@ -298,6 +302,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
             output.show(&patiently("asking", client()?.audit(limit)).await?, text).map_err(Error::Output)?;
         }
         Command::Replica(command) => command.run(&client()?, output).await?,
+        Command::Stranded(command) => command.run(&client()?, output).await?,
         Command::Status => cluster::Cluster::Status.run(&client()?, output).await?,
         Command::Bench(bench) => bench.run(remote, output).await?,
         Command::Completions { shell } => {

@@ -26,7 +26,8 @@ use skerry_model::{
 };
 
 pub use self::stranded::{
-    StrandedAction, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome, StrandedPage, StrandedWork,
+    StrandedAction, StrandedDocument, StrandedDocuments, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome,
+    StrandedPage, StrandedWork,
 };
 pub use self::subscription::{All, Holds, SubscriptionBody};
 pub use self::trials::{DocumentTrial, DocumentTrialResult, LastMerge, Trial, TrialResult};

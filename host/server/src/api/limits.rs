@@ -20,6 +20,10 @@ pub const RESOLVED_SECONDS_MAX: u64 = 3_600;
 pub const HISTORY_LIMIT_MAX: usize = 1_000;
 /// The same number if the request names no limit.
 pub const HISTORY_LIMIT_DEFAULT: usize = 100;
+/// The largest number of stranded documents on a page.
+pub const STRANDED_LIMIT_MAX: usize = 1_000;
+/// The same number if the request names no limit.
+pub const STRANDED_LIMIT_DEFAULT: usize = 100;
 /// Event streams that clients have open at one node. Above that, the answer is 429.
 pub const EVENT_STREAMS_MAX: usize = 4_096;
 /// The shortest time between two events on one stream.

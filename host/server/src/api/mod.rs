@@ -23,6 +23,7 @@ mod replicas;
 mod restores;
 mod rights;
 mod schemas;
+mod stranded;
 mod sync;
 mod tickets;
 mod tokens;
@@ -157,6 +158,7 @@ pub(crate) fn dispatcher(
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
+        .merge(stranded::routes(links.clone()))
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));

@@ -8,7 +8,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, issuers,
-    links, metrics, plugins, replicas, restores, rights, schemas, sync, tickets, tokens,
+    links, metrics, plugins, replicas, restores, rights, schemas, stranded, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -29,6 +29,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     issuers::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     replicas::describe_routes(&mut api);
+    stranded::describe_routes(&mut api);
     restores::describe_routes(&mut api);
     schemas::describe_routes(&mut api);
     audit::describe_routes(&mut api);

@@ -1,7 +1,8 @@
-//! JSON bodies of the routes for stranded changes at an edge.
+//! JSON bodies of the routes for stranded changes at an edge, and for stranded documents at the core.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use skerry_model::{CollectionName, DocumentKey};
 
 use super::Wanted;
@@ -85,4 +86,33 @@ pub enum StrandedOutcome {
     Moot,
     /// The change was deleted.
     Discarded,
+}
+
+/// A document with writes that linked clusters could not merge exactly once. It waits at the core for a person.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedDocument {
+    /// The id of the entry in this cluster's list.
+    pub id: String,
+    /// The collection, which may be deleted by now.
+    pub collection: CollectionName,
+    /// The key of the document.
+    pub key: DocumentKey,
+    /// When the document was stranded, in milliseconds since 1970.
+    pub time: i64,
+    /// The cause, for programs: `not-merged`, `overwritten`, `collection-deleted` or `repeated`.
+    pub kind: String,
+    /// The cause, in one sentence.
+    pub detail: String,
+    /// The whole document with the stranded writes; `None` if it was deleted.
+    pub value: Option<Map<String, Value>>,
+}
+
+/// Answer of `GET /v1/stranded-documents?limit=&after=` at a core node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedDocuments {
+    /// Ordered by id. If the documents are large, there are fewer than `limit`.
+    pub stranded: Vec<StrandedDocument>,
+    /// The id to pass as `after` for the next page; `None` at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
 }

@@ -4,8 +4,10 @@ use axum::http::Method;
 use skerry_model::{CollectionName, Origin};
 
 use super::exchange::Request;
-use super::{Client, Error, collection_path};
-use crate::bodies::{ClusterName, Collection, NewHome, NewLink, Replica, Replicas};
+use super::{Client, Error, collection_path, escaped};
+use crate::bodies::{
+    ClusterName, Collection, NewHome, NewLink, Replica, Replicas, StrandedDocument, StrandedDocuments,
+};
 use crate::limits::CATALOG_TIMEOUT;
 
 /// What an operator can do to a replica.
@@ -73,6 +75,31 @@ impl Client {
     pub async fn link(&self, link: &NewLink) -> Result<Replica, Error> {
         let request = Request::new(Method::POST, "/v1/replicas".to_owned()).json(link);
         self.send(request.timeout(CATALOG_TIMEOUT)).await?.json()
+    }
+
+    /// Lists one page of the documents that linked clusters could not merge. Each cluster has its own list.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn stranded_documents(&self, after: Option<&str>, limit: usize) -> Result<StrandedDocuments, Error> {
+        let after = after.map_or_else(String::new, |after| format!("&after={}", escaped(after)));
+        self.send(Request::get(format!("/v1/stranded-documents?limit={limit}{after}"))).await?.json()
+    }
+
+    /// Reads one entry of that list.
+    ///
+    /// # Errors
+    /// [`Error`]; a problem of kind `stranded-not-found` if the list has no such entry.
+    pub async fn stranded_document(&self, id: &str) -> Result<StrandedDocument, Error> {
+        self.send(Request::get(format!("/v1/stranded-documents/{}", escaped(id)))).await?.json()
+    }
+
+    /// Deletes one entry of that list. The document in its collection does not change.
+    ///
+    /// # Errors
+    /// [`Error`]; a problem of kind `stranded-not-found` if the list has no such entry.
+    pub async fn discard_stranded_document(&self, id: &str) -> Result<(), Error> {
+        self.send(Request::new(Method::DELETE, format!("/v1/stranded-documents/{}", escaped(id)))).await.map(drop)
     }
 
     /// Sets the name under which linked clusters list this one.

@@ -88,3 +88,24 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} documents of the linked cluster {{ $labels.replica }} cannot be merged: run skerry replica show"
+      - alert: SkerryDocumentsStranded
+        expr: max without (instance) (skerry_link_stranded_documents) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} documents of linked clusters wait for a decision: run skerry stranded list"
+      - alert: SkerryClustersDiffer
+        expr: >-
+          increase(skerry_link_differences_total[1h]) > 0
+          or (skerry_link_differences_total > 0 unless last_over_time(skerry_link_differences_total[1d] offset 1h))
+          or increase(skerry_link_differing_views_total[1h]) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has found a difference from a linked cluster: run skerry replica show"
+      - alert: SkerryClusterReverted
+        # A node notices a revert right after its start, often before the first scrape. The second line finds that.
+        expr: >-
+          increase(skerry_link_reverts_total[1h]) > 0
+          or (skerry_link_reverts_total > 0 unless last_over_time(skerry_link_reverts_total[1d] offset 1h) > 0)
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} was started on an older copy of its folders: check who reverted it"

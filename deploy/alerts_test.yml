@@ -261,3 +261,71 @@ tests:
       - eval_time: 1500m
         alertname: SkerryElectionsRepeat
         exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'skerry_link_stranded_documents{instance="core-1"}'
+        values: '3x120 0x80'
+      - series: 'skerry_link_stranded_documents{instance="core-2"}'
+        values: '3x120 0x80'
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: SkerryDocumentsStranded
+        exp_alerts:
+          - exp_labels: { severity: "ticket" }
+            exp_annotations:
+              summary: "3 documents of linked clusters wait for a decision: run skerry stranded list"
+      - eval_time: 3h
+        alertname: SkerryDocumentsStranded
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'skerry_link_differences_total{instance="core-1"}'
+        values: '0x90 1x110'
+      - series: 'skerry_link_differences_total{instance="core-2"}'
+        values: '_x90 1x110'
+      - series: 'skerry_link_differing_views_total{instance="core-3"}'
+        values: '0x90 1x110'
+      - series: 'skerry_link_differences_total{instance="core-4"}'
+        values: '0x200'
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: SkerryClustersDiffer
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "core-1" }
+            exp_annotations:
+              summary: "core-1 has found a difference from a linked cluster: run skerry replica show"
+          - exp_labels: { severity: "page", instance: "core-2" }
+            exp_annotations:
+              summary: "core-2 has found a difference from a linked cluster: run skerry replica show"
+          - exp_labels: { severity: "page", instance: "core-3" }
+            exp_annotations:
+              summary: "core-3 has found a difference from a linked cluster: run skerry replica show"
+      - eval_time: 3h
+        alertname: SkerryClustersDiffer
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'skerry_link_reverts_total{instance="core-1"}'
+        values: '0x90 1x110'
+      - series: 'skerry_link_reverts_total{instance="core-2"}'
+        values: '_x90 1x110'
+      - series: 'skerry_link_reverts_total{instance="core-3"}'
+        values: '0x10 _x80 1x110'
+      - series: 'skerry_link_reverts_total{instance="core-4"}'
+        values: '0x200'
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: SkerryClusterReverted
+        exp_alerts:
+          - exp_labels: { severity: "ticket", instance: "core-1" }
+            exp_annotations:
+              summary: "The cluster of core-1 was started on an older copy of its folders: check who reverted it"
+          - exp_labels: { severity: "ticket", instance: "core-2" }
+            exp_annotations:
+              summary: "The cluster of core-2 was started on an older copy of its folders: check who reverted it"
+          - exp_labels: { severity: "ticket", instance: "core-3" }
+            exp_annotations:
+              summary: "The cluster of core-3 was started on an older copy of its folders: check who reverted it"
+      - eval_time: 3h
+        alertname: SkerryClusterReverted
+        exp_alerts: []

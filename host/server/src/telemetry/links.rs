@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use skerry_api::bodies::{Replica, ReplicaState};
 
-use crate::links::LinkCounts;
+use crate::links::LinkService;
 
 #[derive(Default)]
 pub(super) struct LinkMetrics {
@@ -20,6 +20,10 @@ pub(super) struct LinkMetrics {
     documents: Family<[(&'static str, &'static str); 1], Counter>,
     writes: Family<[(&'static str, &'static str); 1], Counter>,
     other_views: Counter,
+    stranded: Gauge,
+    verified: Counter,
+    differences: Counter,
+    reverts: Counter,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -46,11 +50,20 @@ impl LinkMetrics {
         registry.register("link_quorum_writes", writes, metrics.writes.clone());
         let views = "Documents with another view in a linked cluster, at the same version: more than 0 is an alarm";
         registry.register("link_differing_views", views, metrics.other_views.clone());
+        let stranded = "Documents that linked clusters could not merge, and that wait in this cluster for a person";
+        registry.register("link_stranded_documents", stranded, metrics.stranded.clone());
+        let verified = "Documents that this node has compared with a linked cluster in the background";
+        registry.register("link_verified_documents", verified, metrics.verified.clone());
+        let differences = "Differences from a linked cluster that this node has found in the background";
+        registry.register("link_differences", differences, metrics.differences.clone());
+        let reverts = "Times that this node has learnt from a linked cluster that this cluster runs on older folders";
+        registry.register("link_reverts", reverts, metrics.reverts.clone());
         metrics
     }
 
     /// Only one caller at a time, or two would add the same difference to a counter.
-    pub(super) fn show(&self, counts: &LinkCounts, clusters: &[Replica]) {
+    pub(super) fn show(&self, links: &LinkService, clusters: &[Replica]) {
+        let counts = links.counts();
         let raise = |counter: &Counter, to: &AtomicU64| {
             counter.inc_by(to.load(Ordering::Relaxed).saturating_sub(counter.get()))
         };
@@ -63,7 +76,14 @@ impl LinkMetrics {
             raise(&self.writes.get_or_create(&[("outcome", outcome)]), count);
         }
         raise(&self.other_views, &counts.other_views);
+        raise(&self.verified, &counts.verified);
+        raise(&self.differences, &counts.differences);
+        raise(&self.reverts, &counts.reverts);
         let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+        // After a failed read the last value stays, so that the alert does not end.
+        if let Ok(count) = links.stranded_count() {
+            self.stranded.set(signed(count));
+        }
         let set = |gauges: &Family<ClusterLabels, Gauge>, value: &dyn Fn(&Replica) -> Option<i64>| {
             gauges.clear();
             for (cluster, value) in clusters.iter().filter_map(|cluster| Some((cluster, value(cluster)?))) {

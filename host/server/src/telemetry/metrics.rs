@@ -432,7 +432,7 @@ impl Metrics {
         for (name, lag_ms) in clusters.iter().filter_map(|cluster| Some((&cluster.name, cluster.lag_ms?))) {
             self.0.edges.lag.get_or_create(&EdgeLabels { replica: name.to_string() }).set(number(lag_ms / 1_000));
         }
-        self.0.links.show(links.counts(), &clusters);
+        self.0.links.show(links, &clusters);
         self.0.plugins.count(plugins);
         self.0.reads.count(node);
         self.count_proposals(node);

@@ -51,6 +51,8 @@ mod lines;
 #[cfg(test)]
 mod link_frames;
 #[cfg(test)]
+mod link_promises;
+#[cfg(test)]
 mod links;
 #[cfg(test)]
 mod membership;

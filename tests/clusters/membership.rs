@@ -6,7 +6,7 @@ use skerry_tests::processes::{Cluster, http, run, until};
 
 use super::requests::{BINARIES, Load, create, write};
 
-fn replaced(cluster: &Cluster, asked: usize, old: &str, new: usize) -> Result<String, String> {
+pub(super) fn replaced(cluster: &Cluster, asked: usize, old: &str, new: usize) -> Result<String, String> {
     let (by, address) = ((new + 1).to_string(), cluster.address(new));
     let address = address.iter().map(String::as_str);
     cluster.cli_at(asked, &["cluster", "replace", old, "--by", &by].into_iter().chain(address).collect::<Vec<_>>())

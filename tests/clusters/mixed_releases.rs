@@ -1,10 +1,13 @@
-//! Nodes of this release in one cluster with nodes of the previous one, whose `skerry` SKERRY_PREVIOUS names.
+//! Nodes of this release in one cluster, or linked, with nodes of the previous one, whose `skerry` SKERRY_PREVIOUS names.
 
 use serde_json::json;
 use skerry_host::shard::format::Format;
+use skerry_tests::cities::Mesh;
 use skerry_tests::processes::{Binaries, Cluster, http, metric, until};
 
 use super::divergence::check_writes_are_saved;
+use super::link_promises::{check_transfers_arrive_whole, pay, stranded};
+use super::links::{increment, put, until_collection, until_count, until_read};
 use super::requests::{BINARIES, Load, create, read, write};
 
 fn previous() -> Binaries {
@@ -25,6 +28,13 @@ fn restart(cluster: &mut Cluster, node: usize, binaries: Binaries) {
 fn hand_over(cluster: &Cluster, to: usize) {
     cluster.cli_at(to, &["cluster", "transfer-leader", "--to", &(to + 1).to_string()]).unwrap();
     until("the new leader", || (cluster.leader() == to).then_some(()));
+}
+
+fn until_newest_format(cluster: &Cluster) {
+    until("the new format", || {
+        let (_, status) = http(&format!("{}/v1/cluster", cluster.url(0)), "GET", None).ok()?;
+        (status["format"].as_str()? == Format::newest().to_string()).then_some(())
+    });
 }
 
 #[test]
@@ -57,10 +67,7 @@ fn nodes_hand_over_and_copy_each_other_during_an_upgrade_under_writes() {
             }
         }
         restart(&mut cluster, 2, BINARIES);
-        until("the new format", || {
-            let (_, status) = http(&format!("{}/v1/cluster", cluster.url(0)), "GET", None).ok()?;
-            (status["format"].as_str()? == Format::newest().to_string()).then_some(())
-        });
+        until_newest_format(&cluster);
         // Now the nodes compare landmarks when they connect.
         hand_over(&cluster, 1);
         restart(&mut cluster, 1, BINARIES);
@@ -96,4 +103,67 @@ fn a_leader_sends_its_snapshot_to_a_node_of_the_other_release() {
 #[ignore = "needs the previous release as SKERRY_PREVIOUS"]
 fn a_node_stops_if_a_leader_of_the_previous_release_lacks_its_writes() {
     check_writes_are_saved(previous());
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn a_link_works_before_during_and_after_the_upgrade_of_its_clusters() {
+    // Berlin is the home, and Munich opens the connections. Either may be upgraded first.
+    for order in [[0, 1], [1, 0]] {
+        let mut mesh = Mesh::start(previous(), 2, 2);
+        let urls = [mesh.url(0), mesh.url(1)];
+        for (name, policy) in [("visitors", "counter"), ("items", "json"), ("accounts", "strict")] {
+            create(&urls[0], name, policy);
+            until_collection(&mesh.cities[1], name);
+        }
+        let work = |round: i64| {
+            for (url, name) in urls.iter().zip(["berlin", "munich"]) {
+                increment(url, 1);
+                assert_eq!(write(url, "PATCH", "items", "both", &json!({ name: round })), 200);
+            }
+            let puts = ["ann", "bob", "eve"]
+                .map(|key| json!({ "put": format!("accounts/{key}"), "value": { "round": round } }));
+            assert_eq!(
+                http(&format!("{}/v1/transactions", urls[0]), "POST", Some(&json!({ "write": puts }))).unwrap().0,
+                200
+            );
+        };
+        let until_arrived = |round: i64| {
+            for url in &urls {
+                until_count(url, 2 * round);
+                until_read(url, "items/both", &json!({ "berlin": round, "munich": round }));
+                for key in ["ann", "bob", "eve"] {
+                    until_read(url, &format!("accounts/{key}"), &json!({ "round": round }));
+                }
+            }
+        };
+        put(&urls[0], "items/both", &json!({}));
+        until_read(&urls[1], "items/both", &json!({}));
+        work(1);
+        until_arrived(1);
+        for (upgraded, round) in order.into_iter().zip([2, 4]) {
+            // This backlog is written before the upgrade, and sent after it.
+            mesh.cut_off(&[0]);
+            work(round);
+            restart(&mut mesh.cities[upgraded], 0, BINARIES);
+            until_newest_format(&mesh.cities[upgraded]);
+            mesh.heal();
+            until_arrived(round);
+            work(round + 1);
+            until_arrived(round + 1);
+            mesh.until_current();
+            for city in &mesh.cities {
+                city.cli(&["put", "items", "safe", &json!({ "round": round }).to_string(), "--wait", "clusters"])
+                    .unwrap();
+            }
+        }
+        check_transfers_arrive_whole(&urls[0], &urls[1..]);
+        let first = pay(&urls[0], &[]);
+        until_count(&urls[1], 40);
+        assert_eq!(pay(&urls[1], &[]).etag, first.etag);
+        for city in &mesh.cities {
+            assert_eq!(json!(stranded(city)), json!([]));
+            assert_eq!(metric(&city.url(0), "skerry_link_reverts_total"), 0.0);
+        }
+    }
 }

@@ -15,9 +15,9 @@ use super::requests::{BINARIES, create, read};
 const STOCK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/prebuilt/stock.wasm");
 
 #[derive(Debug, PartialEq)]
-struct Answer {
-    status: u16,
-    etag: Option<String>,
+pub(super) struct Answer {
+    pub(super) status: u16,
+    pub(super) etag: Option<String>,
     scn: Option<String>,
     body: Value,
 }
@@ -35,14 +35,14 @@ impl Answer {
     }
 
     #[track_caller]
-    fn ok(self) -> Value {
+    pub(super) fn ok(self) -> Value {
         assert!(self.status < 300, "{self:?}");
         self.body
     }
 }
 
 /// A request without a body has `Value::Null`.
-fn ask(method: &str, url: &str, headers: &[(&str, &str)], body: &Value) -> Answer {
+pub(super) fn ask(method: &str, url: &str, headers: &[(&str, &str)], body: &Value) -> Answer {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let mut request = http_client().timeout(PATIENCE).build().unwrap().request(method.parse().unwrap(), url);
         if !body.is_null() {

@@ -61,7 +61,7 @@ pub enum Error {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// The core cannot be reached, or refuses the edge.
-    #[error("{}", crate::sync_loop::sentence(.0))]
+    #[error("{}", skerry_model::causes::with_causes(.0))]
     Core(#[from] core_client::Error),
 }
 

@@ -17,6 +17,7 @@ use skerry_channel::message::{
     TREE_PROTOCOL, Welcome,
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
+use skerry_model::causes::with_causes;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
@@ -29,7 +30,6 @@ use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
 use crate::replica::{ChangeId, Counts, Findings, Installed, Replica, Resolvers, Welcomed};
 use crate::scheduler::Scheduler;
-use crate::sync_loop::sentence;
 
 /// Why a sync failed.
 #[derive(Debug, thiserror::Error)]
@@ -112,7 +112,7 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::Stopped(stopped) => stopped.into(),
-            error => Self::unavailable(Outcome::NotProposed, sentence(&error)),
+            error => Self::unavailable(Outcome::NotProposed, with_causes(&error)),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::stream::{FuturesUnordered, StreamExt};
 use skerry_api::tasks::{Instant, sleep};
+use skerry_model::causes::with_causes;
 use skerry_model::env::Random;
 use skerry_model::problem::ProblemKind;
 use skerry_store::disk::DiskMonitor;
@@ -34,16 +35,8 @@ impl LinkState {
     }
 
     pub(crate) fn down(error: &Error) -> Self {
-        Self { connected: false, error: Some(sentence(error)) }
+        Self { connected: false, error: Some(with_causes(error)) }
     }
-}
-
-/// The text of an error and its causes.
-pub(crate) fn sentence(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    let mut parts: Vec<String> = causes.map(ToString::to_string).collect();
-    parts.dedup();
-    parts.join(": ")
 }
 
 /// The task that syncs in the background.

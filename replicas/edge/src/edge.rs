@@ -396,7 +396,7 @@ impl Edge {
     }
 
     /// Sends all unsent changes to the core and pulls to the end of the core's change feed. The background sync continues
-    /// at the same time.
+    /// at the same time. Changes that are written meanwhile may remain unsent.
     ///
     /// # Errors
     /// [`sync::Error`]; everything that was synced before the error is kept.

@@ -499,7 +499,12 @@ impl Exchange {
         while counts.borrow_and_update().returning {
             self.pull(0).await?;
         }
+        // The outbox of a busy edge is never empty, so later changes do not count.
+        let end = self.owner.run(|replica| Ok(replica.next_position())).await?;
         while counts.borrow_and_update().unsent > 0 {
+            if !self.owner.run(move |replica| Ok(replica.has_unsent_before(end))).await? {
+                break;
+            }
             let ready = self.ready_pushes().await?;
             if ready.is_empty() {
                 // Another task is already sending them.

@@ -42,7 +42,7 @@ export interface Edge {
   subscribe(to: Subscription): Promise<void>;
   /** Resolves once the first copy is complete. On later starts it resolves at once, also offline. */
   ready(): Promise<void>;
-  /** Resolves when the core has accepted or refused all changes, and the edge has the latest documents. */
+  /** Resolves when the core has accepted or refused all earlier changes, and the edge has the latest documents. */
   sync(): Promise<void>;
   /** Stops or resumes the sync for all tabs. The setting is not stored. */
   setOnline(online: boolean): void;

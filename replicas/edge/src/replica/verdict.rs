@@ -45,6 +45,15 @@ impl Replica {
         self.outbox.ended_waits
     }
 
+    /// The position that the next change gets in the outbox.
+    pub(crate) fn next_position(&self) -> u64 {
+        self.tally.next_position
+    }
+
+    pub(crate) fn has_unsent_before(&self, position: u64) -> bool {
+        self.shards.keys().filter_map(|shard| self.outbox.first_waiting(*shard)).any(|slot| slot.position < position)
+    }
+
     fn verdict_at(&self, mut positions: Positions) -> Result<CoreVerdict, Error> {
         loop {
             if let Some(&slot) = self.outbox.waiting_at(positions).first()

@@ -60,7 +60,7 @@ async function checkUser(client: Client, token: Promise<string | undefined>): Pr
   });
 }
 
-/** Another tab may have opened the database, with other options. */
+/** Another tab may have opened the database with other options, and a user's database opens with its stored subscription. */
 async function applyOptions(client: Client, { online, subscription }: Public.OpenOptions): Promise<void> {
   if (online !== undefined && online !== client.service?.online) await client.call({ op: "online", online });
   if (subscription === undefined) return;

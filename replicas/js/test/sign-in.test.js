@@ -43,15 +43,28 @@ for (const [platform, startApp] of Object.entries({ Node: await inNode(scope), C
   test(`a database refuses the token of another user (${platform})`, async (t) => {
     const user = `owns-${platform}`;
     const app = await (await startApp(t)).openReady(optionsOf(user));
+    await core.put("notes", `${user}/copied`, {});
+    await app.edge.sync();
     await app.edge.setOnline(false);
     await app.collection("notes").put(`${user}/a`, {});
     await app.edge.close();
     await assert.rejects(app.open({ ...optionsOf("other"), name: user }), { type: "not-allowed" });
 
-    await app.open({ ...optionsOf(user), subscription: undefined });
+    await app.open({ ...optionsOf(user), subscription: undefined, online: false });
+    assert.deepEqual(await app.value("notes", `${user}/copied`), {});
+    await app.edge.setOnline(true);
     await app.edge.sync();
     assert.deepEqual(await core.get("notes", `${user}/a`), {});
     assert.equal((await app.collection("notes").find({ prefix: `${user}/` })).complete, true);
+  });
+
+  test(`the owner can open a database with another subscription (${platform})`, async (t) => {
+    const user = `widens-${platform}`;
+    await core.put("notes", `${user}/b`, {});
+    const app = await (await startApp(t)).openReady({ ...optionsOf(user), subscription: [`notes/${user}/a`] });
+    await app.edge.close();
+    await app.openReady(optionsOf(user));
+    assert.deepEqual(await app.value("notes", `${user}/b`), {});
   });
 
   test(`open does not wait for a token, and checks it when it comes (${platform})`, async (t) => {

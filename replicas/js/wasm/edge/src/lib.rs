@@ -74,7 +74,9 @@ async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
     let storage = Arc::new(Storage::open(host.clone(), full).map_err(unusable)?);
     let replica = name(&storage, replica)?;
     let modules = Modules::open(host.clone(), Arc::clone(&storage)).await?;
-    let tokens = Arc::new(Tokens::new(host, Arc::clone(&storage)));
+    let tokens = Arc::new(Tokens::open(host, Arc::clone(&storage)).map_err(unusable)?);
+    // Another user's subscription would delete the owner's documents. The package subscribes after it has checked the token.
+    let subscription = subscription.filter(|_| !tokens.has_owner());
     let disk = Arc::new(DiskMonitor::new(Arc::clone(&storage) as _));
     disk.look();
     let replica = replica::Options {

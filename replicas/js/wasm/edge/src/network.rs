@@ -25,18 +25,31 @@ use crate::host::{Host, HttpExchange, SharedHost, message};
 use crate::modules::Modules;
 use crate::storage::{Setting, Storage};
 
+#[derive(PartialEq)]
+struct Token {
+    text: String,
+    /// `None` for a token of Skerry.
+    account: Option<Account>,
+}
+
 pub(crate) struct Tokens {
     host: SharedHost,
     storage: Arc<Storage>,
-    current: Mutex<Option<String>>,
+    owner: Mutex<Option<Account>>,
+    current: Mutex<Option<Arc<Token>>>,
     /// Concurrent requests share one call of the application: some providers allow a refresh only once.
     asking: futures::lock::Mutex<()>,
     is_needed: AtomicBool,
 }
 
 impl Tokens {
-    pub(crate) fn new(host: SharedHost, storage: Arc<Storage>) -> Self {
-        Self { host, storage, current: Mutex::default(), asking: Default::default(), is_needed: AtomicBool::new(false) }
+    pub(crate) fn open(host: SharedHost, storage: Arc<Storage>) -> Result<Self, skerry_store::Error> {
+        let (owner, current) = (Mutex::new(storage.setting(Setting::Account)?), Mutex::default());
+        Ok(Self { host, storage, owner, current, asking: Default::default(), is_needed: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn has_owner(&self) -> bool {
+        self.owner.lock().is_some()
     }
 
     /// Whether the sync pauses until the application has another token.
@@ -49,22 +62,20 @@ impl Tokens {
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(CoreError::Token);
         }
-        self.unbound_account(token)?;
-        *self.current.lock() = Some(token.to_owned());
+        let token = Token { text: token.to_owned(), account: Account::of(token) };
+        self.check_user(&token)?;
+        *self.current.lock() = Some(Arc::new(token));
         Ok(())
     }
 
-    /// The user of a token, if the database belongs to nobody yet. Fails if it belongs to another user.
-    fn unbound_account(&self, token: &str) -> Result<Option<Account>, CoreError> {
-        let Some(account) = Account::of(token) else { return Ok(None) };
-        match self.storage.setting::<Account>(Setting::Account).map_err(unusable)? {
-            Some(owner) => owner.check_is(&account).map(|()| None),
-            None => Ok(Some(account)),
-        }
+    fn check_user(&self, token: &Token) -> Result<(), CoreError> {
+        self.owner.lock().as_ref().zip(token.account.as_ref()).map_or(Ok(()), |(owner, user)| owner.check_is(user))
     }
 
-    async fn get(&self) -> Result<Option<String>, CoreError> {
+    async fn get(&self) -> Result<Option<Arc<Token>>, CoreError> {
         let _turn = self.asking.lock().await;
+        // The database may have got its owner since the token was set.
+        self.current.lock().take_if(|token| self.check_user(token).is_err());
         if self.current.lock().is_none() {
             let asked = timeout(EXCHANGE_TIMEOUT, self.host.token()).await;
             let token = asked.unwrap_or_else(|_| Err("it did not return in time".into()));
@@ -101,14 +112,13 @@ impl Tokens {
     }
 
     /// Gives the database to the user of a token, before any of their documents is stored.
-    fn bind(&self, token: &str) -> Result<(), CoreError> {
-        let Some(account) = self.unbound_account(token)? else { return Ok(()) };
-        self.storage.set(Setting::Account, &account).map_err(unusable)
+    fn bind(&self, token: &Token) -> Result<(), CoreError> {
+        if let Some(account) = token.account.as_ref().filter(|_| !self.has_owner()) {
+            self.storage.set(Setting::Account, account).map_err(|error| CoreError::Credential(error.to_string()))?;
+            *self.owner.lock() = Some(account.clone());
+        }
+        self.check_user(token)
     }
-}
-
-fn unusable(error: skerry_store::Error) -> CoreError {
-    CoreError::Credential(error.to_string())
 }
 
 struct Client(Arc<Tokens>);
@@ -158,9 +168,9 @@ async fn fetch(
     host: &Host,
     url: &str,
     request: &HttpRequest,
-    token: Option<&str>,
+    token: Option<&Token>,
 ) -> Result<HttpResponse, NetworkError> {
-    let bearer = token.map(|token| format!("Bearer {token}"));
+    let bearer = token.map(|token| format!("Bearer {}", token.text));
     let authorization = bearer.as_deref().map(|bearer| ("authorization", bearer));
     let headers: BTreeMap<_, _> = request.headers.iter().copied().chain(authorization).collect();
     let (url, body) = (format!("{url}{}", request.path), request.body.as_deref().map(Uint8Array::from));

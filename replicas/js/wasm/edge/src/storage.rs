@@ -46,11 +46,9 @@ pub(crate) struct Storage {
 impl Storage {
     pub(crate) fn open(host: SharedHost, is_full: bool) -> Result<Self, Error> {
         let file = File(host);
-        let database = file
-            .clear_if_unfinished()
-            .map_err(redb::Error::from)
-            .and_then(|()| Ok(redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file)?));
-        let database = database.map_err(|error| Error::Repair { path: "its file".into(), source: cause(error) })?;
+        file.clear_if_unfinished().map_err(unreadable)?;
+        let database =
+            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(unreadable)?;
         let opened = Self { database: Mutex::new(Some(database)), committed: Mutex::default(), is_full };
         opened.write(0, 0, |transaction| {
             drop((transaction.open_table(ROWS)?, transaction.open_table(SETTINGS)?));

@@ -15,4 +15,6 @@ fi
 export CC_wasm32_unknown_unknown=clang AR_wasm32_unknown_unknown=llvm-ar
 # Frames use only the two fastest compressors of zstd.
 CFLAGS_wasm32_unknown_unknown=$(printf -- '-DZSTD_EXCLUDE_%s_BLOCK_COMPRESSOR ' GREEDY LAZY LAZY2 BTLAZY2 BTOPT BTULTRA)
+# One variant of each decoder is enough.
+CFLAGS_wasm32_unknown_unknown+="-DHUF_FORCE_DECOMPRESS_X1 -DZSTD_FORCE_DECOMPRESS_SEQUENCES_SHORT -DZSTD_NO_INLINE"
 export CFLAGS_wasm32_unknown_unknown

@@ -10,5 +10,5 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [module, folder, name] = &arguments[..] else { return Err("expected MODULE FOLDER NAME".into()) };
     let mut bindgen = Bindgen::new();
     bindgen.input_path(module).out_name(name).typescript(true).omit_default_module_path(true).demangle(false);
-    Ok(bindgen.remove_name_section(true).remove_producers_section(true).web(true)?.generate(folder)?)
+    Ok(bindgen.remove_producers_section(true).web(true)?.generate(folder)?)
 }

@@ -49,6 +49,7 @@ function operate(call, steps) {
   return { view: call({ view: state }).Ok, refused };
 }
 
-function reasonOf(error) {
-  return Object.values(error)[0].reason;
+function reasonOf({ Refused, Plugin, Host }) {
+  if (Host) throw new Error(`the sandbox has failed: ${Host.reason}`);
+  return (Refused ?? Plugin).reason;
 }

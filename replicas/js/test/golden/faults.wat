@@ -1,0 +1,56 @@
+;; A resolver whose fault depends on the number of conflicts. It asks only for "/a", so the law check of a deployment gives
+;; it one conflict, which it decides.
+(component
+  (type $candidate-record (record (field "value" string) (field "origin" string) (field "sequence" u64) (field "time" s64)))
+  (export $candidate "candidate" (type $candidate-record))
+  (type $conflict-record (record (field "path" string) (field "ancestor" (option string)) (field "candidates" (list $candidate))))
+  (export $conflict "conflict" (type $conflict-record))
+  (type $choice-variant (variant (case "candidate" u32) (case "value" string) (case "remove")))
+  (export $choice "choice" (type $choice-variant))
+  (type $note-record (record (field "name" string) (field "value" string)))
+  (export $note "note" (type $note-record))
+  (type $resolution-record (record (field "choices" (list $choice)) (field "notes" (list $note))))
+  (export $resolution "resolution" (type $resolution-record))
+  (type $wants-record (record (field "ancestor" bool) (field "paths" (list string))))
+  (export $wants "wants" (type $wants-record))
+
+  (core module $guest
+    (memory (export "memory") 80)
+    (global $end (mut i32) (i32.const 1024))
+    ;; In the canonical ABI: the wanted paths, a resolution with the value 0, and a refusal.
+    (data (i32.const 0x10) "\00\00\00\00" "\1c\00\00\00\01\00\00\00" "\24\00\00\00\02\00\00\00" "/a")
+    (data (i32.const 0x40) "\00\00\00\00" "\54\00\00\00\01\00\00\00" "\00\00\00\00\00\00\00\00"
+      "\01\00\00\00" "\60\00\00\00\01\00\00\00" "0")
+    (data (i32.const 0x80) "\01\00\00\00" "\8c\00\00\00\10\00\00\00" "NaN is canonical")
+
+    (func $deeper (param i32) (result i32)
+      (i32.add (call $deeper (i32.add (local.get 0) (i32.const 1))) (local.get 0)))
+    (func $grow-until-refused (param $pages i32)
+      (loop $again (br_if $again (i32.ne (memory.grow (local.get $pages)) (i32.const -1))))
+      unreachable)
+    (func $is-nan-canonical (result i32) (local $zero f64)
+      (local.set $zero (f64.load (i32.const 0)))
+      (i64.eq (i64.reinterpret_f64 (f64.div (local.get $zero) (local.get $zero))) (i64.const 0x7ff8000000000000)))
+
+    (func (export "cabi_realloc") (param i32 i32 i32) (param $bytes i32) (result i32)
+      (global.get $end)
+      (global.set $end (i32.and (i32.add (i32.add (global.get $end) (local.get $bytes)) (i32.const 7)) (i32.const -8))))
+    (func (export "describe") (result i32) (i32.const 0x10))
+    (func (export "resolve") (param i32) (param $count i32) (result i32)
+      (if (i32.eq (local.get $count) (i32.const 2)) (then unreachable))
+      (if (i32.eq (local.get $count) (i32.const 3)) (then (drop (i32.div_u (i32.const 1) (i32.const 0)))))
+      (if (i32.eq (local.get $count) (i32.const 4)) (then (drop (i32.load (i32.const -4)))))
+      (if (i32.eq (local.get $count) (i32.const 5)) (then (drop (call $deeper (i32.const 0)))))
+      (if (i32.eq (local.get $count) (i32.const 6)) (then (call $grow-until-refused (i32.const 1))))
+      (if (i32.eq (local.get $count) (i32.const 7)) (then (call $grow-until-refused (i32.const 65535))))
+      (if (i32.eq (local.get $count) (i32.const 8)) (then (loop $again (br $again))))
+      (if (i32.and (i32.eq (local.get $count) (i32.const 9)) (call $is-nan-canonical)) (then (return (i32.const 0x80))))
+      (i32.const 0x40)))
+
+  (core instance $instance (instantiate $guest))
+  (alias core export $instance "memory" (core memory $memory))
+  (alias core export $instance "cabi_realloc" (core func $realloc))
+  (func (export "describe") (result $wants)
+    (canon lift (core func $instance "describe") (memory $memory) (realloc (core func $realloc))))
+  (func (export "resolve") (param "conflicts" (list $conflict)) (result (result $resolution (error string)))
+    (canon lift (core func $instance "resolve") (memory $memory) (realloc (core func $realloc)))))

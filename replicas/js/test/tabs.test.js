@@ -131,17 +131,27 @@ test("no increment is lost or doubled while owners are closed, reloaded and froz
 });
 
 test("the writes of a tab keep their order when the owner changes", async (t) => {
-  const [owner, writer] = [await openTab(t), await openTab(t)];
+  const [owner, writer] = [await openTab(t), await openTab(t, { online: false })];
+  await writer.collection("notes").put("step-0", {});
   await writer.run((state) => {
-    const notes = state.edge.collection("notes");
     // Each write succeeds only directly after the previous one.
-    const step = (n) => (n % 2 ? notes.delete("ordered") : notes.put("ordered", { n }, { ifNoneMatch: "*" }));
+    const step = (n) => state.edge.batch([{ delete: `notes/step-${n}` }, { put: `notes/step-${n + 1}`, value: {} }]);
     state.writes = Array.from({ length: 1501 }, (_, n) => step(n));
     return state.writes[0];
   });
   await owner.page.close();
   await writer.run(async ({ writes }) => void (await Promise.all(writes)));
-  assert.deepEqual(await writer.value("notes", "ordered"), { n: 1500 });
+  const { documents } = await writer.collection("notes").find({ prefix: "step-" });
+  assert.equal(documents.map(({ key }) => key).join(), "step-1501");
+});
+
+test("sync sends the earlier writes, and resolves while another tab keeps writing", async (t) => {
+  const [busy, other] = [await openTab(t), await openTab(t)];
+  await startCounting(busy, "busy");
+  await untilProgress(busy, "busy");
+  const { acknowledged } = await ledgerOf(busy, "busy");
+  await other.edge.sync();
+  assert.ok((await core.get("counts", "busy")).value >= acknowledged);
 });
 
 test("a hidden owner yields to a visible tab, which needs no network for that", async (t) => {
@@ -225,23 +235,30 @@ async function openTabWithClock(t) {
       ticks.delete(id);
       clear(id);
     };
-    state.pass = async (seconds) => {
+    let onMessage;
+    globalThis.BroadcastChannel = class extends BroadcastChannel {
+      constructor(name) {
+        super(name);
+        this.addEventListener("message", () => onMessage?.());
+      }
+    };
+    state.pass = async (seconds, ownerAnswers) => {
       for (let second = 1; second <= seconds; second++) {
         for (const { tick, ms } of [...ticks.values()]) if ((second * 1000) % ms === 0) tick();
-        // Lets answers arrive.
-        await new Promise((resolve) => setTimeout(resolve, 20));
+        if (ownerAnswers) await new Promise((resolve) => (onMessage = resolve));
+        await new Promise((resolve) => setTimeout(resolve));
       }
     };
   });
   return Object.assign(await tab.openReady(options(t)), {
     /** Begins a write, lets the seconds pass, and returns a function that gives the result of the write. */
-    async writeAndPass(key, seconds) {
+    async writeAndPass(key, seconds, { ownerAnswers = false } = {}) {
       await tab.run(
-        (state, { key, seconds }) => {
+        (state, { key, seconds, ownerAnswers }) => {
           state.write = state.edge.collection("counts").operate(key, { inc: 1 });
-          return state.pass(seconds);
+          return state.pass(seconds, ownerAnswers);
         },
-        { key, seconds },
+        { key, seconds, ownerAnswers },
       );
       return () => tab.run(({ write }) => write);
     },
@@ -251,7 +268,7 @@ async function openTabWithClock(t) {
 test("a request fails after 10 s without an owner, but not while the owner is slow", async (t) => {
   const [owner, waiter] = [await openTab(t), await openTabWithClock(t)];
   const releaseWorker = await block(t, owner.page.workers()[0]);
-  const slow = await waiter.writeAndPass("slow", 30);
+  const slow = await waiter.writeAndPass("slow", 30, { ownerAnswers: true });
   releaseWorker();
   assert.equal((await slow()).change, "created");
 
@@ -310,24 +327,23 @@ test("a newer release takes over, and older tabs are asked to reload", async (t)
 });
 
 test("the browser's event online ends the pause between attempts", async (t) => {
-  const attempts = [];
+  let attempts = 0;
   const url = await listen(t, (request, response) => {
-    if (request.method !== "OPTIONS") attempts.push(performance.now());
+    if (request.method !== "OPTIONS") attempts++;
     response.writeHead(request.method === "OPTIONS" ? 204 : 503, CORS_FOR_ALL).end();
   });
   const tab = await newTab(t);
   await tab.open({ name: t.name, cores: [url] });
-  // The pauses grow. After a long one, the next attempt is at least half as far away.
-  await until(() => attempts.at(-1) - attempts.at(-2) > 1500);
-  const count = attempts.length;
-  await until(
-    async () => {
-      await tab.run(() => dispatchEvent(new Event("online")));
-      return attempts.length >= count + 5;
-    },
-    true,
-    3000,
-  );
+  // From now on, no pause ends by itself.
+  await tab.page.workers()[0].evaluate(() => {
+    const set = setTimeout;
+    globalThis.setTimeout = (act, ms) => (ms >= 100 ? 0 : set(act, ms));
+  });
+  const before = attempts;
+  await until(async () => {
+    await tab.run(() => dispatchEvent(new Event("online")));
+    return attempts >= before + 5;
+  });
 });
 
 test("any text is the name of a database of its own", async (t) => {

@@ -3,8 +3,11 @@
 use std::io::Write as _;
 
 use skerry_host::shard::mistake::Mistake;
+use skerry_host::telemetry::logs;
 use skerry_tests::simulation::cities::{self, scenarios::Scenario};
 use skerry_tests::simulation::{Failure, Report};
+
+use crate::seeds::number;
 
 const SEEDS: u64 = 60;
 const SEEDS_OF_A_SCENARIO: u64 = 3;
@@ -25,11 +28,20 @@ fn find_at_random(mistake: Mistake) {
     cities::run(find(mistake, SEEDS, cities::run)).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// Cheaper than [`find_in`]: only the seed that finds the mistake runs without it.
+fn find_once(scenario: Scenario, mistake: Mistake) {
+    pass(scenario, find(mistake, SEEDS_OF_A_SCENARIO, |seed| scenario.run(seed)));
+}
+
+/// With SKERRY_SEED, runs that seed instead, with logs.
+fn pass(scenario: Scenario, seed: u64) {
+    let seed = number("SKERRY_SEED").inspect(|_| logs::begin("info", false)).unwrap_or(seed);
+    scenario.run(seed).unwrap_or_else(|failure| panic!("{scenario:?}, seed {seed}: {}", failure.what));
+}
+
 /// The scenario must pass, and fail with each of the mistakes.
 fn find_in(scenario: Scenario, mistakes: &[Mistake]) {
-    for seed in 1..=SEEDS_OF_A_SCENARIO {
-        scenario.run(seed).unwrap_or_else(|failure| panic!("{scenario:?}, seed {seed}: {}", failure.what));
-    }
+    (1..=SEEDS_OF_A_SCENARIO).for_each(|seed| pass(scenario, seed));
     for &mistake in mistakes {
         find(mistake, SEEDS_OF_A_SCENARIO, |seed| scenario.run(seed));
     }
@@ -107,4 +119,63 @@ fn clusters_must_pass_on_what_they_have_received() {
 fn random_faults_find_the_mistakes_of_restores_and_moves() {
     find_at_random(Mistake::MovesAtOnce);
     find_at_random(Mistake::WatermarksAlone);
+}
+
+#[test]
+fn transactions_arrive_whole() {
+    find_once(Scenario::Transfers, Mistake::TransactionsTorn);
+}
+
+#[test]
+fn a_key_travels_with_its_write() {
+    find_once(Scenario::KeyElsewhere, Mistake::KeysStay);
+}
+
+#[test]
+fn a_key_that_ran_in_two_clusters_is_listed() {
+    find_once(Scenario::KeyInBoth, Mistake::NothingStranded);
+}
+
+#[test]
+fn late_writes_are_rebased_once() {
+    find_once(Scenario::LateWrite, Mistake::LateWritesDropped);
+}
+
+#[test]
+fn a_reverted_cluster_is_noticed() {
+    find_once(Scenario::OlderFolder, Mistake::RevertsUnnoticed);
+}
+
+#[test]
+fn a_sale_counts_once_after_linking_again() {
+    find_once(Scenario::LinkAgain, Mistake::RepeatsKept);
+}
+
+#[test]
+fn an_overwritten_strict_version_is_listed() {
+    find_once(Scenario::TwoHomes, Mistake::NothingStranded);
+}
+
+#[test]
+fn unseen_writes_to_a_deleted_collection_are_listed() {
+    find_once(Scenario::DeletedCollection, Mistake::NothingStranded);
+}
+
+#[test]
+fn a_link_adds_up_counters_that_were_reset() {
+    pass(Scenario::ResetBeforeLink, 1);
+}
+
+#[test]
+fn a_link_follows_replaced_nodes() {
+    pass(Scenario::NodeReplaced, 1);
+}
+
+#[test]
+#[ignore = "it runs up to 60 seeds for each mistake"]
+fn random_faults_find_the_broken_promises() {
+    use Mistake::{KeysStay, LateWritesDropped, NothingStranded, RepeatsKept, RevertsUnnoticed, TransactionsTorn};
+    [TransactionsTorn, KeysStay, NothingStranded, LateWritesDropped, RevertsUnnoticed, RepeatsKept]
+        .into_iter()
+        .for_each(find_at_random);
 }

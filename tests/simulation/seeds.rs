@@ -34,7 +34,7 @@ struct Total {
 }
 
 /// A number from an environment variable.
-fn number(variable: &str) -> Option<u64> {
+pub(crate) fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is no number")))
 }
 
@@ -134,7 +134,12 @@ fn every_seed_holds() {
         assert!(transactions > 0, "no transaction has committed");
         assert!(orders > 0, "no edge has stored an order");
         assert!(snapshots > 0, "no node installed a snapshot");
-        assert!((1..=7).all(|size| sizes.contains(&size)), "clusters had {sizes:?} voters, not each from 1 to 7");
+        // Linked clusters begin with at most three nodes.
+        let most = if std::env::var_os("SKERRY_LINKED").is_some() { 3 } else { 7 };
+        assert!(
+            (1..=most).all(|size| sizes.contains(&size)),
+            "clusters had {sizes:?} voters, not each from 1 to {most}"
+        );
         assert_eq!(apart_ms, 500, "the largest difference between two clocks, in ms");
     }
 }

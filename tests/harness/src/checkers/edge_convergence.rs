@@ -38,7 +38,7 @@ mod tests {
             |view: &str, conflicts| -> Shown { [("d".to_owned(), Some((view.to_owned().into(), conflicts)))].into() };
         let at_rest = |replicas: [Shown; 2]| {
             let replicas = ["node 1", "shop"].map(str::to_owned).into_iter().zip(replicas).collect();
-            let rest = RestView { replicas, stored: Vec::new(), stranded: Vec::new() };
+            let rest = RestView { replicas, stored: Vec::new(), stranded: Vec::new(), listed: Vec::new() };
             View { rest: Some(rest), ..View::default() }
         };
         let same = at_rest([shows("{}", 0), shows("{}", 0)]);

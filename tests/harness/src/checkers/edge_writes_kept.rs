@@ -1,12 +1,13 @@
 //! An edge keeps showing every write that it has stored, through crashes and syncs (read your writes: Terry et al.
 //! 1994). At the end of a world every stored or acknowledged write is shown by all replicas, or listed by its edge as
-//! stranded. No increment or sale counts twice, and no letter is inserted twice.
+//! stranded. No increment or sale counts twice, and no letter is inserted twice. Linked clusters may list such a write instead.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
 
 use memchr::memmem;
 
+use super::ledger::Listing;
 use super::{Added, COUNTER_BASE, Checker, FIRST_STOCK, Shown, StoredWrite, View, excerpt};
 
 pub(super) struct EdgeWritesKept;
@@ -19,18 +20,19 @@ impl Checker for EdgeWritesKept {
     fn look(&mut self, view: &View) -> Result<(), String> {
         // Which writes are stranded is known only at the end, so edges with stranded changes are checked there.
         for edge in view.edges.iter().filter(|edge| edge.stranded == 0) {
-            if let Some(lost) = missing(&edge.stored, &[], &edge.shown) {
+            if let Some(lost) = missing(&edge.stored, &[], &[], &edge.shown) {
                 let shown = excerpt(&edge.shown, &lost.document);
                 return Err(format!("{} has stored {lost:?} and does not show it: {shown}", edge.replica));
             }
         }
         let Some(rest) = &view.rest else { return Ok(()) };
         for (replica, shown) in &rest.replicas {
-            if let Some(lost) = missing(&rest.stored, &rest.stranded, shown) {
+            if let Some(lost) = missing(&rest.stored, &rest.stranded, &rest.listed, shown) {
                 let shown = excerpt(shown, &lost.document);
                 return Err(format!("{lost:?} is neither stranded nor shown by {replica}: {shown}"));
             }
-            if let Some((document, added)) = shown.keys().find_map(|at| Some((at, doubled(shown, at)?))) {
+            let mut unlisted = shown.keys().filter(|at| !rest.listed.iter().any(|listing| listing.warns_of(at)));
+            if let Some((document, added)) = unlisted.find_map(|at| Some((at, doubled(shown, at)?))) {
                 return Err(format!("{replica} shows {added:?} twice in {document}: {}", excerpt(shown, document)));
             }
         }
@@ -39,19 +41,29 @@ impl Checker for EdgeWritesKept {
 }
 
 /// The first write that is neither shown nor stranded.
-fn missing<'a>(stored: &'a [StoredWrite], stranded: &[(String, Added)], shown: &Shown) -> Option<&'a StoredWrite> {
+fn missing<'a>(
+    stored: &'a [StoredWrite],
+    stranded: &[(String, Added)],
+    listed: &[Listing],
+    shown: &Shown,
+) -> Option<&'a StoredWrite> {
     let is_stranded =
         |write: &StoredWrite| stranded.iter().any(|(at, added)| (at, added) == (&write.document, &write.added));
-    stored.iter().find(|write| !shows(shown, write) && !is_stranded(write))
+    let is_listed = |write: &StoredWrite| listed.iter().any(|listing| listing.keeps(&write.document, &write.added));
+    stored.iter().find(|write| !shows(shown, write) && !is_stranded(write) && !is_listed(write))
 }
 
 /// Whether the document contains what the write added.
 pub(crate) fn shows(shown: &Shown, write: &StoredWrite) -> bool {
-    let view = view_of(shown, &write.document);
-    match &write.added {
-        Added::Part(part) => memmem::find(view, format!("\"{part}\"").as_bytes()).is_some(),
-        Added::Letter(letter) => memmem::find(view, letter.to_string().as_bytes()).is_some(),
-        Added::Increment(by) => times_counted(view, *by) > 0,
+    times(view_of(shown, &write.document), &write.added) > 0
+}
+
+/// How often the JSON of a document contains what a write added.
+pub(super) fn times(view: &[u8], added: &Added) -> u64 {
+    match added {
+        Added::Part(part) => memmem::find_iter(view, &format!("\"{part}\"")).count() as u64,
+        Added::Letter(letter) => memmem::find_iter(view, &letter.to_string()).count() as u64,
+        Added::Increment(by) => times_counted(view, *by),
     }
 }
 
@@ -64,7 +76,7 @@ fn doubled(shown: &Shown, document: &str) -> Option<Added> {
 }
 
 /// Empty if the document does not exist.
-fn view_of<'a>(shown: &'a Shown, document: &str) -> &'a [u8] {
+pub(super) fn view_of<'a>(shown: &'a Shown, document: &str) -> &'a [u8] {
     shown.get(document).and_then(Option::as_ref).map_or(&[], |(view, _)| view)
 }
 
@@ -112,7 +124,7 @@ mod tests {
     fn at_rest(view: &str, stored: Vec<StoredWrite>, stranded: &[Added]) -> View {
         let stranded = stranded.iter().map(|added| ("d".to_owned(), added.clone())).collect();
         let replicas = vec![("node 1".to_owned(), shown(view))];
-        View { rest: Some(RestView { replicas, stored, stranded }), ..View::default() }
+        View { rest: Some(RestView { replicas, stored, stranded, listed: Vec::new() }), ..View::default() }
     }
 
     #[test]

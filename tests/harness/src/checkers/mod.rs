@@ -21,6 +21,7 @@ pub(crate) mod edge_writes_kept;
 mod election_safety;
 pub(crate) mod index_rows;
 mod leader_completeness;
+pub mod ledger;
 mod log_matching;
 mod monotonic;
 pub(crate) mod orders;
@@ -183,6 +184,8 @@ pub struct RestView {
     pub stored: Vec<StoredWrite>,
     /// The changes that the core refused and edges keep: the document, and what the change would have added.
     pub stranded: Vec<(String, Added)>,
+    /// The stranded documents of linked clusters.
+    pub listed: Vec<ledger::Listing>,
 }
 
 impl View {

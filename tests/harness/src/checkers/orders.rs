@@ -6,7 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{COUNTER_BASE, Shown};
+use super::ledger::Mark;
+use super::{Added, COUNTER_BASE, Shown};
 
 /// The orders of a world are numbered from 0.
 pub(crate) const ORDERS: u32 = 90;
@@ -24,6 +25,19 @@ pub(crate) fn members(order: u32) -> Vec<String> {
         3 => vec![counter('a'), page(0), "nets/till-0".to_owned()],
         _ => vec![counter('a'), counter('b'), page(0), page(1)],
     }
+}
+
+pub(crate) fn label(order: u32) -> String {
+    format!("order-{order}")
+}
+
+/// An order for the ledger of linked clusters.
+pub(crate) fn marks(order: u32) -> Vec<Mark> {
+    let mark = |at: String| {
+        let added = if at.starts_with(COUNTERS) { Added::Increment(amount(order)) } else { Added::Part(label(order)) };
+        (at, added)
+    };
+    members(order).into_iter().map(mark).collect()
 }
 
 /// What an order adds to its counters.

@@ -80,10 +80,18 @@ pub enum FaultKind {
     ClusterRemoved,
     /// An edge was pointed at a linked cluster.
     EdgeMoved,
+    /// All nodes of a linked cluster started on older copies of their folders.
+    ClusterReverted,
+    /// A removed cluster was linked again.
+    LinkedAgain,
+    /// A linked cluster handed its collections to another home.
+    HomeMoved,
+    /// A shared collection was deleted.
+    CollectionDeleted,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 45] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -125,6 +133,10 @@ impl FaultKind {
         Self::LinkOneWay,
         Self::ClusterRemoved,
         Self::EdgeMoved,
+        Self::ClusterReverted,
+        Self::LinkedAgain,
+        Self::HomeMoved,
+        Self::CollectionDeleted,
     ];
 }
 

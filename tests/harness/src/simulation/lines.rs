@@ -98,6 +98,13 @@ impl Lines {
         state.faults.clear();
     }
 
+    /// Ends all faults except cuts, and begins no new one before a moment.
+    pub(super) fn pause(&self, until_us: u64) {
+        let state = &mut *self.0.lock();
+        state.next_us = state.next_us.map(|next_us| next_us.max(until_us));
+        state.faults.clear();
+    }
+
     /// Cuts the line between two clusters until a moment.
     pub(super) fn cut(&self, one: usize, other: usize, until_us: u64) {
         self.0.lock().cuts.insert((one.min(other), one.max(other)), until_us);

@@ -108,6 +108,8 @@ const HEAL_US_MAX: u64 = 60_000_000;
 /// How much faster or slower than simulated time a monotonic clock may run, in millionths. So two clocks differ by up to
 /// 0.1 %.
 const CLOCK_PPM_MAX: i64 = 500;
+/// How many times rarer than usual the clients of a linked cluster use its local collections. That leaves the time to the links.
+const LOCAL_CLIENTS_RARITY: u64 = 12;
 /// Collections whose histories must be linearizable, and how each merges. Only clients of the core write to them.
 const REGISTERS: [(&str, Policy); 2] = [("ledger", Policy::Strict), ("notes", Policy::Lww)];
 /// Collections that edges write to, as well as clients of the core.
@@ -317,12 +319,16 @@ impl World {
     /// Begins the faults and requests of one tick.
     fn stir(&mut self, storm: &mut Storm) {
         storm.blow(self);
+        let is_due = self.city.is_none() || (self.now_us / TICK_US).is_multiple_of(LOCAL_CLIENTS_RARITY);
         // A restored core may lack writes that clients saw acknowledged, so their history ends with the restore.
-        if self.retired.is_empty() {
+        if is_due && self.setbacks() == 0 {
             self.clients.ask(&self.machines, self.now_us);
         }
-        if self.versions.is_some() {
+        if is_due && self.versions.is_some() {
             self.list_clients.begin_some();
+        }
+        if let Some(city) = &self.city {
+            city.customers.ask(self);
         }
         self.query_clients.ask(&self.machines, &self.edges);
         self.edges.live(self.now_us, &self.machines, &mut self.faults);
@@ -352,6 +358,7 @@ impl World {
     /// A check that failed, or a timeout.
     pub fn found(&mut self) -> Result<(), String> {
         let mut collections: Vec<_> = REGISTERS.into_iter().chain(SHARED).collect();
+        collections.extend(self.city.iter().flat_map(|_| cities::COLLECTIONS));
         // So each linked cluster gives them other ids.
         collections.rotate_left(self.city.as_ref().map_or(0, |city| city.number));
         // Of two clusters that are being linked, only one may have written to a strict collection.
@@ -571,6 +578,8 @@ impl World {
         self.wires.advance_to(self.now_us);
         self.tick_linked()?;
         for machine in &mut self.machines {
+            let (city, now_ms) = (self.city.as_ref().map(City::name), self.now_us / 1_000);
+            let _span = tracing::info_span!("node", city, id = %machine.id, now_ms).entered();
             machine.tick(self.now_us, TICK);
         }
         self.edges.tick(self.now_us, TICK, &self.machines, &self.runs);
@@ -672,7 +681,7 @@ impl World {
             nodes.push((machine.id, shards));
         }
         let edges = if with_logs { self.edges.views() } else { Vec::new() };
-        let restores = usize::try_from(self.faults.of(FaultKind::Restore)).unwrap_or(usize::MAX);
+        let restores = usize::try_from(self.setbacks()).unwrap_or(usize::MAX);
         let older_folders = usize::try_from(self.faults.of(FaultKind::OlderFolder)).unwrap_or(usize::MAX);
         Ok(View { restores, older_folders, nodes, edges, ..View::default() })
     }
@@ -764,7 +773,8 @@ impl World {
         }
         self.cities().for_each(|city| city.edges.ask_for_stranded());
         self.pass(COMPARE_EVERY)?;
-        let mut rest = RestView { replicas: self.shown(), stored: Vec::new(), stranded: Vec::new() };
+        let listed = self.listed()?;
+        let mut rest = RestView { replicas: self.shown(), stored: Vec::new(), stranded: Vec::new(), listed };
         for Self { edges, .. } in self.cities() {
             rest.stranded.extend(edges.stranded().ok_or("an edge does not say what is stranded")?);
             rest.stored.extend(edges.stored());
@@ -786,7 +796,13 @@ impl World {
 
     /// The documents that edges write to, as each voter and each edge shows them.
     fn shown(&self) -> Vec<(String, checkers::Shown)> {
-        self.cities().flat_map(|city| city.shown_by_voters().into_iter().chain(city.edges.shown())).collect()
+        let mut all: Vec<_> =
+            self.cities().flat_map(|city| city.shown_by_voters().into_iter().chain(city.edges.shown())).collect();
+        // Each linked cluster has its own lists. The queries compare them within the cluster.
+        for list in self.city.iter().flat_map(|_| transactions::lists()) {
+            all.iter_mut().for_each(|(_, shown)| drop(shown.remove(&list.to_string())));
+        }
+        all
     }
 
     fn shown_by_voters(&self) -> Vec<(String, checkers::Shown)> {
@@ -849,7 +865,7 @@ impl World {
             sizes: self.sizes.clone(),
             apart_ms: self.apart_ms,
             stored: self.edges.stored().len(),
-            orders: self.edges.tills.count(),
+            orders: self.edges.tills.stored().len(),
             trace: trace.finalize().to_hex()[..16].to_owned(),
             deliveries: self.wires.take_deliveries(),
         }

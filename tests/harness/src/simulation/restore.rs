@@ -66,8 +66,7 @@ impl World {
     pub(super) fn lose_and_restore(&mut self, storm: &mut Storm, restored: &Restored) -> Result<(), String> {
         self.endure(storm, restored.until_copied_us)?;
         let mut random = StdRng::seed_from_u64(restored.seed);
-        let mut copies: Vec<(usize, Disk)> =
-            (0..self.machines.len()).map(|at| (at, self.machines[at].disk.copy())).collect();
+        let mut copies = self.copy_disks();
         copies.shuffle(&mut random);
         self.endure(storm, restored.until_lost_us)?;
         storm.end(self);
@@ -77,9 +76,7 @@ impl World {
             self.hear_all()?;
             self.rest()?;
         }
-        self.check_histories()?;
-        self.list_clients.leave();
-        self.versions = None;
+        self.end_histories()?;
         let named = if restored.at_rest && self.is_archived { Some(self.name_moment()?) } else { None };
         self.lose_core();
         let end = self.now_us + restored.without_core_us;
@@ -105,7 +102,7 @@ impl World {
         if named.is_some_and(|(_, before)| before != shown) {
             return Err("the restored cluster shows other documents than the lost one at the same moment".to_owned());
         }
-        self.forget_lost_writes(Some(shown));
+        self.forget_lost_writes();
         self.edges.find_core();
         Ok(())
     }
@@ -116,6 +113,42 @@ impl World {
         let (at, copy) = self.recover_one(vec![(0, copy)], true, &SimulatedRandom::new(random))?;
         self.start_restored(at, copy)?;
         self.edges.find_core();
+        Ok(())
+    }
+
+    /// Copies the disks of all machines that may still run.
+    pub(super) fn copy_disks(&self) -> Vec<(usize, Disk)> {
+        let kept = (0..self.machines.len()).filter(|at| !self.retired.contains(at));
+        kept.map(|at| (at, self.machines[at].disk.copy())).collect()
+    }
+
+    /// Starts all machines on older copies of their disks, without `skerry recover`.
+    pub(super) fn revert(&mut self, copies: Vec<(usize, Disk)>) -> Result<(), String> {
+        self.end_histories()?;
+        for (at, copy) in copies {
+            self.power_off(at);
+            self.machines[at].disk = copy;
+        }
+        self.faults.add(FaultKind::ClusterReverted);
+        self.changing.clear();
+        self.checkers_of_core = crate::checkers::of_core();
+        self.heal()?;
+        self.forget_lost_writes();
+        Ok(())
+    }
+
+    /// How often the whole core has gone back to an earlier state.
+    pub(super) fn setbacks(&self) -> u64 {
+        self.faults.of(FaultKind::Restore) + self.faults.of(FaultKind::ClusterReverted)
+    }
+
+    /// Checks the histories of the clients for the last time, before the core loses writes.
+    fn end_histories(&mut self) -> Result<(), String> {
+        if self.setbacks() == 0 {
+            self.check_histories()?;
+        }
+        self.list_clients.leave();
+        self.versions = None;
         Ok(())
     }
 

@@ -77,9 +77,12 @@ impl Storm {
             machine.skew_ms.store(skew, Ordering::Relaxed);
             world.faults.add(FaultKind::Skew);
         }
-        let members = world.plan.founders.iter().map(|(id, _)| *id).collect();
+        // Linked clusters may have had faults before their link.
+        let came = world.runs[world.plan.founders.len()..].iter().filter(|runs| **runs > 0).count();
+        let started = world.plan.founders.iter().chain(&world.plan.spares[..came]);
+        let members = started.map(|(id, _)| *id).filter(|id| !world.leaving.contains(id)).collect();
         let every_us = EVERY_US * world.city.as_ref().map_or(1, |city| city.rarity);
-        Self { random, next_us: 0, every_us, until: Vec::new(), came: 0, members, older: Older::None }
+        Self { random, next_us: 0, every_us, until: Vec::new(), came, members, older: Older::None }
     }
 
     /// Undoes the faults whose time is over, and perhaps begins a new one.
@@ -102,11 +105,27 @@ impl Storm {
         }
     }
 
+    /// Undoes all faults, and begins no new one before a moment.
+    pub(super) fn pause(&mut self, world: &mut World, until_us: u64) {
+        self.end(world);
+        self.next_us = self.next_us.max(until_us);
+    }
+
     /// The core was restored: only `alone` is a member, and no node restarts on an older folder any more.
     pub(super) fn begin_again(&mut self, alone: NodeId) {
         self.until.clear();
         self.members = vec![alone];
+        self.keep_folders();
+    }
+
+    /// No single node restarts on an older folder any more.
+    pub(super) fn keep_folders(&mut self) {
         self.older = Older::PutBack;
+    }
+
+    /// Requests that a spare machine, if there is one, replaces the oldest member.
+    pub(super) fn replace_node(&mut self, world: &mut World) {
+        self.change(world, &Change::Replace);
     }
 
     /// Restarts nodes that stopped by themselves, as their operators would.

@@ -2,16 +2,21 @@
 //! alone. The lines between them are cut, lossy or one-sided. In half of the worlds, the clusters have documents before they
 //! are linked. In one of three, the change feeds are so short that a cut line ends in a comparison.
 //!
-//! In two worlds of three, there are also losses, in any order: edges move to other clusters, one cluster is recovered from an
-//! older copy of a folder, and one is lost and removed. The cluster is often cut off from the others at that time. In some worlds
+//! Clients and edges write transactions, repeat idempotency keys in other clusters, sell under resolvers and reset counters
+//! (`customers.rs`, `edges/`). Meanwhile an operator gives commands in any order (`operator.rs`). In two worlds of three these
+//! include losses: restores, reverts and removals. The cluster is often cut off from the others at that time. In some worlds
 //! without losses, two clusters never reach each other.
 //!
 //! At the end, all nodes and edges of all clusters must show the same documents, and all clusters must have the same version
-//! vectors. Each stored write must be in them once, or be stranded. A write may be gone only if a lost cluster had taken it from
-//! a client, no other cluster had it, and no majority had confirmed it. Then no cluster may make a new version.
+//! vectors. Each stored write must be in them once, or be listed (`checkers/ledger.rs`). A write may be gone only if a lost
+//! cluster had taken it from a client, no other cluster had it, and no majority had confirmed it. Then no cluster may make a new
+//! version.
 //!
 //! [`scenarios`] has the sequences of events that random faults rarely produce.
 
+mod audit;
+mod customers;
+mod operator;
 pub mod scenarios;
 
 use std::collections::BTreeMap;
@@ -21,15 +26,12 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use skerry_api::bodies::NewLink;
 use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
 use skerry_host::links::LinkOptions;
 use skerry_host::node::Node;
-use skerry_host::shard::catalog::CatalogStep;
-use skerry_host::shard::catalog::links::LinkStep;
 use skerry_host::shard::keys::head;
 use skerry_host::shard::read;
 use skerry_model::engine::{Version, state};
@@ -38,17 +40,19 @@ use skerry_model::policy::EngineKind;
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, VersionId};
 
-use super::faults::FaultKind;
+pub(super) use self::customers::COLLECTIONS;
+use self::customers::Customers;
+use self::operator::Command;
 use super::lines::Lines;
 use super::machine::Machine;
-use super::restore::Restored;
 use super::storm::Storm;
-use super::{Failure, HEAL_US_MAX, Report, Setup, TICK_US, World};
-use crate::checkers::Shown;
+use super::{Failure, HEAL_US_MAX, Report, Setup, World};
 use crate::cities::CITIES;
 
-/// The longest time between two losses, in microseconds.
-const BETWEEN_US_MAX: u64 = 4_000_000;
+/// The longest time between two commands, in microseconds.
+const BETWEEN_US_MAX: u64 = 3_000_000;
+/// How long faults pause for an operator who makes no progress, in microseconds.
+const PAUSE_US: u64 = 500_000;
 /// How long a cluster is cut off at a loss at most, in microseconds.
 const CUT_OFF_US_MAX: u64 = 10_000_000;
 /// How long the clusters must make no new version at the end. In this time, each one pulls each shard at least twice.
@@ -65,6 +69,7 @@ pub struct City {
     /// How many times rarer than usual the faults of nodes and edges are. With the usual ones, few writes cross a link between
     /// two losses.
     pub(super) rarity: u64,
+    pub(super) customers: Customers,
     lines: Lines,
 }
 
@@ -78,13 +83,6 @@ impl City {
     }
 }
 
-#[derive(Clone, Copy)]
-enum Loss {
-    Move,
-    Restore,
-    Removal,
-}
-
 /// Runs the world with linked clusters that a seed draws.
 ///
 /// # Errors
@@ -93,9 +91,10 @@ pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
     let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
     let has_short_feeds = random.random_ratio(1, 3);
+    let commands = Command::draw(&mut random, has_losses, count);
     let mut draw = |_| {
         let (nodes, edges) = ([1, 3][random.random_range(0..2)], random.random_range(1..=2));
-        let mut alone = Setup { archived: None, restored: None, transactions: false, ..Setup::of(random.random()) };
+        let mut alone = Setup { archived: None, restored: None, ..Setup::of(random.random()) };
         if has_past {
             // Two documents that have begun different epochs before the link cannot be merged.
             alone.retention.renewal = Retention::default().renewal;
@@ -103,10 +102,12 @@ pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
         if has_short_feeds {
             alone.retention.rejoin_window = Duration::from_millis(random.random_range(1_000..5_000));
         }
-        Setup { nodes, spares: 0, edges, ..alone }
+        // If the only node is replaced while a line is cut, an operator must tell the other cluster the new URL.
+        let spares = u64::from(nodes > 1 && commands.contains(&Command::ReplaceNode));
+        Setup { nodes, spares, edges, ..alone }
     };
     let setups = (0..count).map(&mut draw).collect();
-    Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses))
+    Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses, &commands))
 }
 
 /// All clusters of a world. One of them is in front: only its methods can let time pass.
@@ -116,6 +117,9 @@ struct Cities {
     /// The ids of the clusters, by their numbers. Empty until they are linked.
     ids: Vec<ClusterId>,
     lines: Lines,
+    customers: Customers,
+    /// What the operator has done, for error reports.
+    diary: Vec<String>,
     random: StdRng,
 }
 
@@ -123,12 +127,14 @@ impl Cities {
     fn new(setups: Vec<Setup>, has_losses: bool, mut random: StdRng) -> Self {
         let lines = Lines::new(random.random(), setups.len());
         let rarity = [1, 10][random.random_range(0..2)];
+        let customers = Customers::new(random.random());
         let mut worlds = setups.into_iter().enumerate().map(|(number, setup)| {
-            World::new(&Setup { city: Some(City { number, has_losses, rarity, lines: lines.clone() }), ..setup })
+            let city = City { number, has_losses, rarity, customers: customers.clone(), lines: lines.clone() };
+            World::new(&Setup { city: Some(city), ..setup })
         });
         let mut world = worlds.next().expect("a world has a cluster");
         world.linked = worlds.map(|other| (other, None)).collect();
-        Self { world, storm: None, ids: Vec::new(), lines, random }
+        Self { world, storm: None, ids: Vec::new(), lines, customers, diary: Vec::new(), random }
     }
 
     /// Founds the clusters, and lets them live.
@@ -138,14 +144,17 @@ impl Cities {
             cities.world.found()
         });
         founded.and_then(|()| live(&mut self)).map(|()| self.report()).map_err(|what| {
-            let what = once(what).chain(self.world.cities().map(World::describe_links)).collect::<Vec<_>>().join("\n");
+            let links = self.world.cities().map(World::describe_links);
+            let what = [what, self.diary.join("; ")].into_iter().chain(links).collect::<Vec<_>>().join("\n");
             Box::new(Failure { seed, at_ms: self.world.now_us / 1_000, what })
         })
     }
 
     /// Links all other clusters with the one in front.
     fn link(&mut self) -> Result<(), String> {
-        let urls: Vec<_> = self.world.plan.founders.iter().map(|(_, address)| address.http.clone()).collect();
+        let (leader, world) = (self.world.await_leader()?, &self.world);
+        // The link learns the URLs of the other nodes by itself.
+        let urls = [world.plan.address(world.machines[leader].id).http];
         for _ in 0..self.world.linked.len() {
             self.turn();
             self.world.link(&urls)?;
@@ -155,10 +164,11 @@ impl Cities {
         let id =
             |city: &World| city.machines.iter().find_map(|machine| Some(machine.node()?.peers().founding().cluster));
         self.ids = self.world.cities().map(id).collect::<Option<_>>().ok_or("a cluster has no node")?;
+        self.customers.begin_repeats();
         Ok(())
     }
 
-    fn live(&mut self, has_past: bool, has_losses: bool) -> Result<(), String> {
+    fn live(&mut self, has_past: bool, has_losses: bool, commands: &[Command]) -> Result<(), String> {
         if !has_losses && self.random.random_bool(0.5) {
             self.lines.cut(1, 2, u64::MAX);
         }
@@ -169,21 +179,28 @@ impl Cities {
         }
         self.link()?;
         self.begin_storms()?;
-        let mut losses =
-            if has_losses { vec![Loss::Move, Loss::Move, Loss::Restore, Loss::Removal] } else { Vec::new() };
-        losses.shuffle(&mut self.random);
-        self.endure(if has_losses { BETWEEN_US_MAX } else { 4 * BETWEEN_US_MAX })?;
-        for loss in losses {
+        let between_us = if has_losses { BETWEEN_US_MAX } else { 3 * BETWEEN_US_MAX / 2 };
+        self.endure(between_us)?;
+        for command in commands {
             self.await_members()?;
-            self.suffer(loss)?;
-            self.endure(BETWEEN_US_MAX)?;
+            self.operate(*command)?;
+            self.endure(between_us)?;
         }
         self.heal()?;
-        self.world.rest()?;
         // The histories of a restored cluster were checked before the loss.
-        self.world.cities().filter(|city| !city.was_restored()).try_for_each(World::check_histories)?;
+        self.with_each(|Self { world, .. }| if world.versions.is_some() { world.end_transactions() } else { Ok(()) })?;
+        self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;
+        self.world.await_same_ledger()?;
+        self.world.rest()?;
         self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;
+        self.audit()?;
         self.world.check_version_vectors()
+    }
+
+    fn turn_to(&mut self, city: usize) {
+        while self.world.number() != city {
+            self.turn();
+        }
     }
 
     /// Brings the next cluster that is not lost to the front.
@@ -219,20 +236,49 @@ impl Cities {
 
     /// Lets faults happen for a random time of up to `most_us`.
     fn endure(&mut self, most_us: u64) -> Result<(), String> {
-        let storm = self.storm.as_mut().expect("the faults have begun");
-        self.world.endure(storm, self.random.random_range(0..most_us))
-    }
-
-    /// Lets faults happen until all clusters have heard of each other. If the cluster that has introduced two others is lost
-    /// before that, an operator must link them.
-    fn await_members(&mut self) -> Result<(), String> {
-        let (end, count) = (self.world.now_us + HEAL_US_MAX, self.ids.len());
-        let knows_all = |node: Node| node.shards()[0].state.catalog().links.members.len() == count;
-        let lacks_some = |city: &World| !city.machines.iter().filter_map(Machine::node).any(knows_all);
-        while self.world.now_us < end && self.world.cities().filter(|city| !city.is_lost()).any(lacks_some) {
-            self.world.endure(self.storm.as_mut().expect("the faults have begun"), TICK_US)?;
+        let end = self.world.now_us + self.random.random_range(1..most_us);
+        while self.world.now_us < end {
+            self.tick()?;
         }
         Ok(())
+    }
+
+    fn tick(&mut self) -> Result<(), String> {
+        self.storm.iter_mut().for_each(|storm| self.world.stir(storm));
+        self.world.tick()
+    }
+
+    /// Pauses the faults of all nodes and lines, while clients go on. Without that, a world would spend most of its time waiting
+    /// for a moment in which several clusters work.
+    fn pause_faults(&mut self) {
+        let until_us = self.world.now_us + PAUSE_US;
+        self.lines.pause(until_us);
+        self.storm.iter_mut().for_each(|storm| storm.pause(&mut self.world, until_us));
+        for (city, storm) in &mut self.world.linked {
+            storm.iter_mut().for_each(|storm| storm.pause(city, until_us));
+        }
+    }
+
+    /// Waits until all clusters have heard of each other. If the cluster that has introduced two others is lost
+    /// before that, an operator must link them.
+    fn await_members(&mut self) -> Result<(), String> {
+        let end = self.world.now_us + HEAL_US_MAX;
+        while self.world.now_us < end && !self.know_each_other() {
+            self.pause_faults();
+            self.tick()?;
+        }
+        Ok(())
+    }
+
+    fn know_each_other(&self) -> bool {
+        let remaining = || self.world.cities().filter(|city| !city.is_lost());
+        let generations = |city: &World| {
+            let catalog = city.machines[city.leader()?].node()?.catalog_shard().state.catalog();
+            let of = |other: &World| catalog.links.members.get(&self.ids[other.number()]).filter(|it| it.is_linked());
+            remaining().map(|other| Some(of(other)?.generation)).collect::<Option<Vec<_>>>()
+        };
+        let own = generations(&self.world);
+        own.is_some() && remaining().all(|city| generations(city) == own)
     }
 
     fn heal(&mut self) -> Result<(), String> {
@@ -246,56 +292,15 @@ impl Cities {
         self.world.await_clocks()
     }
 
-    fn suffer(&mut self, loss: Loss) -> Result<(), String> {
-        (0..self.random.random_range(0..3)).for_each(|_| self.turn());
-        if !matches!(loss, Loss::Restore) {
-            let mut others = self.world.linked.iter().map(|(city, _)| city);
-            others.find(|city| !city.is_lost()).into_iter().for_each(|next| next.perhaps_cut_off(&mut self.random));
-            self.endure(BETWEEN_US_MAX / 2)?;
-        }
-        let Self { world, storm, random, .. } = self;
-        match loss {
-            Loss::Move => {
-                let from = world.linked.iter_mut().find(|(city, _)| !city.is_lost());
-                if from.is_some_and(|(from, _)| from.edges.move_one(&mut world.edges)) {
-                    world.faults.add(FaultKind::EdgeMoved);
-                }
-                Ok(())
-            }
-            Loss::Restore => {
-                let restored =
-                    Restored { at_rest: false, until_copied_us: 0, ..Restored::draw(random, 2 * BETWEEN_US_MAX) };
-                world.lose_and_restore(storm.as_mut().expect("the faults have begun"), &restored)
-            }
-            Loss::Removal if world.linked.len() > 1 => self.remove_one(),
-            Loss::Removal => Ok(()),
-        }
-    }
-
-    /// Destroys another cluster, and points its edges at the one in front. Then removes it there.
-    fn remove_one(&mut self) -> Result<(), String> {
-        let Self { world, storm, .. } = self;
-        // An operator would first repair the cluster in front.
-        storm.iter_mut().for_each(|storm| storm.end(world));
-        world.heal()?;
-        let (lost, faults) = &mut world.linked[0];
-        *faults = None;
-        (0..lost.machines.len()).for_each(|at| lost.power_off(at));
-        lost.retired.extend(0..lost.machines.len());
-        while lost.edges.move_one(&mut world.edges) {}
-        let cluster = self.ids[lost.city.as_ref().map_or(0, |city| city.number)];
-        world.faults.add(FaultKind::ClusterRemoved);
-        world.forget_lost_writes(None);
-        world.remove(cluster)
-    }
-
     fn report(&self) -> Report {
         let mut total = self.world.report();
+        total.transactions += self.customers.ledger.lock().transactions();
         total.faults.merge(&self.lines.counts());
         for report in self.world.linked.iter().map(|(city, _)| city.report()) {
             total.faults.merge(&report.faults);
             total.answered += report.answered;
             total.stored += report.stored;
+            total.transactions += report.transactions;
             total.orders += report.orders;
             total.elections += report.elections;
             total.snapshots += report.snapshots;
@@ -337,8 +342,14 @@ impl World {
         }
     }
 
-    fn was_restored(&self) -> bool {
-        self.faults.of(FaultKind::Restore) > 0
+    fn number(&self) -> usize {
+        self.city.as_ref().map_or(0, |city| city.number)
+    }
+
+    /// Whether documents can begin an epoch within the short life of a world.
+    fn begins_epochs(&self) -> bool {
+        let (own, usual) = (self.plan.retention, Retention::default());
+        own.renewal.history_bytes < usual.renewal.history_bytes || own.rejoin_window < usual.rejoin_window
     }
 
     /// What each node says about the linked clusters, for error reports.
@@ -368,31 +379,10 @@ impl World {
         Ok(())
     }
 
-    /// After a loss, forgets the writes of the cores' clients that no node shows any more. `restored` is what the node of a
-    /// restored cluster shows.
-    pub(super) fn forget_lost_writes(&self, restored: Option<Shown>) {
-        let others = self.cities().skip(usize::from(restored.is_some()));
-        let left: Vec<_> = others.flat_map(Self::shown_by_voters).map(|(_, shown)| shown).chain(restored).collect();
-        let has_lost = |city: &&Self| city.is_lost() || city.was_restored();
-        self.cities().filter(has_lost).for_each(|city| city.edges.forget_at_core(&left));
-        self.cities().for_each(|city| city.edges.forget_confirmations());
-    }
-
     fn link(&mut self, urls: &[String]) -> Result<(), String> {
         self.ask_until_done("linking", |services| {
             let link = NewLink { urls: urls.to_vec(), token: None, authority: None, again: false };
             async move { services.links.link(link).await.is_ok() }
-        })
-    }
-
-    fn remove(&mut self, cluster: ClusterId) -> Result<(), String> {
-        self.ask_until_done("removing a cluster", |services| async move {
-            let node = services.node;
-            let removal = LinkStep::Remove { cluster, home: Some(node.peers().founding().cluster) };
-            // The answer to an earlier request may have come too late.
-            drop(node.change_catalog(CatalogStep::Links(removal)).await);
-            let catalog = node.shards()[0].state.catalog();
-            catalog.links.members.get(&cluster).is_some_and(|member| !member.is_linked())
         })
     }
 

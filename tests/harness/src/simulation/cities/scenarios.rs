@@ -1,6 +1,8 @@
 //! Sequences of events among linked clusters that random faults rarely produce. Each cluster has one node and one edge, and
 //! only the scenario writes. The seed decides the numbers of shards and the delays.
 
+mod promises;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -52,6 +54,26 @@ pub enum Scenario {
     ConflictAwayFromHome,
     /// Edges and links send a backlog over lossy lines, with several batches in flight. Each write counts once.
     Backlog,
+    /// Readers see transactions and the batches of an edge whole, also in a cluster that gets them through a third one.
+    Transfers,
+    /// A request that is repeated in another cluster gets its first answer.
+    KeyElsewhere,
+    /// A key that two clusters execute while they are cut off is listed.
+    KeyInBoth,
+    /// The home begins an epoch while it is cut off. The writes of the others count once.
+    LateWrite,
+    /// A cluster starts on an older folder while it is cut off. The writes from before and after that all count.
+    OlderFolder,
+    /// The edge of a removed cluster moves, and the cluster is linked again. The writes of the edge count once.
+    LinkAgain,
+    /// Two homes write to a strict document. The version that loses is listed.
+    TwoHomes,
+    /// Of a deleted collection, exactly the writes that the home had not seen are listed.
+    DeletedCollection,
+    /// Two counters add up at the first link, although one of them was reset.
+    ResetBeforeLink,
+    /// The link outlives the node whose URL the operator has named.
+    NodeReplaced,
 }
 
 impl Scenario {
@@ -59,17 +81,25 @@ impl Scenario {
     /// The first check that failed.
     pub fn run(self, seed: u64) -> Result<Report, Box<Failure>> {
         let mut random = StdRng::seed_from_u64(seed);
-        let retention =
+        let mut retention =
             Retention { history: KEPT_FOR, read: KEPT_FOR, rejoin_window: KEPT_FOR, ..Retention::default() };
+        if matches!(self, Self::LateWrite) {
+            retention.renewal.history_bytes = 500;
+        }
         let setup = |_| {
             let small = Setup::small(random.random(), 1, Flaw::None);
             // Several shards would each have too short a backlog.
             let shards = if matches!(self, Self::Backlog) { 1 } else { random.random_range(1..=3) };
-            Setup { shards, edges: 1, retention, ..small }
+            // The edge of a reverted cluster would stop, and ask for `skerry recover`.
+            let edges = usize::from(!matches!(self, Self::OlderFolder));
+            Setup { shards, edges, spares: u64::from(matches!(self, Self::NodeReplaced)), retention, ..small }
         };
-        let setups = (0..if matches!(self, Self::Minority) { 3 } else { 2 }).map(setup).collect();
+        let count = if matches!(self, Self::Minority | Self::Transfers | Self::LateWrite) { 3 } else { 2 };
+        let setups = (0..count).map(setup).collect();
         Cities::new(setups, true, random).run(seed, |cities| {
-            cities.link()?;
+            if !matches!(self, Self::ResetBeforeLink) {
+                cities.link()?;
+            }
             match self {
                 Self::Minority => cities.minority(),
                 Self::Restore => cities.restore(),
@@ -81,8 +111,19 @@ impl Scenario {
                 Self::Conflict => cities.conflict(),
                 Self::ConflictAwayFromHome => cities.conflict_away_from_home(),
                 Self::Backlog => cities.backlog(),
+                Self::Transfers => cities.transfers(),
+                Self::KeyElsewhere => cities.key_elsewhere(),
+                Self::KeyInBoth => cities.key_in_both(),
+                Self::LateWrite => cities.late_write(),
+                Self::OlderFolder => cities.older_folder(),
+                Self::LinkAgain => cities.sale_of_removed_cluster(),
+                Self::TwoHomes => cities.two_homes(),
+                Self::DeletedCollection => cities.deleted_collection(),
+                Self::ResetBeforeLink => cities.reset_before_link(),
+                Self::NodeReplaced => cities.node_replaced(),
             }?;
             cities.world.rest()?;
+            cities.audit()?;
             cities.world.check_version_vectors()
         })
     }
@@ -252,8 +293,12 @@ impl Cities {
         // Clusters can show the same by chance, before they have exchanged their changes.
         self.world.pass(A_WHILE)?;
         self.world.rest()?;
+        Ok(self.view(at))
+    }
+
+    fn view(&self, at: &Address) -> String {
         let view = self.world.shown().pop().and_then(|(_, mut shown)| shown.remove(&at.to_string())?);
-        Ok(view.map(|(view, _)| String::from_utf8_lossy(&view).into_owned()).unwrap_or_default())
+        view.map(|(view, _)| String::from_utf8_lossy(&view).into_owned()).unwrap_or_default()
     }
 
     fn check_count(&mut self, at: &Address, value: u64) -> Result<(), String> {
@@ -277,9 +322,7 @@ impl Cities {
 
     /// Brings a cluster to the front, and returns its answer to a write.
     fn write(&mut self, city: usize, at: &Address, write: Write, waits: bool) -> Result<Result<(), Problem>, String> {
-        while self.world.city.as_ref().is_some_and(|front| front.number != city) {
-            self.turn();
-        }
+        self.turn_to(city);
         let documents = [at.clone()];
         let answer = self.world.call(0, 2 * MAJORITY_TIMEOUT, |services| async move {
             if waits {

@@ -30,6 +30,7 @@ use skerry_model::{Origin, ShardId};
 
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
+pub(super) use self::tills::DOCUMENTS as ORDER_DOCUMENTS;
 use self::tills::Tills;
 use self::wire::Manners;
 pub(super) use self::writers::{CHANGING, COLLECTING, COUNTING, GROWING, LOAD_BYTES, LOADING, STRICT, TEXT, address};
@@ -39,6 +40,7 @@ use super::faults::Counts;
 use super::machine::Machine;
 use super::stock::EdgePlugins;
 use super::transactions::lists;
+use crate::checkers::ledger::Mark;
 use crate::checkers::{Added, EdgeView, Shown, StoredWrite};
 
 pub(super) struct Edges {
@@ -62,7 +64,7 @@ impl Edges {
         Self {
             machines: (0..setup.edges).map(machine).collect(),
             writers: Writers::new(seed ^ 0x3217, city.map(|city| u32::try_from(city).expect("there are few clusters"))),
-            tills: Tills::new(seed ^ 0x7111, city, may_be_restored),
+            tills: Tills::new(seed ^ 0x7111, city),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
             runs: vec![0; cores.len()],
             cores,
@@ -129,6 +131,11 @@ impl Edges {
     pub(super) fn write(&self, at: Address, write: Write) {
         let Some(edge) = self.machines[0].edge().cloned() else { return };
         self.machines[0].spawn(async move { drop(edge.write(at, WriteRequest::new(write)).await) });
+    }
+
+    /// Begins an order at the first edge.
+    pub(super) fn order(&mut self) {
+        self.tills.order(&self.machines[0]);
     }
 
     /// Lets the wires lose and repeat this share of the messages.
@@ -262,11 +269,31 @@ impl Edges {
             let Some(edge) = machine.edge().cloned() else { continue };
             let stranded = Arc::clone(&self.stranded);
             machine.spawn(async move {
-                if let Ok(found) = edge.stranded(None, usize::MAX).await {
+                if let Some(found) = all_stranded(&edge).await {
+                    found.iter().for_each(|change| tracing::info!(?change, "the edge lists a change"));
                     stranded.lock().insert(at, found);
                 }
             });
         }
+    }
+
+    /// The fields, items and increments in the stranded changes.
+    pub(super) fn stranded_marks(&self) -> Vec<Mark> {
+        let marks = |change: &StrandedChange| {
+            let of = |json: &[u8]| Vec::from_iter(added(&change.key, json).into_iter().map(|(_, added)| added));
+            let (written, before) = match &change.operation {
+                Operation::Patch { patch: json, .. } | Operation::Operate { operation: json, .. } => {
+                    (of(json), Vec::new())
+                }
+                Operation::Put { document, seen } => {
+                    (of(document.bytes()), seen.iter().flat_map(|it| of(it.bytes())).collect())
+                }
+                Operation::Delete | Operation::Nothing | Operation::Settle { .. } => return None,
+            };
+            let at = format!("{}/{}", change.collection.as_ref()?, change.key);
+            Some(written.into_iter().filter(move |added| !before.contains(added)).map(move |added| (at.clone(), added)))
+        };
+        self.stranded.lock().values().flatten().filter_map(marks).flatten().collect()
     }
 
     /// What the stranded changes would have added; `None` until every edge has answered.
@@ -287,6 +314,16 @@ impl Edges {
         });
         (answers.len() == self.machines.len()).then(|| added.collect())
     }
+}
+
+/// The list names a transaction by one of its changes. This has the others too.
+async fn all_stranded(edge: &skerry_edge::Edge) -> Option<Vec<StrandedChange>> {
+    let mut all = Vec::new();
+    for listed in edge.stranded(None, usize::MAX).await.ok()? {
+        let members = edge.stranded_transaction(listed.id).await.ok()?;
+        all.extend(if members.is_empty() { vec![listed] } else { members });
+    }
+    Some(all)
 }
 
 /// A node's answer to a frame, as its HTTP route gives it.

@@ -20,7 +20,7 @@ use super::super::World;
 use super::super::transactions::versions_after;
 use super::machine::EdgeMachine;
 use super::{CHANGING, COLLECTING, COUNTING, name, shown_by_node};
-use crate::checkers::orders::{ORDERS, OrderVersions, amount, members, orders_in, whole_orders};
+use crate::checkers::orders::{ORDERS, OrderVersions, amount, label, members, orders_in, whole_orders};
 
 /// The chance that an edge begins an order in a tick.
 const CHANCE: f64 = 0.003;
@@ -30,7 +30,7 @@ const BOOKING: f64 = 0.4;
 const RIVALS: u32 = 6;
 
 /// The documents of all orders.
-pub(super) static DOCUMENTS: LazyLock<BTreeSet<Address>> =
+pub(crate) static DOCUMENTS: LazyLock<BTreeSet<Address>> =
     LazyLock::new(|| (0..ORDERS).flat_map(members).map(|document| address(&document)).collect());
 
 pub(crate) struct Tills {
@@ -42,7 +42,7 @@ pub(crate) struct Tills {
     stored: Arc<Mutex<BTreeSet<u32>>>,
     /// The orders below this number may be torn by a loss, if their edge has the rest as stranded changes.
     at_risk: u32,
-    /// `None` while the core is lost, and in linked clusters, which get each other's documents one by one.
+    /// `None` while the core is lost, and in linked clusters, whose orders `checkers/ledger.rs` checks.
     watch: Option<VersionWatch>,
 }
 
@@ -56,14 +56,14 @@ struct VersionWatch {
 
 impl Tills {
     /// `city` is the number of the cluster among linked ones.
-    pub(super) fn new(seed: u64, city: Option<usize>, has_losses: bool) -> Self {
+    pub(super) fn new(seed: u64, city: Option<usize>) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         Self {
             has_seats: random.random_ratio(1, 3),
             random,
             unused: (0..ORDERS).rev().filter(|order| city.is_none_or(|city| *order as usize % 3 == city)).collect(),
             stored: Arc::default(),
-            at_risk: if city.is_some() && has_losses { ORDERS } else { 0 },
+            at_risk: 0,
             watch: city.is_none().then(VersionWatch::default),
         }
     }
@@ -71,31 +71,38 @@ impl Tills {
     /// Starts new orders, at random.
     pub(super) fn ask(&mut self, edges: &[EdgeMachine]) {
         for machine in edges {
-            let Some(edge) = machine.edge().filter(|_| self.random.random_bool(CHANCE)).cloned() else { continue };
-            let Some(order) = self.unused.pop() else { return };
-            let mut writes = writes(order, self.has_seats && self.random.random_bool(BOOKING));
-            let (stored, replica) = (Arc::clone(&self.stored), machine.replica.clone());
-            machine.spawn(async move {
-                let is_stored = if writes.len() == 1 {
-                    let (at, write) = writes.remove(0);
-                    edge.write(at, write).await.is_ok()
-                } else {
-                    let actions = writes.into_iter().map(|(at, write)| (at, Action::Write(write))).collect();
-                    edge.transact(Transaction::new(actions).expect("its documents differ"), None).await.is_ok()
-                };
-                tracing::info!(%replica, order, is_stored, "an order was written");
-                stored.lock().extend(is_stored.then_some(order));
-            });
+            if machine.edge().is_some() && self.random.random_bool(CHANCE) {
+                self.order(machine);
+            }
         }
+    }
+
+    /// Starts the next order at an edge, if that runs.
+    pub(super) fn order(&mut self, machine: &EdgeMachine) {
+        let Some(edge) = machine.edge().cloned() else { return };
+        let Some(order) = self.unused.pop() else { return };
+        let mut writes = writes(order, self.has_seats && self.random.random_bool(BOOKING));
+        let (stored, replica) = (Arc::clone(&self.stored), machine.replica.clone());
+        machine.spawn(async move {
+            let is_stored = if writes.len() == 1 {
+                let (at, write) = writes.remove(0);
+                edge.write(at, write).await.is_ok()
+            } else {
+                let actions = writes.into_iter().map(|(at, write)| (at, Action::Write(write))).collect();
+                edge.transact(Transaction::new(actions).expect("its documents differ"), None).await.is_ok()
+            };
+            tracing::info!(%replica, order, is_stored, "an order was written");
+            stored.lock().extend(is_stored.then_some(order));
+        });
     }
 
     pub(super) fn are_busy(&self) -> bool {
         Arc::strong_count(&self.stored) > 1
     }
 
-    /// How many orders the edges have acknowledged.
-    pub(crate) fn count(&self) -> usize {
-        self.stored.lock().len()
+    /// The orders that the edges have acknowledged.
+    pub(crate) fn stored(&self) -> BTreeSet<u32> {
+        self.stored.lock().clone()
     }
 
     pub(super) fn lose_core(&mut self) {
@@ -157,11 +164,11 @@ impl World {
 
     /// Checks that each stored order is whole or stranded. The edges must have listed their stranded changes.
     pub(in crate::simulation) fn check_orders(&self) -> Result<(), String> {
-        let (mut stored, mut stranded) = (BTreeSet::<u32>::new(), BTreeSet::new());
-        for Self { edges, .. } in self.cities() {
-            stored.extend(edges.tills.stored.lock().iter());
-            stranded.extend(edges.stranded.lock().values().flatten().flat_map(stranded_orders));
+        if self.city.is_some() {
+            return Ok(());
         }
+        let stored = self.edges.tills.stored();
+        let stranded: BTreeSet<_> = self.edges.stranded.lock().values().flatten().flat_map(stranded_orders).collect();
         for (replica, shown) in self.shown() {
             let whole = whole_orders(&shown, |order| order < self.edges.tills.at_risk && stranded.contains(&order))?;
             if let Some(lost) = stored.difference(&whole).find(|order| !stranded.contains(*order)) {
@@ -182,7 +189,7 @@ fn address(document: &str) -> Address {
 }
 
 fn writes(order: u32, books_seat: bool) -> Vec<(Address, WriteRequest)> {
-    let label = format!("order-{order}");
+    let label = label(order);
     let member = |document: String| {
         let at = address(&document);
         let write = match at.collection.as_str() {

@@ -142,7 +142,8 @@ impl World {
         self.nodes().try_for_each(|node| check_rows(&node))
     }
 
-    fn nodes(&self) -> impl Iterator<Item = Node> {
+    /// The running nodes of all clusters.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = Node> {
         self.cities().flat_map(|city| &city.machines).filter_map(Machine::node)
     }
 

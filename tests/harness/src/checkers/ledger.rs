@@ -1,0 +1,279 @@
+//! The ledger of linked clusters. An acknowledged write is in every cluster exactly once, or it is listed for a person with its
+//! content. No read-only transaction sees a part of a transaction. No document is listed without a cause.
+//!
+//! The ledger knows only requests, answers and the JSON of documents. Each write leaves a mark of its own in each of its
+//! documents, so the JSON tells how often it has taken effect. There are three exemptions, each for single writes:
+//!
+//! - A write may be missing if the delete of its document or collection has seen it.
+//! - A write may be missing if only clusters that lost data have acknowledged it, and no remaining node had it.
+//! - A transaction may be torn if a remaining node had only a part of it at a loss. The logs in the copy of a folder end at
+//!   different moments, and a comparison brings documents one by one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::edge_writes_kept::{times, view_of};
+use super::{Added, Shown, excerpt};
+
+/// A document, and what a write adds to it.
+pub(crate) type Mark = (String, Added);
+
+/// Why a cluster lists a document.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ListingCause {
+    NotMerged,
+    Overwritten,
+    CollectionDeleted,
+    Repeated,
+}
+
+/// A stranded document of a cluster.
+#[derive(Debug, Clone)]
+pub struct Listing {
+    pub document: String,
+    pub cause: ListingCause,
+    pub reason: String,
+    /// Empty if the document was deleted.
+    pub content: Bytes,
+}
+
+impl Listing {
+    /// Whether a person finds a missing write here.
+    pub(super) fn keeps(&self, document: &str, added: &Added) -> bool {
+        self.cause != ListingCause::Repeated && self.document == document && times(&self.content, added) > 0
+    }
+
+    /// Whether a person learns here that a write to the document has counted twice.
+    pub(super) fn warns_of(&self, document: &str) -> bool {
+        self.cause == ListingCause::Repeated && self.document == document
+    }
+}
+
+/// Who has acknowledged a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Witness {
+    Edge,
+    Cluster(usize),
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    marks: Vec<Mark>,
+    witnesses: BTreeSet<Witness>,
+    is_deleted: bool,
+    may_be_torn: bool,
+    /// The marks that a read has lacked although it saw others, and the first such reader.
+    missed: BTreeMap<Mark, String>,
+    /// Whether its idempotency key was sent to a second cluster, which has not answered that it knows the key.
+    may_be_repeated: bool,
+    /// Whether that cluster has executed the write although it showed it already.
+    was_key_missed: bool,
+}
+
+impl Entry {
+    fn lacking(&self, shown: &Shown) -> Vec<Mark> {
+        self.marks.iter().filter(|(at, added)| times(view_of(shown, at), added) == 0).cloned().collect()
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    entries: BTreeMap<String, Entry>,
+    /// The causes that the operator has given, each with the beginning of the names of its documents.
+    causes: BTreeSet<(ListingCause, &'static str)>,
+}
+
+impl Ledger {
+    /// Notes a write before it is sent.
+    pub(crate) fn begin(&mut self, write: &str, marks: Vec<Mark>) {
+        self.entries.insert(write.to_owned(), Entry { marks, ..Entry::default() });
+    }
+
+    pub(crate) fn acknowledge(&mut self, write: &str, witness: Witness) {
+        self.entry(write).witnesses.insert(witness);
+    }
+
+    /// Notes that a write is about to be sent to a second cluster, under the same idempotency key.
+    pub(crate) fn repeat(&mut self, write: &str) {
+        self.entry(write).may_be_repeated = true;
+    }
+
+    /// Notes whether the second cluster knew the key. `before` is what it showed before the request.
+    pub(crate) fn answer_repeat(&mut self, write: &str, knew_key: bool, before: &Shown) {
+        let entry = self.entry(write);
+        entry.may_be_repeated = !knew_key;
+        entry.was_key_missed = !knew_key && entry.lacking(before).is_empty();
+    }
+
+    /// Notes the result of a read-only transaction.
+    pub(crate) fn read(&mut self, reader: &str, shown: &Shown) {
+        for entry in self.entries.values_mut().filter(|it| it.marks.iter().all(|(at, _)| shown.contains_key(at))) {
+            let lacking = entry.lacking(shown);
+            if lacking.len() < entry.marks.len() {
+                for mark in lacking {
+                    entry.missed.entry(mark).or_insert_with(|| reader.to_owned());
+                }
+            }
+        }
+    }
+
+    /// Notes the documents as their delete has seen them.
+    pub(crate) fn delete(&mut self, seen: &Shown) {
+        self.entries.values_mut().for_each(|entry| entry.is_deleted |= entry.lacking(seen).is_empty());
+    }
+
+    /// Notes a loss. `losers` are all clusters that have lost data so far, and `left` is what the remaining nodes show.
+    pub(crate) fn lose(&mut self, losers: &[Witness], left: &[Shown]) {
+        for entry in self.entries.values_mut() {
+            let lacking: Vec<_> = left.iter().map(|shown| entry.lacking(shown).len()).collect();
+            entry.may_be_torn |= lacking.iter().any(|count| (1..entry.marks.len()).contains(count));
+            if !lacking.contains(&0) {
+                entry.witnesses.retain(|witness| !losers.contains(witness));
+            }
+        }
+    }
+
+    /// From now on, documents whose names begin with `prefix` may be listed for this cause.
+    pub(crate) fn allow(&mut self, cause: ListingCause, prefix: &'static str) {
+        self.causes.insert((cause, prefix));
+    }
+
+    /// How many writes to several documents the clusters have acknowledged.
+    pub(crate) fn transactions(&self) -> usize {
+        let is_of_cluster = |entry: &Entry| entry.witnesses.iter().any(|witness| *witness != Witness::Edge);
+        self.entries.values().filter(|entry| entry.marks.len() > 1 && is_of_cluster(entry)).count()
+    }
+
+    /// Checks the documents on which all clusters agree at the end. `stranded` is what the edges list.
+    pub(crate) fn check(&self, shown: &Shown, listed: &[Listing], stranded: &[Mark]) -> Result<(), String> {
+        for (write, entry) in &self.entries {
+            check_entry(entry, shown, listed, stranded)
+                .map_err(|wrong| format!("ledger: {write} {wrong}; {entry:?}"))?;
+        }
+        if let Some(at) = shown.keys().find(|at| !self.explains_counter(at, view_of(shown, at))) {
+            return Err(format!("ledger: {at} is not a sum of its increments: {}", excerpt(shown, at)));
+        }
+        let groundless = listed.iter().find(|listing| !self.has_cause(listing));
+        groundless.map_or(Ok(()), |listing| Err(format!("ledger: listed without a cause: {listing:?}")))
+    }
+
+    fn explains_counter(&self, document: &str, view: &[u8]) -> bool {
+        let marks = self.entries.values().flat_map(|entry| &entry.marks).filter(|(at, _)| at == document);
+        let share = |(_, added): &Mark| if let Added::Increment(by) = added { by * times(view, added) } else { 0 };
+        !view.starts_with(b"{\"value\":")
+            || view == format!("{{\"value\":{}}}", marks.map(share).sum::<u64>()).as_bytes()
+    }
+
+    fn has_cause(&self, listing: &Listing) -> bool {
+        let mut repeated = self.entries.values().filter(|entry| entry.may_be_repeated).flat_map(|entry| &entry.marks);
+        self.causes.iter().any(|(cause, prefix)| *cause == listing.cause && listing.document.starts_with(prefix))
+            || repeated.any(|(at, _)| listing.warns_of(at))
+    }
+
+    fn entry(&mut self, write: &str) -> &mut Entry {
+        self.entries.get_mut(write).expect("the write has begun")
+    }
+}
+
+fn check_entry(entry: &Entry, shown: &Shown, listed: &[Listing], stranded: &[Mark]) -> Result<(), String> {
+    let is_listed = |(at, added): &Mark| listed.iter().any(|listing| listing.keeps(at, added));
+    // The listing of another write does not excuse a request that a cluster has executed only once.
+    let may_be_double = entry.may_be_repeated || entry.witnesses.iter().all(|witness| *witness == Witness::Edge);
+    let is_there = entry.lacking(shown).len() < entry.marks.len();
+    let is_owed = !entry.witnesses.is_empty() && !entry.is_deleted;
+    for mark @ (at, added) in &entry.marks {
+        let wrong = match times(view_of(shown, at), added) {
+            0 if is_listed(mark) => continue,
+            0 if is_there && !entry.may_be_torn => "is torn: it is not",
+            0 if is_owed && !stranded.contains(mark) => "is neither listed nor",
+            2.. if !(may_be_double && listed.iter().any(|listing| listing.warns_of(at))) => "counts twice",
+            _ => continue,
+        };
+        return Err(format!("{wrong} in {at}: {}", excerpt(shown, at)));
+    }
+    match entry.missed.iter().find(|(mark, _)| !is_listed(mark)) {
+        _ if entry.may_be_torn => Ok(()),
+        Some(((at, _), reader)) => Err(format!("was torn for {reader}, without {at}")),
+        None if entry.was_key_missed => Err("has reached a cluster without its idempotency key".to_owned()),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAYMENT: &str = "payment";
+
+    fn counter(value: i64) -> Bytes {
+        format!("{{\"value\":{value}}}").into()
+    }
+
+    fn shown(a: i64, b: i64) -> Shown {
+        [("a", a), ("b", b)].map(|(at, value)| (at.to_owned(), Some((counter(value), 0)))).into()
+    }
+
+    fn listing(cause: ListingCause, value: i64) -> [Listing; 1] {
+        [Listing { document: "b".to_owned(), cause, reason: String::new(), content: counter(value) }]
+    }
+
+    /// The first cluster has acknowledged a transaction that adds 3 to both counters.
+    fn ledger() -> Ledger {
+        let mut ledger = Ledger::default();
+        ledger.begin(PAYMENT, ["a", "b"].map(|at| (at.to_owned(), Added::Increment(3))).into());
+        ledger.acknowledge(PAYMENT, Witness::Cluster(0));
+        ledger
+    }
+
+    #[track_caller]
+    fn refuses(ledger: &Ledger, shown: &Shown, listed: &[Listing], why: &str) {
+        let wrong = ledger.check(shown, listed, &[]).unwrap_err();
+        assert!(wrong.contains(why), "{wrong}");
+    }
+
+    #[test]
+    fn lost_torn_doubled_and_invented_writes_are_found() {
+        ledger().check(&shown(3, 3), &[], &[]).unwrap();
+        refuses(&ledger(), &shown(0, 0), &[], "neither listed");
+        refuses(&ledger(), &shown(3, 0), &[], "is torn");
+        refuses(&ledger(), &shown(3, 6), &[], "twice");
+        refuses(&ledger(), &shown(3, 4), &[], "not a sum");
+    }
+
+    #[test]
+    fn a_torn_read_is_found() {
+        let mut ledger = ledger();
+        ledger.read("munich", &shown(0, 3));
+        refuses(&ledger, &shown(3, 3), &[], "torn for munich");
+    }
+
+    #[test]
+    fn a_listing_needs_a_cause_and_the_content() {
+        let (mut ledger, cause) = (ledger(), ListingCause::NotMerged);
+        refuses(&ledger, &shown(3, 0), &listing(cause, 3), "without a cause");
+        ledger.allow(cause, "b");
+        ledger.check(&shown(3, 0), &listing(cause, 3), &[]).unwrap();
+        refuses(&ledger, &shown(3, 0), &listing(cause, 0), "is torn");
+    }
+
+    #[test]
+    fn only_a_key_that_had_not_arrived_may_count_twice() {
+        let (mut ledger, listed) = (ledger(), listing(ListingCause::Repeated, 6));
+        refuses(&ledger, &shown(3, 6), &listed, "twice");
+        ledger.answer_repeat(PAYMENT, false, &shown(0, 0));
+        ledger.check(&shown(3, 6), &listed, &[]).unwrap();
+        ledger.answer_repeat(PAYMENT, false, &shown(3, 3));
+        refuses(&ledger, &shown(3, 6), &listed, "without its idempotency key");
+    }
+
+    #[test]
+    fn a_loss_excuses_only_writes_that_no_other_cluster_had() {
+        let mut ledger = ledger();
+        ledger.lose(&[Witness::Cluster(1)], &[shown(0, 0)]);
+        ledger.lose(&[Witness::Cluster(0)], &[shown(3, 3)]);
+        refuses(&ledger, &shown(0, 0), &[], "neither listed");
+        ledger.lose(&[Witness::Cluster(0)], &[shown(0, 0)]);
+        ledger.check(&shown(0, 0), &[], &[]).unwrap();
+    }
+}

@@ -1,0 +1,154 @@
+//! Shows the ledger what the clusters have: at a loss, and at the end of a world.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use skerry_host::api::Services;
+use skerry_host::node::Node;
+use skerry_host::shard::catalog::Catalog;
+use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
+use skerry_host::shard::read;
+use skerry_model::problem::Problem;
+use skerry_model::request::Address;
+
+use super::super::edges::shown_by_node;
+use super::super::faults::FaultKind;
+use super::super::machine::Machine;
+use super::super::{COMPARE_EVERY, HEAL_US_MAX, World};
+use super::Cities;
+use super::customers::{DOCUMENTS, PAYMENT_DOCUMENTS, read_together};
+use crate::checkers::ledger::{Listing, ListingCause, Witness};
+use crate::checkers::{Shown, orders};
+
+/// Small, so that most lists have several pages.
+const LISTED_AT_ONCE: usize = 4;
+
+impl Cities {
+    /// Checks the ledger. The world must be at rest.
+    pub(super) fn audit(&mut self) -> Result<(), String> {
+        self.with_each(|cities| {
+            cities.world.ask_until_done("a read-only transaction", |services| async move {
+                read_together(&services, &PAYMENT_DOCUMENTS).await.is_ok()
+            })
+        })?;
+        let (shown, listed) = (self.world.await_same_ledger()?, self.world.listed()?);
+        let (mut ledger, mut stranded) = (self.customers.ledger.lock(), Vec::new());
+        for World { edges, .. } in self.world.cities() {
+            edges.tills.stored().into_iter().for_each(|order| ledger.acknowledge(&orders::label(order), Witness::Edge));
+            stranded.extend(edges.stranded_marks());
+        }
+        ledger.check(&shown, &listed, &stranded)?;
+        self.world.check_alerts()
+    }
+}
+
+impl World {
+    /// Waits until all voters show the same documents of the ledger, and returns these.
+    pub(super) fn await_same_ledger(&mut self) -> Result<Shown, String> {
+        let end = self.now_us + HEAL_US_MAX;
+        loop {
+            let voters = self.cities().flat_map(|city| city.voters().into_iter().map(|at| &city.machines[at]));
+            let mut all: Vec<_> = voters.filter_map(Machine::node).map(|node| ledger_of(&node)).collect();
+            all.dedup();
+            if all.len() == 1 && self.cities().all(|city| city.is_lost() || city.leader().is_some()) {
+                return Ok(all.remove(0));
+            }
+            if self.now_us > end {
+                let of = |at: &Address| (at.to_string(), Vec::from_iter(all.iter().map(|it| &it[&at.to_string()])));
+                let differing = DOCUMENTS.iter().map(of).find(|(_, views)| views.windows(2).any(|it| it[0] != it[1]));
+                return Err(format!("the clusters differ in {differing:?}"));
+            }
+            self.pass(COMPARE_EVERY)?;
+        }
+    }
+
+    /// The stranded documents of all linked clusters.
+    pub(in crate::simulation) fn listed(&mut self) -> Result<Vec<Listing>, String> {
+        let end = self.now_us + HEAL_US_MAX;
+        let count = self.cities().filter(|city| city.city.is_some() && !city.is_lost()).count();
+        let mut lists = Arc::new(Mutex::new(Vec::new()));
+        while lists.lock().len() < count {
+            if self.now_us > end {
+                return Err("a cluster does not list its stranded documents".to_owned());
+            }
+            if Arc::strong_count(&lists) == 1 {
+                lists = Arc::default();
+                for machine in self.cities().filter_map(|city| Some(&city.machines[city.leader()?])) {
+                    let (services, lists) = (machine.services().expect("a leader runs"), Arc::clone(&lists));
+                    machine.spawn(async move {
+                        let list = list(&services).await;
+                        lists.lock().extend(list);
+                    });
+                }
+            }
+            self.tick()?;
+        }
+        Ok(lists.lock().concat())
+    }
+
+    /// After a loss, forgets the writes of the cores' clients that no node shows any more.
+    pub(in crate::simulation) fn forget_lost_writes(&self) {
+        let left: Vec<_> = self.nodes().filter_map(|node| shown_by_node(&node)).collect();
+        let losers = || self.cities().filter(|city| city.is_lost() || city.setbacks() > 0);
+        losers().for_each(|city| city.edges.forget_at_core(&left));
+        self.cities().for_each(|city| city.edges.forget_confirmations());
+        self.note_loss(&losers().map(|city| Witness::Cluster(city.number())).collect::<Vec<_>>());
+    }
+
+    pub(super) fn note_loss(&self, losers: &[Witness]) {
+        if let Some(city) = &self.city {
+            city.customers.ledger.lock().lose(losers, &self.nodes().map(|node| ledger_of(&node)).collect::<Vec<_>>());
+        }
+    }
+
+    /// The background comparison repairs differences, so it could hide a feed that skips changes.
+    fn check_alerts(&self) -> Result<(), String> {
+        if self.cities().any(|city| city.faults.of(FaultKind::ClusterReverted) > 0) {
+            return Ok(());
+        }
+        for Services { links, .. } in self.cities().flat_map(|city| &city.machines).filter_map(Machine::services) {
+            let counts = [&links.counts().differences, &links.counts().reverts].map(|it| it.load(Ordering::Relaxed));
+            if counts != [0, 0] {
+                return Err(format!("no cluster was reverted, but a node counts {counts:?} differences and reverts"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn ledger_of(node: &Node) -> Shown {
+    shown_under(node, &node.catalog_shard().state.catalog(), DOCUMENTS.iter())
+}
+
+/// The documents in the rows of a node. With an older catalog, also those of a collection that has just been deleted.
+pub(super) fn shown_under<'a>(node: &Node, catalog: &Catalog, documents: impl Iterator<Item = &'a Address>) -> Shown {
+    let view = |at: &Address| {
+        let rows = node.shard_of(&at.collection, &at.key).state.store();
+        let (head, newest) = read::newest(&rows, catalog.collection(&at.collection)?.id, &at.key).ok()??;
+        Some((newest.view?.bytes().clone(), head.conflicts))
+    };
+    documents.map(|at| (at.to_string(), view(at))).collect()
+}
+
+async fn list(services: &Services) -> Result<Vec<Listing>, Problem> {
+    let (mut all, mut after) = (Vec::new(), None);
+    loop {
+        let page = services.links.stranded(after, LISTED_AT_ONCE).await?;
+        let Some((last, _)) = page.last() else { return Ok(all) };
+        after = Some(*last);
+        all.extend(page.into_iter().map(|(_, stranded)| listing(stranded)));
+    }
+}
+
+fn listing(StrandedDocument { at, cause, reason, content, .. }: StrandedDocument) -> Listing {
+    let cause = match cause {
+        Cause::NotMerged => ListingCause::NotMerged,
+        Cause::Overwritten => ListingCause::Overwritten,
+        Cause::CollectionDeleted => ListingCause::CollectionDeleted,
+        Cause::Repeated => ListingCause::Repeated,
+    };
+    let content = content.map(|view| view.bytes().clone()).unwrap_or_default();
+    tracing::info!(%at, ?cause, reason, ?content, "a document is listed");
+    Listing { document: at.to_string(), cause, reason, content }
+}

@@ -79,6 +79,11 @@ fn shared_documents_must_keep_their_tombstones() {
 }
 
 #[test]
+fn increments_count_once_across_the_epochs_of_a_counter() {
+    find_in(Scenario::LateIncrements, &[Mistake::LateWritesDropped]);
+}
+
+#[test]
 fn only_the_home_may_settle() {
     find_in(Scenario::ConflictAwayFromHome, &[Mistake::AllSettle]);
 }

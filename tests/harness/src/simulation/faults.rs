@@ -88,10 +88,12 @@ pub enum FaultKind {
     HomeMoved,
     /// A shared collection was deleted.
     CollectionDeleted,
+    /// A shared document was in a later epoch at the end of its world.
+    SharedEpoch,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -137,6 +139,7 @@ impl FaultKind {
         Self::LinkedAgain,
         Self::HomeMoved,
         Self::CollectionDeleted,
+        Self::SharedEpoch,
     ];
 }
 

@@ -68,6 +68,11 @@ impl World {
         let mut random = StdRng::seed_from_u64(restored.seed);
         let mut copies = self.copy_disks();
         copies.shuffle(&mut random);
+        if self.city.is_some() {
+            // The folder of a former member may be older than the link, and an operator would have to link it anew.
+            let voters = self.voters();
+            copies.sort_by_key(|(at, _)| (!voters.contains(at), self.leaving.contains(&self.machines[*at].id)));
+        }
         self.endure(storm, restored.until_lost_us)?;
         storm.end(self);
         if restored.at_rest {

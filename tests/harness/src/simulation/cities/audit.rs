@@ -7,8 +7,10 @@ use parking_lot::Mutex;
 use skerry_host::api::Services;
 use skerry_host::node::Node;
 use skerry_host::shard::catalog::Catalog;
+use skerry_host::shard::keys::head;
 use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
 use skerry_host::shard::read;
+use skerry_model::Epoch;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 
@@ -39,6 +41,8 @@ impl Cities {
             stranded.extend(edges.stranded_marks());
         }
         ledger.check(&shown, &listed, &stranded)?;
+        let renewed = self.world.nodes().map(|node| renewed_documents(&node)).max().unwrap_or(0);
+        (0..renewed).for_each(|_| self.world.faults.add(FaultKind::SharedEpoch));
         self.world.check_alerts()
     }
 }
@@ -115,6 +119,17 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// How many shared documents exist and have left their first epoch.
+fn renewed_documents(node: &Node) -> usize {
+    let catalog = node.catalog_shard().state.catalog();
+    let is_shared = |id| catalog.collection_by_id(id).is_some_and(|(_, known)| known.shared().is_some());
+    let heads = node
+        .shards()
+        .iter()
+        .flat_map(|shard| read::heads(&shard.state.store(), &head::all(), usize::MAX).unwrap_or_default());
+    heads.filter(|(id, _, head)| is_shared(*id) && head.live && head.epoch != Epoch::FIRST).count()
 }
 
 fn ledger_of(node: &Node) -> Shown {

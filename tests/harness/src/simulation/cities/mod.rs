@@ -272,13 +272,14 @@ impl Cities {
 
     fn know_each_other(&self) -> bool {
         let remaining = || self.world.cities().filter(|city| !city.is_lost());
-        let generations = |city: &World| {
-            let catalog = city.machines[city.leader()?].node()?.catalog_shard().state.catalog();
+        let generations = |city: &World, at: usize| {
+            let catalog = city.machines[at].node()?.catalog_shard().state.catalog();
             let of = |other: &World| catalog.links.members.get(&self.ids[other.number()]).filter(|it| it.is_linked());
             remaining().map(|other| Some(of(other)?.generation)).collect::<Option<Vec<_>>>()
         };
-        let own = generations(&self.world);
-        own.is_some() && remaining().all(|city| generations(city) == own)
+        let own = self.world.leader().and_then(|at| generations(&self.world, at));
+        let agrees = |city: &World| city.voters().into_iter().all(|at| generations(city, at) == own);
+        own.is_some() && remaining().all(|city| city.leader().is_some() && agrees(city))
     }
 
     fn heal(&mut self) -> Result<(), String> {

@@ -205,8 +205,17 @@ impl Cities {
     }
 
     pub(super) fn link_again(&mut self, other: usize) -> Result<(), String> {
-        let plan = &self.world.cities().find(|city| city.number() == other).expect("it is in the world").plan;
-        let urls: Vec<_> = plan.founders.iter().chain(&plan.spares).map(|(_, address)| address.http.clone()).collect();
+        // A former member would let each request time out.
+        let urls_of_voters = |world: &World| {
+            let city = world.cities().find(|city| city.number() == other).expect("it is in the world");
+            Vec::from_iter(city.voters().into_iter().map(|at| city.plan.address(city.machines[at].id).http))
+        };
+        let end = self.world.now_us + HEAL_US_MAX;
+        while self.world.now_us < end && urls_of_voters(&self.world).is_empty() {
+            self.pause_faults();
+            self.tick()?;
+        }
+        let urls = urls_of_voters(&self.world);
         self.world.faults.add(FaultKind::LinkedAgain);
         self.command("linking again", |services| {
             let link = NewLink { urls: urls.clone(), token: None, authority: None, again: true };
@@ -296,19 +305,23 @@ impl Cities {
         Ok(())
     }
 
-    /// Sends a request to the leader of the cluster in front, while faults go on. The inner result is the answer.
+    /// Sends a request to the leader of the cluster in front. Faults pause if it takes long. The inner result is the answer.
     fn attempt<F>(&mut self, ask: impl FnOnce(Services) -> F) -> Result<Result<(), String>, String>
     where
         F: Future<Output = Result<(), Problem>> + Send + 'static,
     {
         let Some(leader) = self.world.leader() else { return Ok(Err("no node leads".to_owned())) };
-        let (machine, end) = (&self.world.machines[leader], self.world.now_us + HEAL_US_MAX);
+        let (machine, begun_us) = (&self.world.machines[leader], self.world.now_us);
         let ((answer, mut answered), request) = (oneshot::channel(), ask(machine.services().expect("a leader runs")));
         machine.spawn(async move { drop(answer.send(request.await)) });
         loop {
             match answered.try_recv() {
                 Ok(result) => return Ok(result.map_err(|problem| problem.to_string())),
-                Err(TryRecvError::Empty) if self.world.now_us < end => self.tick()?,
+                Err(TryRecvError::Empty) if self.world.now_us < begun_us + RETRY_US_MAX => self.tick()?,
+                Err(TryRecvError::Empty) if self.world.now_us < begun_us + HEAL_US_MAX => {
+                    self.pause_faults();
+                    self.tick()?;
+                }
                 Err(_) => return Ok(Err("no answer".to_owned())),
             }
         }

@@ -62,6 +62,8 @@ pub enum Scenario {
     KeyInBoth,
     /// The home begins an epoch while it is cut off. The writes of the others count once.
     LateWrite,
+    /// The home begins an epoch of a counter with each version, while all clusters and edges count. Each increment counts once.
+    LateIncrements,
     /// A cluster starts on an older folder while it is cut off. The writes from before and after that all count.
     OlderFolder,
     /// The edge of a removed cluster moves, and the cluster is linked again. The writes of the edge count once.
@@ -86,6 +88,9 @@ impl Scenario {
         if matches!(self, Self::LateWrite) {
             retention.renewal.history_bytes = 500;
         }
+        if matches!(self, Self::LateIncrements) {
+            retention.renewal.writers = 0;
+        }
         let setup = |_| {
             let small = Setup::small(random.random(), 1, Flaw::None);
             // Several shards would each have too short a backlog.
@@ -94,7 +99,11 @@ impl Scenario {
             let edges = usize::from(!matches!(self, Self::OlderFolder));
             Setup { shards, edges, spares: u64::from(matches!(self, Self::NodeReplaced)), retention, ..small }
         };
-        let count = if matches!(self, Self::Minority | Self::Transfers | Self::LateWrite) { 3 } else { 2 };
+        let count = if matches!(self, Self::Minority | Self::Transfers | Self::LateWrite | Self::LateIncrements) {
+            3
+        } else {
+            2
+        };
         let setups = (0..count).map(setup).collect();
         Cities::new(setups, true, random).run(seed, |cities| {
             if !matches!(self, Self::ResetBeforeLink) {
@@ -111,6 +120,7 @@ impl Scenario {
                 Self::Conflict => cities.conflict(),
                 Self::ConflictAwayFromHome => cities.conflict_away_from_home(),
                 Self::Backlog => cities.backlog(),
+                Self::LateIncrements => cities.late_increments(),
                 Self::Transfers => cities.transfers(),
                 Self::KeyElsewhere => cities.key_elsewhere(),
                 Self::KeyInBoth => cities.key_in_both(),

@@ -84,6 +84,20 @@ impl Cities {
         check(view.contains("late") && view.contains(LETTER), "a late write is gone")
     }
 
+    pub(super) fn late_increments(&mut self) -> Result<(), String> {
+        let (at, mut sum) = (address(COUNTING, 0), 0);
+        self.world.pass(A_WHILE)?;
+        for (round, city) in (0..12).zip((0..3).cycle()) {
+            let [at_core, at_edge] = [2 * round, 2 * round + 1].map(|digit| 3u64.pow(digit));
+            self.must_write(city, &at, increment(at_core))?;
+            self.world.edges.write(at.clone(), increment(at_edge));
+            self.world.pass(10 * TICK)?;
+            sum += at_core + at_edge;
+        }
+        self.check_count(&at, sum)?;
+        check(self.epoch(&at).is_some_and(|epoch| epoch.get() > 1), "the counter has begun no epochs")
+    }
+
     pub(super) fn older_folder(&mut self) -> Result<(), String> {
         let at = address(COUNTING, 0);
         self.must_write(MUNICH, &at, increment(1))?;

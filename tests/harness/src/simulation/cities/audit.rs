@@ -10,7 +10,6 @@ use skerry_host::shard::catalog::Catalog;
 use skerry_host::shard::keys::head;
 use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
 use skerry_host::shard::read;
-use skerry_model::Epoch;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 
@@ -129,7 +128,7 @@ fn renewed_documents(node: &Node) -> usize {
         .shards()
         .iter()
         .flat_map(|shard| read::heads(&shard.state.store(), &head::all(), usize::MAX).unwrap_or_default());
-    heads.filter(|(id, _, head)| is_shared(*id) && head.live && head.epoch != Epoch::FIRST).count()
+    heads.filter(|(id, _, head)| is_shared(*id) && head.live && head.epoch.get() > 0).count()
 }
 
 fn ledger_of(node: &Node) -> Shown {

@@ -2,13 +2,15 @@
 
 import type { Client } from "./client.js";
 import { failure } from "./error.js";
-import { encode } from "./json.js";
+import { encode, refuseUnknown } from "./json.js";
 import type { BatchOptions, BatchResult, BatchWrite } from "./types.js";
 
 export async function batch(client: Client, writes: BatchWrite[], options: BatchOptions = {}): Promise<BatchResult> {
   if (!Array.isArray(writes)) throw failure("malformed", "a batch must be an array of writes");
-  const body = encode({ read: options.read, write: writes.map(inHttpForm) }, "the write");
-  const id = options.idempotencyKey ?? client.newIdempotencyKey();
+  const { read, idempotencyKey, ...unknown } = options;
+  refuseUnknown(unknown, "read or idempotencyKey");
+  const body = encode({ read, write: writes.map(inHttpForm) }, "the write");
+  const id = idempotencyKey ?? client.newIdempotencyKey();
   const { documents } = await client.call<BatchResult>({ op: "transact", id }, body);
   return { documents };
 }
@@ -17,5 +19,6 @@ function inHttpForm({ ifMatch, ifNoneMatch, ...write }: BatchWrite): object {
   if ("value" in write && (write.value as unknown) === undefined) {
     throw failure("malformed", "the value of the write is undefined, which JSON cannot represent");
   }
-  return { ...write, if_match: ifMatch, if_none_match: ifNoneMatch };
+  // The spelling of HTTP works too. The edge refuses all other fields.
+  return { if_match: ifMatch, if_none_match: ifNoneMatch, ...write };
 }

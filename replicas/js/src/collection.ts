@@ -4,7 +4,7 @@ import { ignore } from "./basics.js";
 import { batch } from "./batch.js";
 import type { Client } from "./client.js";
 import { failure, type SkerryError } from "./error.js";
-import { checkFilter, checkText, encode } from "./json.js";
+import { checkFilter, checkText, encode, refuseUnknown } from "./json.js";
 import { LiveValue } from "./live.js";
 import type * as Public from "./types.js";
 
@@ -55,11 +55,12 @@ export class EdgeCollection<T> implements Public.Collection<T> {
   async settle(
     key: string,
     choices: Record<string, Public.Choice>,
-    options: { ifMatch?: string } = {},
+    { ifMatch, ...unknown }: { ifMatch?: string } = {},
   ): Promise<Public.Written> {
+    refuseUnknown(unknown, "ifMatch");
     const document = this.#document(key);
     const result = await this.#client.call<Public.BatchResult>(
-      { op: "settlement", ...document, etag: options.ifMatch },
+      { op: "settlement", ...document, etag: ifMatch },
       encode({ settle: choices }, "the settlement"),
       { op: "settle", ...document, id: this.#client.newIdempotencyKey() },
     );

@@ -16,10 +16,18 @@ export function checkText(value: unknown, subject: string): asserts value is str
   if (typeof value !== "string") throw failure("malformed", `${subject} must be a string, but is ${typeof value}`);
 }
 
+/** A misspelled condition or key must not be ignored: the write would happen without it. */
+export function refuseUnknown(options: object, known: string): void {
+  const [name] = Object.keys(options);
+  if (name !== undefined) throw failure("malformed", `there is no option ${name}: use ${known}`);
+}
+
 function stringify(whole: unknown, subject: string, undefinedFields: "omit" | "refuse"): string {
   function check(this: Record<string, unknown>, field: string, value: unknown): unknown {
     if (value === undefined && undefinedFields === "omit" && !Array.isArray(this)) return value;
-    const flaw = value === null && this[field] instanceof Date ? "an invalid Date" : flawOf(value);
+    // A Buffer has a `toJSON` too.
+    const found = ArrayBuffer.isView(this[field]) ? this[field] : value;
+    const flaw = value === null && this[field] instanceof Date ? "an invalid Date" : flawOf(found);
     if (flaw === undefined) return value;
     const place = field === "" ? `is ${flaw}` : `has ${flaw} at ${JSON.stringify(field)}`;
     throw failure("malformed", `${subject} ${place}, which JSON cannot represent`);

@@ -199,6 +199,17 @@ onBoth("stranded changes are listed, retried and discarded", "lww", async ({ nam
   assert.deepEqual(await core.documents(name), { kept: { by: "edge" }, dropped: { by: "core" } });
 });
 
+onBoth("no condition or key is ignored because of its spelling", "lww", async ({ name, start }) => {
+  const app = await start();
+  const items = app.collection(name);
+  await items.put("a", { n: 1 });
+  await assert.rejects(items.put("a", {}, { if_none_match: "*" }), { type: "precondition-failed" });
+  await assert.rejects(items.put("a", {}, { ifNonMatch: "*" }), { message: /ifNonMatch/ });
+  await assert.rejects(app.edge.batch([{ delete: `${name}/a` }], { key: "1" }), { message: /no option key/ });
+  await assert.rejects(items.settle("a", {}, { if_match: "1" }), { message: /no option if_match/ });
+  assert.deepEqual((await items.get("a")).value, { n: 1 });
+});
+
 onBoth("a subscription selects the documents", "lww", async ({ name, start }) => {
   for (const key of ["eu-1", "us-1"]) await core.put(name, key, {});
   const app = await start({ subscription: [`${name}/eu-`] });

@@ -31,7 +31,7 @@ pub enum ProblemKind {
     ReplicaNotFound,
     /// The route does not exist.
     RouteNotFound,
-    /// This edge has no stranded change with that id.
+    /// No stranded change or document has that id.
     StrandedNotFound,
     /// The transaction has ended, or its node has lost it.
     TransactionNotFound,

@@ -104,7 +104,7 @@ impl City {
         let (new, old) = if self.epoch > other.epoch { (&*self, other) } else { (other, &*self) };
         let (mut document, mut late) = (new.document.scratch(), old.document.scratch());
         let old = OldEpoch { document: &mut *late, number: old.epoch, lineage: &old.lineage };
-        let copies = document.as_shared().unwrap().copy_late(&new.lineage, old, Lww)?;
+        let copies = document.as_shared().unwrap().copy_late(&new.lineage, old, LATE_CHANGES_MAX, Lww)?;
         (self.document, self.epoch, self.lineage) = (document, new.epoch, new.lineage.clone());
         Ok(copies)
     }
@@ -184,15 +184,30 @@ fn a_late_delete_holds_only_if_it_has_seen_all_edits() {
 }
 
 #[test]
-fn a_purged_document_stays_deleted_until_a_late_edit_arrives() {
+fn a_purged_document_refuses_a_late_edit_and_takes_a_late_creation() {
     let [mut home, mut one, mut other] = notes();
     home.write(Write::Delete);
     home.renew();
     assert!(!home.document.delta(&Version::default()).unwrap().0.windows(5).any(|bytes| bytes == b"items"));
-    one.pull(&home);
     other.append(7);
-    home.pull(&other);
-    assert_eq!((one.view(), home.items()), (Value::Null, vec![7]));
+    assert!(home.try_pull(&other).unwrap().refusal.unwrap().contains("deleted"));
+    assert_eq!(home.view(), Value::Null);
+    one.write(Write::Delete);
+    one.write(Write::Patch(json!({ "items": [] })));
+    one.append(8);
+    home.pull(&one);
+    assert_eq!(home.view(), json!({ "items": [8] }));
+}
+
+#[test]
+fn a_late_edit_does_not_mix_with_a_new_document() {
+    let [mut home, mut one, _] = notes();
+    home.write(Write::Delete);
+    home.write(Write::Patch(json!({ "new": true })));
+    home.renew();
+    one.write(Write::Patch(json!({ "old": true })));
+    assert!(one.try_pull(&home).unwrap().refusal.is_some());
+    assert_eq!(one.view(), json!({ "new": true }));
 }
 
 #[test]

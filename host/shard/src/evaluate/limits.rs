@@ -17,6 +17,8 @@ pub const HEALTH_VERSIONS_MAX: usize = 64;
 /// The number of replicas that have written to a document of the state engine from which the core leaves out those that are
 /// gone.
 pub const GONE_WRITERS_MIN: usize = 64;
+/// A shared counter begins a new epoch at so many times that number, whether its writers are gone or not.
+pub const SHARED_WRITERS_GROWTH: usize = 16;
 /// Such a document begins a new epoch once this many transient edges have written to it.
 pub const TRANSIENT_WRITERS_MAX: usize = 1_000;
 /// Bytes of the new versions of a transaction in one shard. They can be longer than the writes that make them.
@@ -27,6 +29,8 @@ pub const LINKED_VERSION_BYTES_MAX: usize = RECORD_BYTES_MAX - 2 * GROUP_BYTES_M
 pub const LINKED_EPOCH_MAX: u32 = 1 << 22;
 /// A write of a linked cluster that is older than this, in milliseconds, is taken for the start of a backlog.
 pub const BACKLOG_AGE_MS: i64 = 10_000;
+/// Late changes that a cluster copies one by one, if its history is too long for the home to merge them.
+pub const UNAIDED_LATE_CHANGES_MAX: usize = 8_192;
 /// Bytes of a history that a linked cluster can get in one piece.
 pub const LINKED_HISTORY_BYTES_MAX: usize = LINKED_VERSION_BYTES_MAX / 2;
 

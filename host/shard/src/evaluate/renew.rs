@@ -17,7 +17,7 @@ use skerry_store::OrderedStore;
 use super::working_document::NewView;
 use super::write::new_view;
 use super::{Context, WorkingDocument, chooser};
-use crate::evaluate::limits::{GONE_WRITERS_MIN, TRANSIENT_WRITERS_MAX};
+use crate::evaluate::limits::{GONE_WRITERS_MIN, SHARED_WRITERS_GROWTH, TRANSIENT_WRITERS_MAX};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::head::StoredSize;
 use crate::shard::read;
@@ -53,14 +53,17 @@ pub(super) fn most_writers_are_gone(
     document: &dyn MergeDocument,
 ) -> Result<bool, read::Error> {
     let writers = document.writers();
-    let mut transient = writers.iter().filter(|writer| writer.name().is_transient());
-    let is_crowded = writers.len() >= TRANSIENT_WRITERS_MAX && transient.nth(TRANSIENT_WRITERS_MAX - 1).is_some();
     // This cluster does not know when the edges of another one were last heard.
     if collection.shared().is_some() {
-        let is_due = (is_crowded && context.has_current_links) || writers.len() >= WRITERS_MAX / 2;
-        return Ok(is_due && collection.policy == Policy::Counter);
+        let most = if context.has_current_links {
+            context.renewal.writers.saturating_mul(SHARED_WRITERS_GROWTH)
+        } else {
+            WRITERS_MAX / 2
+        };
+        return Ok(writers.len() >= most && collection.policy == Policy::Counter);
     }
-    if is_crowded {
+    let mut transient = writers.iter().filter(|writer| writer.name().is_transient());
+    if writers.len() >= TRANSIENT_WRITERS_MAX && transient.nth(TRANSIENT_WRITERS_MAX - 1).is_some() {
         return Ok(true);
     }
     let every = writers.len().min(WRITERS_MAX.saturating_sub(writers.len()) + 1);

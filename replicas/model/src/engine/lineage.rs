@@ -39,7 +39,7 @@ pub(super) struct StreamEnd(pub(super) StreamPosition, pub(super) [u64; 2]);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct EpochContent {
     pub(super) streams: BTreeMap<Stream, StreamEnd>,
-    /// A hash of the deletes in the state engine. `None` without any.
+    /// A hash of the deletes in the state engine. In the json engine, it is set only if the document is deleted.
     pub(super) deletes: Option<u64>,
 }
 
@@ -93,8 +93,14 @@ pub trait SharedDocument {
     /// Copies the changes of an `old` epoch that this document lacks.
     ///
     /// # Errors
-    /// [`Error::Limit`] when there are too many, and [`Error::Unavailable`].
-    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, chooser: Chooser<'_>) -> Result<Copies, Error>;
+    /// [`Error::Limit`] when there are more than `most`, or they are too long, and [`Error::Unavailable`].
+    fn copy_late(
+        &mut self,
+        lineage: &Lineage,
+        old: OldEpoch<'_>,
+        most: usize,
+        chooser: Chooser<'_>,
+    ) -> Result<Copies, Error>;
 
     /// Takes back changes that a merge has brought, because their edge has written them again. `before` is the document
     /// before the merge, and `changes` are in the order of their writing. The edges of the `complete` clusters have written

@@ -6,11 +6,12 @@ use std::mem::swap;
 use skerry_model::Epoch;
 use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch, SharedDocument};
 use skerry_model::engine::{Error, MergeDocument};
+use skerry_model::limits::LATE_CHANGES_MAX;
 use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::{LinkedMerge, merge_document, note_source};
-use crate::evaluate::limits::LINKED_HISTORY_BYTES_MAX;
+use crate::evaluate::limits::{LINKED_HISTORY_BYTES_MAX, UNAIDED_LATE_CHANGES_MAX};
 use crate::evaluate::{WorkingDocument, chooser};
 use crate::messages::link::{LinkedChanges, LinkedContent, MergeOutcome};
 use crate::shard::keys::feed::Received;
@@ -27,6 +28,11 @@ struct OldSide {
 }
 
 impl OldSide {
+    fn is_too_long_to_send(&mut self) -> bool {
+        // Rows take more bytes than the history in memory.
+        self.is_own && self.document.as_json().is_some_and(|json| json.history_bytes() > LINKED_HISTORY_BYTES_MAX / 2)
+    }
+
     fn epoch(&mut self) -> OldEpoch<'_> {
         OldEpoch { document: &mut *self.document, number: self.number, lineage: &self.lineage }
     }
@@ -90,9 +96,11 @@ impl LinkedMerge<'_> {
     ) -> Result<Option<String>, Problem> {
         let mut copied = merge_document(working).scratch();
         let before = copied.version();
+        // If two clusters merged their late changes at once, only one of their epochs could stay.
+        let most = if old.is_too_long_to_send() { UNAIDED_LATE_CHANGES_MAX } else { LATE_CHANGES_MAX };
         let copies = match working.head().is_none() || Mistake::LateWritesDropped.is_made() {
             true => Ok(Copies::default()),
-            false => shared(&mut *copied).copy_late(&working.lineage, old.epoch(), chooser),
+            false => shared(&mut *copied).copy_late(&working.lineage, old.epoch(), most, chooser),
         };
         let Copies { mut deltas, refusal } = match copies {
             Err(Error::Limit { .. }) if copied.as_json().is_some() => return self.absorb(working, old, chooser),
@@ -118,9 +126,7 @@ impl LinkedMerge<'_> {
         old: &mut OldSide,
         chooser: Chooser<'_>,
     ) -> Result<Option<String>, Problem> {
-        // Rows take more bytes than the history in memory.
-        let is_long = old.document.as_json().is_some_and(|json| json.history_bytes() > LINKED_HISTORY_BYTES_MAX / 2);
-        if !(self.collection.is_home(self.context.cluster) || (old.is_own && is_long)) {
+        if !(self.collection.is_home(self.context.cluster) || old.is_too_long_to_send()) {
             return Err(Problem::new(
                 ProblemKind::Refused,
                 "its home must first merge the late writes to an earlier epoch",

@@ -19,12 +19,15 @@ use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, S
 use crate::engine::rebase::{LateWrite, add_hidden_candidates, decided};
 use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
 use crate::ids::{ClusterId, Origin, Writer};
-use crate::limits::{LATE_BYTES_MAX, LATE_CHANGES_MAX};
+use crate::limits::LATE_BYTES_MAX;
 use crate::policy::{Chooser, Conflict};
 
 /// The actor of a copy begins with this byte, and ends with [`COPY_NUMBER`].
 const COPY_MARK: u8 = 0xc0;
 const COPY_NUMBER: u64 = (1 << NUMBER_BITS) - 2;
+
+/// Edits of a deleted document must not mix with a new one, or bring back content that has left the disks.
+const GONE: &str = "another cluster has deleted the document meanwhile";
 
 type Fields = Map<String, Value>;
 
@@ -100,6 +103,8 @@ struct Relation<'a> {
     inherited: EpochContent,
     /// Whether the old document has all of these.
     has_seen_start: bool,
+    /// Whether the old document was deleted before the newer epoch began.
+    is_gone: bool,
 }
 
 fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
@@ -108,7 +113,8 @@ fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
 
 impl SharedDocument for JsonDocument {
     fn content(&self, id: EpochId) -> Result<EpochContent, Error> {
-        Ok(with_changes(EpochContent::default(), &self.document.get_changes_meta(&[]), id))
+        let content = EpochContent { deletes: self.deleted.then_some(0), ..EpochContent::default() };
+        Ok(with_changes(content, &self.document.get_changes_meta(&[]), id))
     }
 
     fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool> {
@@ -121,24 +127,37 @@ impl SharedDocument for JsonDocument {
         versions.iter().map(|version| SeenHeads::decode(version).is_ok_and(is_known)).collect()
     }
 
-    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, chooser: Chooser<'_>) -> Result<Copies, Error> {
-        let Some(Relation { old, id, changes, inherited, has_seen_start }) = self.relation(lineage, old)? else {
+    fn copy_late(
+        &mut self,
+        lineage: &Lineage,
+        old: OldEpoch<'_>,
+        most: usize,
+        chooser: Chooser<'_>,
+    ) -> Result<Copies, Error> {
+        let Some(Relation { old, id, changes, inherited, has_seen_start, is_gone }) = self.relation(lineage, old)?
+        else {
             return Ok(Copies::unrelated());
         };
         let late = |change| OriginalId::of(change, id).filter(|original| !original.is_in(&inherited));
         let known = self.copies();
         let missing = changes.iter().filter_map(late).filter(|original| !known.contains_key(original));
-        within("the late changes of a document", missing.count(), LATE_CHANGES_MAX)?;
+        within("the late changes of a document", missing.count(), most)?;
 
         let mut copier = Copier { start: self.at(lineage.start())?, tips: BTreeMap::new(), fork: None };
-        let (mut made, mut refusal) = (Changes::default(), None);
+        let (mut made, mut refusal, mut fresh) = (Changes::default(), None, BTreeSet::new());
         for change in &changes {
+            let creates = late(change).is_some()
+                && (old.is_unwritten(&change.deps)
+                    || ChangeMark::of(&change.actor, change.message.as_deref()) == ChangeMark::Begins);
+            if creates || change.deps.iter().any(|hash| fresh.contains(hash)) {
+                fresh.insert(change.hash);
+            }
+            let from = if creates && is_gone { &[][..] } else { &change.deps };
             let mut tips = copier.tips_of(&change.deps);
             match late(change) {
                 Some(original) if let Some(copy) = known.get(&original) => tips = BTreeSet::from([*copy]),
-                Some(original)
-                    if let Some(edit) = old.edit(&change.deps, &[change.hash], (change, original), chooser)? =>
-                {
+                Some(_) if is_gone && !fresh.contains(&change.hash) => refusal = old.exists().then(|| GONE.to_owned()),
+                Some(original) if let Some(edit) = old.edit(from, &[change.hash], (change, original), chooser)? => {
                     let mut fork = copier.fork(self, &tips)?;
                     match fork.rewrite(&edit, chooser) {
                         Ok(copy) => {
@@ -248,9 +267,12 @@ impl JsonDocument {
         chooser: Chooser<'_>,
     ) -> Result<(EpochContent, Option<String>), Error> {
         let own = self.content(lineage.id())?;
-        let Some(Relation { old, id, changes, .. }) = self.relation(lineage, old)? else {
+        let Some(Relation { old, id, changes, is_gone, .. }) = self.relation(lineage, old)? else {
             return Ok((own, Copies::unrelated().refusal));
         };
+        if is_gone {
+            return Ok((with_changes(own, &changes, id), Some(GONE.to_owned())));
+        }
         let (known, mut late, mut last) = (own.clone().with(&lineage.ended()?), BTreeSet::new(), None);
         // A change that needed no copy is in the past of a later one that has a copy.
         let is_known = |change: &&ChangeMetadata<'_>| OriginalId::of(change, id).is_some_and(|it| it.is_in(&known));
@@ -294,8 +316,12 @@ impl JsonDocument {
         }
         let (inherited, changes) = (EpochContent::default().with(&ended), old.document.get_changes_meta(&start));
         let seen = with_changes(EpochContent::default(), &changes, id);
+        let start = self.at(lineage.start())?;
+        let is_purged =
+            start.deleted || ended.iter().any(|it| it.number >= epoch.number && it.content.deletes.is_some());
+        let is_gone = is_purged || (self.replaces(old) && self.fork(&start.heads)?.replaces(old));
         let has_seen_start = ended.last().is_some_and(|last| last.id == id && last.content.is_in(&seen));
-        Ok(Some(Relation { old, id, changes, inherited, has_seen_start }))
+        Ok(Some(Relation { old, id, changes, inherited, has_seen_start, is_gone }))
     }
 
     /// The last change of each copy.

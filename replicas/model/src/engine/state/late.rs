@@ -90,7 +90,7 @@ impl SharedDocument for StateDocument {
         versions.iter().map(|version| VersionVector::in_version(version).is_ok_and(is_known)).collect()
     }
 
-    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, _: Chooser<'_>) -> Result<Copies, Error> {
+    fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, _: usize, _: Chooser<'_>) -> Result<Copies, Error> {
         let ended = lineage.ended()?;
         let Some(recorded) = old.among(&ended).filter(|_| self.is_counter()) else { return Ok(Copies::unrelated()) };
         let (inherited, mut late) =

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skerry_host::documents::limits::DELETED_COLLECTIONS_EVERY;
 use skerry_store::fjall::FjallState;
 use skerry_store::{Direction, KeyRange, Limit, StateDb as _};
-use skerry_tests::cities::{Mesh, city, until_listed};
+use skerry_tests::cities::{Mesh, city, replica, until_listed};
 use skerry_tests::processes::{Cluster, Edge, http, metric, until};
 
 use super::lines::large;
@@ -101,6 +101,52 @@ fn a_key_that_two_separated_cities_have_executed_is_listed() {
     mesh.heal();
     let (_, entry) = until_stranded(&mesh);
     assert_eq!([&entry["kind"], &entry["collection"], &entry["key"]], ["repeated", "visitors", "door"]);
+
+    // A person must not be asked to undo it again.
+    for city in &mesh.cities {
+        let entry = until("the entry", || stranded(city).pop());
+        city.cli(&["stranded", "discard", entry["id"].as_str().unwrap()]).unwrap();
+    }
+    mesh.cities[0].cli(&["replica", "recopy", "munich"]).unwrap();
+    for count in [62, 64] {
+        urls.iter().for_each(|url| increment(url, 1));
+        urls.iter().for_each(|url| until_count(url, count));
+    }
+    check_nothing_is_stranded(&mesh);
+}
+
+#[test]
+fn a_transaction_is_held_as_a_whole_and_a_new_home_waits_for_it() {
+    let (mesh, urls) = mesh_with::<2>(&[("accounts", "strict"), ("scans", "lww")]);
+    let (account, filling) = (|balance: u8| json!({ "balance": balance }), "x".repeat(600_000));
+    put(&urls[0], "accounts/ann", &account(100));
+    until_read(&urls[1], "accounts/ann", &account(100));
+    let rename = || {
+        let (url, patch) =
+            (format!("{}/v1/transactions", urls[1]), json!({ "patch": "accounts/ann", "value": { "name": "Ann" } }));
+        ask("POST", &url, &[("idempotency-key", "rename")], &json!({ "write": [patch] })).status
+    };
+    assert_eq!(rename(), 409);
+    mesh.until_current();
+    mesh.cut_off(&[0]);
+    put(&urls[1], "scans/1", &json!({ "munich": filling }));
+    let writes =
+        json!([{ "put": "accounts/ann", "value": account(70) }, { "put": "scans/1", "value": { "berlin": filling } }]);
+    ask("POST", &format!("{}/v1/transactions", urls[0]), &[], &json!({ "write": writes })).ok();
+    mesh.heal();
+    until("both holds", || (replica(&urls[1], "berlin")["link"]["held"] == 2).then_some(()));
+    assert_eq!(read(&urls[1], "accounts", "ann"), Some(account(100)));
+
+    until("the hand-over", || mesh.cities[0].cli(&["collection", "set-home", "accounts", "munich"]).ok());
+    for key in ["scans/2", "scans/3"] {
+        put(&urls[0], key, &json!({}));
+        until_read(&urls[1], key, &json!({}));
+    }
+    assert_eq!(rename(), 503);
+    put(&urls[1], "scans/1", &json!({}));
+    until("the write at the new home", || (rename() == 200).then_some(()));
+    until_read(&urls[0], "accounts/ann", &json!({ "balance": 70, "name": "Ann" }));
+    check_nothing_is_stranded(&mesh);
 }
 
 /// Moves money between eight documents of `accounts` at `home`, while each reader adds them up.
@@ -169,7 +215,8 @@ fn a_city_on_an_older_folder_notices_it_and_no_write_is_lost() {
     increment(&urls[1], 1);
     until_count(&urls[0], 1);
     while_stopped(&mut mesh.cities[1], &|| copy(&data, &older));
-    increment(&urls[1], 1_000);
+    increment(&urls[1], 970);
+    let payment = pay(&urls[1], &[]);
     put(&urls[1], "orders/0", &json!({}));
     until_count(&urls[0], 1_001);
     until_read(&urls[0], "orders/0", &json!({}));
@@ -193,6 +240,7 @@ fn a_city_on_an_older_folder_notices_it_and_no_write_is_lost() {
     }
     assert!(reverts() >= 1.0);
     check_nothing_is_stranded(&mesh);
+    assert_eq!(pay(&urls[1], &[]).etag, payment.etag);
 }
 
 #[test]

@@ -84,6 +84,12 @@ fn increments_count_once_across_the_epochs_of_a_counter() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_digests_find_a_missing_write() {
+    Scenario::Difference.run(1).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn only_the_home_may_settle() {
     find_in(Scenario::ConflictAwayFromHome, &[Mistake::AllSettle]);
 }

@@ -1,5 +1,6 @@
 //! `skerry replica`: the nodes of the cluster, its edges, and the clusters that are linked with it.
 
+use crate::links::TORN_ADVICE;
 use std::fmt::Display;
 use std::path::PathBuf;
 
@@ -137,7 +138,13 @@ async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Or
         (ReplicaKind::Cluster, None) => "; no node knows how much it had received".to_owned(),
         _ => String::new(),
     };
-    Ok(output.line(&format!("removed {name}{lacks}"))?)
+    output.line(&format!("removed {name}{lacks}"))?;
+    if replica.link.is_some()
+        && let Some(torn) = replica.advice.iter().find(|advice| advice.starts_with(TORN_ADVICE))
+    {
+        output.line(&format!("note: {torn}"))?;
+    }
+    Ok(())
 }
 
 fn show(replica: &bodies::Replica) -> String {

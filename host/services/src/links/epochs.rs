@@ -39,7 +39,7 @@ impl LinkService {
     /// Ends an epoch that cannot be merged with that of another cluster, if this one is the home. The document stays held until then.
     pub(super) async fn end_fork(&self, at: Address, epoch: Epoch) {
         let catalog = self.catalog();
-        if catalog.collection(&at.collection).is_some_and(|known| catalog.may_renew(known))
+        if catalog.collection(&at.collection).is_some_and(|known| known.is_home(self.own_id()))
             && let Err(problem) = self
                 .log_at_leader(self.node.shard_of(&at.collection, &at.key), LinkRequest::Renew(at.clone(), epoch))
                 .await
@@ -63,7 +63,7 @@ impl LinkService {
         let renew = move |loader: &mut Loader| {
             let (working, context) = (loader.load(&id)?, &loader.context);
             let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-            let is_due = context.catalog.may_renew(collection) && working.head().is_some_and(due);
+            let is_due = collection.is_home(context.cluster) && working.head().is_some_and(due);
             if is_due { renew_shared(context, collection, working) } else { Ok(None) }
         };
         let effect = attempt.evaluate(permit, renew).await??;

@@ -33,6 +33,8 @@ pub(super) struct LinkFeed<'a> {
     pub(super) timeline: Timeline,
     pub(super) reader: Timeline,
     pub(super) now_ms: u64,
+    /// The reader gets its own idempotency keys back up to this SCN, because it may have lost them before a comparison.
+    pub(super) compared: Scn,
     pub(super) budget: Budget,
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Scn, ShardId};
+use tokio::time::sleep;
 
 use super::LinkService;
 use super::merge::{Arrival, BornDocument, PartMerge, changing, evaluate, ids_in, unexpected};
@@ -28,7 +29,7 @@ use crate::shard::record::{Documents, LinkNote};
 use crate::shard::transaction::{Attempt, Commit, Part, Participants, ShardChange, later};
 use crate::sync::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
 use crate::transactions::attempts::{attempt_id, drop_intents};
-use crate::transactions::limits::ATTEMPT_DEADLINE;
+use crate::transactions::limits::{ATTEMPT_DEADLINE, ATTEMPT_PAUSE};
 
 /// The records of an attempt come after this SCN, and within this time.
 type Window = (Scn, Duration);
@@ -76,6 +77,11 @@ impl LinkService {
                 Ok(Attempted::Late(reached)) => {
                     (at_once, window, late) =
                         (at_once.div_ceil(2), (reached, JOINT_DEADLINE_MAX.min(window.1 * 3)), late + 1);
+                    continue;
+                }
+                Err(problem) if problem.kind == ProblemKind::Locked && late < JOINT_ROUNDS_MAX => {
+                    late += 1;
+                    sleep(ATTEMPT_PAUSE).await;
                     continue;
                 }
                 Err(problem) if problem.kind != ProblemKind::TooLarge => return Err(problem),

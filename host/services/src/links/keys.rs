@@ -22,6 +22,7 @@ use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, Error};
 use crate::shard::record::LinkNote;
 use crate::shard::transaction::{Answer, RequestKey, earlier};
+use crate::transactions::keys::hash;
 use crate::transactions::limits::ANSWER_KEPT;
 
 /// The keys that a source has stored after an SCN.
@@ -78,7 +79,7 @@ impl LinkFeed<'_> {
                     stored
                         .result
                         .ok()
-                        .and_then(|answer| self.for_reader(answer))
+                        .and_then(|answer| self.for_reader(answer, scn))
                         .map(|answer| LinkedKey { key, answer }),
                 );
             }
@@ -92,20 +93,20 @@ impl LinkFeed<'_> {
     }
 
     /// The first keys after an SCN, also those that no batch could have yet. Returns the SCN up to which that is all.
-    pub(super) fn announce(&self, after: Scn) -> Result<(Vec<RequestKey>, Scn), Error> {
-        let StoredKeys { by_scn, mut announced, complete_to, .. } =
-            self.keys((after, Scn::from_bits(u64::MAX)), false)?;
+    pub(super) fn announce(&mut self, after: Scn) -> Result<(Vec<RequestKey>, Scn), Error> {
+        self.compared = Scn::from_bits(u64::MAX);
+        let StoredKeys { by_scn, mut announced, complete_to, .. } = self.keys((after, self.compared), false)?;
         announced.extend(by_scn.iter().flat_map(|(_, keys)| keys).map(|key| key.key));
         Ok((announced, complete_to.min(self.cut.end().scn)))
     }
 
     /// An answer without the documents of local collections. `None` if the reader does not need it.
-    fn for_reader(&self, mut answer: Answer) -> Option<Answer> {
+    fn for_reader(&self, mut answer: Answer, stored: Scn) -> Option<Answer> {
         answer
             .documents
             .retain(|it| self.catalog.collection(&it.at.collection).is_some_and(|known| known.shared().is_some()));
         // Each cluster keeps a key for a day from its arrival, so an old one could circulate.
-        let is_needed = *answer.timeline.get_or_insert(self.timeline) != self.reader
+        let is_needed = (*answer.timeline.get_or_insert(self.timeline) != self.reader || stored <= self.compared)
             && answer.scn >= earlier(Scn::at_millis(self.now_ms), ANSWER_KEPT)
             && answer.documents.iter().any(|outcome| outcome.change.is_some());
         (is_needed && !Mistake::KeysStay.is_made()).then_some(answer)
@@ -138,6 +139,8 @@ impl LinkService {
             for at in key.written() {
                 self.list_repeated(at.clone(), [own, key.answer.scn]).await?;
             }
+            let listed = LinkNote::Key(listing_key(&key, own), Answer { documents: Vec::new(), ..key.answer });
+            self.log_at_leader(self.node.catalog_shard(), LinkRequest::Note(vec![listed])).await?;
         }
         Ok(new)
     }
@@ -162,6 +165,15 @@ impl LinkService {
 /// A key whose request was run twice, with the SCN of the other commit.
 type RepeatedKey = (LinkedKey, Scn);
 
+/// A key that is stored once a repeated request is listed. A comparison must not list it again after a person has undone it.
+fn listing_key(LinkedKey { key, answer }: &LinkedKey, other: Scn) -> RequestKey {
+    RequestKey {
+        name: hash(&("listed", key.name, answer.scn.min(other), answer.scn.max(other))),
+        is_counted: false,
+        ..*key
+    }
+}
+
 fn stored_under(node: &Node, key: &RequestKey) -> Result<Vec<StoredAnswer>, Error> {
     node.shards().iter().filter_map(|shard| answer::read(&shard.state.store(), key.name).transpose()).collect()
 }
@@ -173,9 +185,9 @@ fn sort_keys(node: &Node, keys: Vec<LinkedKey>) -> Result<(Vec<LinkedKey>, Vec<R
         let mut same =
             stored.iter().filter(|it| it.request == key.key.request).filter_map(|it| it.result.as_ref().ok());
         match same.find(|own| is_other_commit(own, &key.answer)) {
-            Some(own) => repeated.push((key, own.scn)),
+            Some(own) if stored_under(node, &listing_key(&key, own.scn))?.is_empty() => repeated.push((key, own.scn)),
             None if stored.iter().all(StoredAnswer::is_announcement) => new.push(key),
-            None => {}
+            _ => {}
         }
     }
     Ok((new, repeated))

@@ -93,6 +93,7 @@ use skerry_model::{ClusterId, ShardId};
 
 pub use self::majority::is_majority;
 use self::reports::Reports;
+pub use self::status::TORN_ADVICE;
 use self::wire::{Dialer, OverHttp};
 use crate::documents::DocumentService;
 use crate::env::executor::compute;

@@ -18,7 +18,7 @@ use super::{LinkService, count, malformed, verify};
 use crate::evaluate::storage_problem;
 use crate::links::limits::{HELD_RETRIED_EVERY, HELD_WATCHED_MAX, LINK_POLL};
 use crate::messages::link::{HeldPart, LinkRequest, MergeOutcome};
-use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::links::{CatchUp, LinkStep};
 use crate::shard::catalog::shared::{Birth, End};
 use crate::shard::catalog::{Catalog, CatalogStep};
 use crate::shard::keys::link::{self, LinkProgress, PullEffect, RemoteShard, Retry};
@@ -329,7 +329,9 @@ impl LinkService {
                 retry_wish(&rows, remote, retry.after.as_ref()).map_err(|error| storage_problem(&error))?
             }
             Some(_) => Wish::Batch(Urgency::CatchUp(catalog.version)),
-            None if link.is_torn && catalog.merges_feeds_with(remote.cluster) => Wish::Batch(Urgency::Whole),
+            None if link.is_torn && !link.is_in_pieces() && catalog.merges_feeds_with(remote.cluster) => {
+                Wish::Batch(Urgency::Whole)
+            }
             None if is_due => Wish::Batch(Urgency::AtOnce),
             None => Wish::Batch(Urgency::Patient),
         };
@@ -398,9 +400,18 @@ impl LinkService {
     async fn note_caught_up(&self, cluster: ClusterId) -> Result<(), Problem> {
         let catalog = self.catalog();
         let (_, link) = catalog.links.other(cluster)?;
-        let Some(since) = link.catch_up.as_ref().map(|catch_up| catch_up.since) else { return Ok(()) };
-        for shard in (0..catalog.feeds_of(cluster)).map(ShardId::new) {
-            if self.progress(RemoteShard { cluster, shard })?.caught_up < since {
+        let Some(&CatchUp { since, is_restore, ref collections, .. }) = link.catch_up.as_ref() else { return Ok(()) };
+        // A strict document can be held with its transaction. Its home must not write on the version before.
+        let is_awaited = |(name, part): (&CollectionName, &HeldPart)| {
+            let is_own_strict =
+                catalog.collection(name).is_some_and(|it| !it.policy.merges() && it.is_home(self.own_id()));
+            is_own_strict && *part != HeldPart::Collection && (is_restore || collections.contains(name))
+        };
+        for remote in (0..catalog.feeds_of(cluster)).map(|shard| RemoteShard { cluster, shard: ShardId::new(shard) }) {
+            let held = || {
+                held_parts(&self.cursor_shard(remote).state.store(), remote).map_err(|error| storage_problem(&error))
+            };
+            if self.progress(remote)?.caught_up < since || held()?.iter().any(is_awaited) {
                 return Ok(());
             }
         }

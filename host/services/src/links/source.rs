@@ -268,9 +268,10 @@ impl LinkService {
     ) -> Result<(Arc<Catalog>, T), Problem> {
         let (own_name, reader, budget) =
             (self.catalog().links.name_of(self.own_id()), question.reader.timeline, Budget::new(bytes));
+        let compared = announced_of(question.ahead.as_ref().or(question.cursor.as_ref()));
         let (timeline, now_ms) = (self.node.timeline(), self.node.clock().now_ms());
         self.read_cut(shards, move |cut, catalog| {
-            read(LinkFeed { cut, catalog, own_name, timeline, reader, now_ms, budget })
+            read(LinkFeed { cut, catalog, own_name, timeline, reader, now_ms, compared, budget })
         })
         .await
     }

@@ -17,6 +17,9 @@ use crate::shard::keys::feed;
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::read;
 
+/// The beginning of the advice that still holds after the other cluster is removed.
+pub const TORN_ADVICE: &str = "this cluster may have only parts of some transactions";
+
 /// The changes of one shard that a cluster lacks.
 struct Lag {
     changes: u64,
@@ -163,6 +166,9 @@ impl LinkService {
             advice.push(format!(
                 "some requests wait until this cluster has the latest writes of {name}: pause the link if it is away"
             ));
+        }
+        if link.is_torn {
+            advice.push(format!("{TORN_ADVICE}, because a copy from {name} is not complete"));
         }
         advice.extend(untaken.clashes.iter().cloned());
         if untaken.held > 0 {

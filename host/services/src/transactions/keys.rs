@@ -52,7 +52,7 @@ impl Repeatable {
     }
 }
 
-fn hash(value: &impl Serialize) -> Nonce {
+pub(crate) fn hash(value: &impl Serialize) -> Nonce {
     let mut hasher = blake3::Hasher::new();
     ciborium::into_writer(value, &mut hasher).expect("requests serialize, and a hasher takes every write");
     let mut bytes = [0; 16];
@@ -133,7 +133,8 @@ impl TransactionService {
         problem: Problem,
         doubt: Option<Problem>,
     ) -> MarkedAnswer {
-        if is_temporary(&problem) || (!is_shared && doubt.is_none()) {
+        // The client may repeat the request at the home, or here once this cluster is the home.
+        if is_temporary(&problem) || problem.kind == ProblemKind::NotWritableHere || (!is_shared && doubt.is_none()) {
             return Marked::first(Err(doubt.unwrap_or(problem)));
         }
         match self.store_refusal(coordinator, key, problem.clone()).await {

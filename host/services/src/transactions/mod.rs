@@ -134,6 +134,12 @@ impl TransactionService {
     pub async fn steer_restore(&self, name: CollectionName, step: RestoreStep) -> Result<(), Problem> {
         let node = &self.0.node;
         node.await_format(Format::RESOLVERS, "restores of a collection without --into").await?;
+        if let RestoreStep::Begin(_) = step {
+            let catalog = node.newest_catalog().await?;
+            catalog
+                .collection(&name)
+                .map_or(Ok(()), |known| catalog.links.check_write(&name, known, node.timeline()))?;
+        }
         node.change_catalog(CatalogStep::Restore { name, step }).await?;
         if let RestoreStep::Begin(_) = step {
             // A transaction that has left its intents before the step can still commit.

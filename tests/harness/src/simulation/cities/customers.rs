@@ -190,11 +190,8 @@ impl Customers {
         let Some((number, _)) = self.plans.lock().repeatable.as_mut().and_then(take) else { return };
         let (ledger, name) = (Arc::clone(&self.ledger), Purchase::Payment.name(number));
         machine.spawn(async move {
-            let mut before = read_together(&services, &PAYMENT_DOCUMENTS).await.unwrap_or_default();
-            // A removal can end a comparison after its documents and before its keys. The repeat must still be listed.
-            if services.node.catalog_shard().state.catalog().links.members.values().any(|it| !it.is_linked()) {
-                before.clear();
-            }
+            let before = read_together(&services, &PAYMENT_DOCUMENTS).await.unwrap_or_default();
+
             ledger.lock().repeat(&name);
             let answer = send(&services, Purchase::Payment, number, true).await;
             if answer.result.is_ok() {

@@ -43,10 +43,12 @@ use skerry_model::{ClusterId, VersionId};
 pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
 use self::operator::Command;
+use super::edges::CHANGING;
 use super::lines::Lines;
 use super::machine::Machine;
 use super::storm::Storm;
 use super::{Failure, HEAL_US_MAX, Report, Setup, World};
+use crate::checkers::ledger::ListingCause;
 use crate::cities::CITIES;
 
 /// The longest time between two commands, in microseconds.
@@ -165,6 +167,10 @@ impl Cities {
             |city: &World| city.machines.iter().find_map(|machine| Some(machine.node()?.peers().founding().cluster));
         self.ids = self.world.cities().map(id).collect::<Option<_>>().ok_or("a cluster has no node")?;
         self.customers.begin_repeats();
+        // These documents are deleted while others edit them. Such an edit has no place in a later epoch.
+        if self.world.cities().any(World::begins_epochs) {
+            self.allow(ListingCause::NotMerged, CHANGING);
+        }
         Ok(())
     }
 

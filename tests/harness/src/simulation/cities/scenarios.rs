@@ -64,6 +64,8 @@ pub enum Scenario {
     LateWrite,
     /// The home begins an epoch of a counter with each version, while all clusters and edges count. Each increment counts once.
     LateIncrements,
+    /// A feed skips a write. The digests show that, and the write is fetched.
+    Difference,
     /// A cluster starts on an older folder while it is cut off. The writes from before and after that all count.
     OlderFolder,
     /// The edge of a removed cluster moves, and the cluster is linked again. The writes of the edge count once.
@@ -88,6 +90,9 @@ impl Scenario {
         if matches!(self, Self::LateWrite) {
             retention.renewal.history_bytes = 500;
         }
+        if matches!(self, Self::Difference) {
+            retention = Retention::default();
+        }
         if matches!(self, Self::LateIncrements) {
             retention.renewal.writers = 0;
         }
@@ -99,7 +104,10 @@ impl Scenario {
             let edges = usize::from(!matches!(self, Self::OlderFolder));
             Setup { shards, edges, spares: u64::from(matches!(self, Self::NodeReplaced)), retention, ..small }
         };
-        let count = if matches!(self, Self::Minority | Self::Transfers | Self::LateWrite | Self::LateIncrements) {
+        let count = if matches!(
+            self,
+            Self::Minority | Self::Transfers | Self::LateWrite | Self::LateIncrements | Self::Difference
+        ) {
             3
         } else {
             2
@@ -121,6 +129,7 @@ impl Scenario {
                 Self::ConflictAwayFromHome => cities.conflict_away_from_home(),
                 Self::Backlog => cities.backlog(),
                 Self::LateIncrements => cities.late_increments(),
+                Self::Difference => cities.difference(),
                 Self::Transfers => cities.transfers(),
                 Self::KeyElsewhere => cities.key_elsewhere(),
                 Self::KeyInBoth => cities.key_in_both(),

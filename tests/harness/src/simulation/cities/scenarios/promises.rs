@@ -7,7 +7,9 @@ use std::time::Duration;
 use serde_json::json;
 use skerry_api::access::Principal;
 use skerry_api::transactions::Transactions as _;
+use skerry_host::limits::VERIFIED_EVERY;
 use skerry_host::shard::catalog::MemberStep;
+use skerry_host::shard::mistake::Mistake;
 use skerry_host::shard::read;
 use skerry_model::Epoch;
 use skerry_model::engine::Write;
@@ -96,6 +98,25 @@ impl Cities {
         }
         self.check_count(&at, sum)?;
         check(self.epoch(&at).is_some_and(|epoch| epoch.get() > 1), "the counter has begun no epochs")
+    }
+
+    pub(super) fn difference(&mut self) -> Result<(), String> {
+        let at = address(COUNTING, 0);
+        self.world.pass(A_WHILE)?;
+        self.lines.cut(MUNICH, HAMBURG, u64::MAX);
+        Mistake::make_on_this_thread(Some(Mistake::OwnChangesOnly));
+        self.must_write(MUNICH, &at, increment(1))?;
+        self.turn_to(HAMBURG);
+        let (services, end) =
+            (self.world.machines[0].services().ok_or("no node runs")?, self.world.now() + 2 * VERIFIED_EVERY);
+        while services.links.counts().differences.load(Ordering::Relaxed) == 0 {
+            check(self.world.now() < end, "no difference is reported")?;
+            self.world.pass(A_MOMENT)?;
+        }
+        Mistake::make_on_this_thread(None);
+        // The audit at the end expects no further report.
+        services.links.counts().differences.fetch_sub(1, Ordering::Relaxed);
+        self.check_count(&at, 1)
     }
 
     pub(super) fn older_folder(&mut self) -> Result<(), String> {

@@ -8,7 +8,7 @@ use skerry_host::documents::limits::DELETED_COLLECTIONS_EVERY;
 use skerry_store::fjall::FjallState;
 use skerry_store::{Direction, KeyRange, Limit, StateDb as _};
 use skerry_tests::cities::{Mesh, city, replica, until_listed};
-use skerry_tests::processes::{Cluster, Edge, http, metric, until};
+use skerry_tests::processes::{Cluster, Edge, http, metric, run, until};
 
 use super::lines::large;
 use super::links::{automerge_url, increment, link, put, until_collection, until_count, until_read};
@@ -264,6 +264,36 @@ fn a_sale_that_a_moved_edge_has_brought_counts_once_when_its_city_returns() {
     increment(&shop.url(), 1_000);
     [&urls[0], &urls[1], &shop.url()].iter().for_each(|url| until_count(url, 1_111));
     check_nothing_is_stranded(&mesh);
+}
+
+/// Berlin cancels the original, so finding it in the document's history does not make the retry moot.
+#[test]
+fn an_order_that_a_move_has_stranded_can_be_retried_after_its_city_returns() {
+    let (mesh, urls) = mesh_with::<2>(&[("orders", "json"), ("visitors", "counter")]);
+    increment(&urls[0], 1);
+    let mut shop = Edge::start(&mesh.cities[1], "shop-1");
+    until_count(&shop.url(), 1);
+    mesh.cut_off(&[1]);
+    let order = json!({ "write": [
+        { "put": "orders/17", "value": { "rope": 10 }, "if_none_match": "*" },
+        { "operate": "visitors/door", "value": { "inc": 10 } },
+    ] });
+    ask("POST", &format!("{}/v1/transactions", shop.url()), &[], &order);
+    until_count(&urls[1], 11);
+    increment(&urls[1], 100);
+    put(&urls[0], "orders/17", &json!({ "sail": 1 }));
+    mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    shop.point_at(&mesh.cities[0]);
+    until_count(&shop.url(), 1);
+
+    mesh.heal();
+    mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
+    until_count(&shop.url(), 101);
+    mesh.cities[0].cli(&["delete", "orders", "17"]).unwrap();
+    until("the delete", || read(&shop.url(), "orders", "17").is_none().then_some(()));
+    run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();
+    urls.iter().for_each(|url| until_count(url, 111));
+    urls.iter().for_each(|url| until_read(url, "orders/17", &json!({ "rope": 10 })));
 }
 
 /// Each epoch has its own Automerge URL. Munich's list would show a late write that is lost or rebased twice.

@@ -175,6 +175,9 @@ pub struct LinkedRestore {
     /// Whether the core can find the changes of ended epochs, and reads [`Lookup::ended`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lineages: bool,
+    /// Whether a linked cluster is away. Then the core cancels a change that arrives after a lookup has missed it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancels_originals: bool,
 }
 
 /// Asks a restored core which of an edge's changes its documents contain.

@@ -147,6 +147,7 @@ impl SyncService {
                     is_move,
                     is_name_removed,
                     has_lineages,
+                    cancels_originals: has_lineages && links.away().next().is_some(),
                 });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }

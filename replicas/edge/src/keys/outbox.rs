@@ -74,7 +74,7 @@ pub(crate) struct OutboxEntry {
     /// the core has forgotten the old document by now, the operation is applied to an empty one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) recreates: bool,
-    /// Set after a fork if the change must not be sent again.
+    /// Set after a fork, a restore or a move if the change must not be sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) withdrawn: Option<Withdrawal>,
     /// Whether the write had `If-None-Match: *`.
@@ -137,6 +137,8 @@ pub(crate) enum Withdrawal {
     Renumbered,
     /// The core no longer knows whether it has the change.
     Forgotten,
+    /// The core lacks the change, and cancels it if a link brings it later. So it does not count in a document that has it.
+    Cancelled,
 }
 
 impl OutboxEntry {

@@ -89,6 +89,7 @@ pub(crate) struct RestoredCore<'a> {
     pub(super) findings: &'a Findings,
     /// Whether edges send lost changes again.
     pub(super) replay: bool,
+    pub(super) cancels_originals: bool,
 }
 
 pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate {
@@ -123,6 +124,7 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
         Evidence::Restore(core, before) => core.fate(local, before),
         Evidence::Notes => match entry.withdrawn {
             Some(Withdrawal::Renumbered) => Fate::Renumbered,
+            Some(Withdrawal::Cancelled) => Fate::Missing,
             // A number proves nothing. Such a change is reapplied, and the core recognizes its original.
             _ if entry.covered && !is_by_number => Fate::InCore,
             Some(Withdrawal::Forgotten) => Fate::Unknown,
@@ -170,10 +172,15 @@ impl LocalChange<'_> {
             && (found == ForkedChange::Taken || (found == ForkedChange::Missing && is_forgotten && self.is_by_number))
     }
 
+    fn is_cancelled(&self) -> bool {
+        self.entry.withdrawn == Some(Withdrawal::Cancelled)
+    }
+
     /// Whether a document proves that it contains this stranded change.
     fn is_in(&self, document: &dyn MergeDocument, row: &Stranded) -> bool {
         if !self.is_by_number {
-            return document.left_by(&self.change.delta).is_some_and(|version| document.includes(&version));
+            return !self.is_cancelled()
+                && document.left_by(&self.change.delta).is_some_and(|version| document.includes(&version));
         }
         // Under the present name, a higher number may be that of a change which was written after this one was lost.
         let writer = self.identity.author_of(&self.entry.incarnation);
@@ -189,7 +196,7 @@ impl RestoredCore<'_> {
     fn fate(&self, local: &LocalChange<'_>, before: BeforeRestore) -> Fate {
         let fates = self.by_each_number(local, before);
         let is_contained = self.findings.contained.contains(&(local.slot.position, local.entry.incarnation));
-        if is_contained || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
+        if (is_contained && !local.is_cancelled()) || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
             return Fate::InCore;
         }
         let present = fates.into_iter().next().filter(|_| before != BeforeRestore::Unsent);

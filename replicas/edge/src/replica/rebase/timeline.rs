@@ -22,7 +22,7 @@ use skerry_model::engine::Version;
 use skerry_model::request::Address;
 use skerry_model::{CollectionId, ShardId};
 
-use super::classify::{BeforeRestore, ChangeId, Evidence, Fate, Findings, RestoredCore, classify};
+use super::classify::{BeforeRestore, ChangeId, Evidence, Fate, Findings, LocalChange, RestoredCore, classify};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
 use crate::keys::identity::KnownCluster;
 use crate::keys::outbox::{OutboxEntry, Withdrawal};
@@ -223,7 +223,8 @@ impl Replica {
         own.extend(self.shards.values().filter_map(|shard| Some(shard.sender.heard().confirmed?.incarnation)));
         let own_chains = chains.iter().filter(|(_, chain)| own.contains(&chain.confirmed.incarnation));
         let own_chains = own_chains.map(|(id, _)| *id).collect();
-        Ok((RestoredCore { chains, own_chains, findings, replay: replays(restored) }, changes))
+        let cancels_originals = restored.linked.is_some_and(|linked| linked.cancels_originals);
+        Ok((RestoredCore { chains, own_chains, findings, replay: replays(restored), cancels_originals }, changes))
     }
 
     /// Stores what a restored core has of each change. Returns the documents whose views must be computed again.
@@ -236,7 +237,10 @@ impl Replica {
         for StoredChange { slot, mut entry, row } in changes {
             let local = self.local(slot, &entry)?;
             let (place, fate) = (local.place(), classify(&local, Evidence::Restore(core, row.before_restore())));
-            let change = local.change;
+            let LocalChange { change, is_by_number, .. } = local;
+            if core.cancels_originals && fate != Fate::InCore && !is_by_number {
+                entry.withdrawn = Some(Withdrawal::Cancelled);
+            }
             let fate = match (row, fate) {
                 (StoredAs::Stranded, _) if self.identity.former_cluster(&entry.incarnation).is_some() => continue,
                 (StoredAs::Stranded, fate) => {

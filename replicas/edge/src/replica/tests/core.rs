@@ -200,6 +200,7 @@ impl Core {
             may: Rights::all(),
             restored: restored.map(|_| Restored {
                 linked: is_move.then_some(LinkedRestore {
+                    cancels_originals: false,
                     replay: true,
                     is_move,
                     is_name_removed: false,

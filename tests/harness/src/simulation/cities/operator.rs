@@ -201,7 +201,10 @@ impl Cities {
         self.lines.mend();
         pair.shuffle(&mut self.random);
         self.turn_to(pair[0]);
-        self.link_again(pair[1])
+        self.link_again(pair[1])?;
+        // The link brings back all clusters of which the other side does not know that they are lost.
+        let lost = self.world.cities().find(|city| city.is_lost()).map(World::number);
+        lost.map_or(Ok(()), |lost| self.remove(self.ids[lost]))
     }
 
     pub(super) fn link_again(&mut self, other: usize) -> Result<(), String> {

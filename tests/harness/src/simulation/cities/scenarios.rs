@@ -206,8 +206,11 @@ impl Cities {
         (0..27).try_for_each(|_| self.must_write(BERLIN, &at, increment(3)))?;
         self.world.rest()?;
         self.lines.cut_off(BERLIN, u64::MAX);
+        // The feed is in the order of time. With a slow clock, new writes lie before Munich's cursor.
+        self.world.machines[0].skew_ms.store(-20_000, Ordering::Relaxed);
         self.world.recover_from(copy, self.random.fork())?;
         self.must_write(BERLIN, &at, increment(9))?;
+        self.patch(BERLIN, &address(GROWING, 1), json!({ "new": 1 }))?;
         self.world.pass(2 * A_WHILE)?;
         self.lines.mend();
         self.check_count(&at, 1 + 27 * 3 + 9)

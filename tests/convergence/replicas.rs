@@ -5,6 +5,7 @@
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_model::Epoch;
 use skerry_model::engine::Write;
 use skerry_model::request::Address;
 use skerry_tests::edge::Edge;
@@ -99,8 +100,14 @@ proptest! {
                 prop_assert_eq!(edge.view(&at(key)), expected.clone());
             }
         }
-        // Only changes to a document that was deleted and created again may be stranded.
-        let has_reason = |detail: &String| detail.starts_with("the document was ") || detail.contains("builds on");
+        // Only changes to a document that was deleted and created again may be stranded, and late ones on which the
+        // resolver fails (`a_late_sale_waits_for_a_person_if_the_resolver_cannot_decide`).
+        let has_epochs = (0..KEYS.len()).any(|key| world.core.epoch(&at(key)) > Epoch::default());
+        let has_reason = |detail: &String| {
+            detail.starts_with("the document was ")
+                || detail.contains("builds on")
+                || (has_epochs && detail.contains("/remaining counts whole things"))
+        };
         for edge in &mut world.edges {
             let stranded = edge.stranded();
             prop_assert!(stranded.iter().all(has_reason), "{:?}", stranded);

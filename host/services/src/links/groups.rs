@@ -13,7 +13,7 @@ use skerry_model::{Scn, ShardId};
 use tokio::time::sleep;
 
 use super::LinkService;
-use super::merge::{Arrival, BornDocument, PartMerge, changing, evaluate, ids_in, unexpected};
+use super::merge::{Arrival, BornDocument, PartMerge, evaluate, ids_in};
 use super::message::LinkedKey;
 use crate::documents::latches::Latching;
 use crate::documents::write_path::Footprint;
@@ -28,6 +28,7 @@ use crate::shard::mistake::Mistake;
 use crate::shard::record::{Documents, LinkNote};
 use crate::shard::transaction::{Attempt, Commit, Part, Participants, ShardChange, later};
 use crate::sync::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
+use crate::sync::link_requests::{changing, unexpected};
 use crate::transactions::attempts::{attempt_id, drop_intents};
 use crate::transactions::limits::{ATTEMPT_DEADLINE, ATTEMPT_PAUSE};
 

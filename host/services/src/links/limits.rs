@@ -74,7 +74,5 @@ pub const VERIFICATION_PAUSE: Duration = Duration::from_secs(2);
 pub const VERIFIED_EVERY: Duration = Duration::from_secs(60);
 /// How often the home looks for deleted documents whose content can go, unless the rejoin window is shorter.
 pub const PURGED_EVERY: Duration = Duration::from_secs(60 * 60);
-/// How long an edge keeps its acknowledged changes.
-pub const EDGES_KEEP_CHANGES: Duration = Duration::from_secs(24 * 60 * 60);
 /// Bytes of stranded documents after which a page ends.
 pub const STRANDED_PAGE_BYTES_MAX: usize = 4 << 20;

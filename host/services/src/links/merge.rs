@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -13,8 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::message::LinkedKey;
 use super::stored::StoredDocument;
-use super::{LinkService, count, reissue};
-use crate::consensus::network::message::{Lane, Request, Response};
+use super::{LinkService, count};
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
@@ -23,10 +21,10 @@ use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
 use crate::messages::link::{LinkReply, LinkRequest, LinkedDocument, MergeOutcome, ViewHash};
-use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT};
+use crate::node::Shard;
+use crate::node::limits::EVALUATIONS_MAX;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
-use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::catalog::shared::Birth;
@@ -34,6 +32,8 @@ use crate::shard::keys::reissued;
 use crate::shard::read;
 use crate::shard::record::{DocumentEffect, Documents, Effect, LinkNote};
 use crate::shard::transaction::ShardChange;
+use crate::sync::link_requests::{ask_leader, changing, unexpected};
+use crate::sync::reissue;
 
 /// A document, and the collection to which it belongs in its cluster.
 pub(super) type BornDocument = (Birth, LinkedDocument);
@@ -272,18 +272,6 @@ impl LinkService {
     }
 }
 
-/// Has the leader of a shard answer a request. `here` answers it on this node.
-pub(super) async fn ask_leader<F: Future<Output = Result<LinkReply, Refused>>>(
-    node: &Node,
-    shard: &Shard,
-    request: &LinkRequest,
-    here: impl Fn() -> F,
-) -> Result<LinkReply, Problem> {
-    const PATIENCE: Duration = PROPOSAL_TIMEOUT.saturating_mul(3);
-    let answer = |response| if let Response::Link(reply) = response { Some(*reply) } else { None };
-    node.at_leader(shard, (Lane::Bulk, PATIENCE), here, || Request::Link(request.clone()), answer).await
-}
-
 /// The ids that the documents of a cluster have in a shard with this catalog.
 pub(super) fn ids_in(
     catalog: &Catalog,
@@ -351,12 +339,4 @@ fn evaluate_part(
         }
     }
     Ok(part)
-}
-
-pub(super) fn changing() -> Problem {
-    Problem::unavailable(Outcome::NotProposed, "the collections or documents are changing: try again")
-}
-
-pub(super) fn unexpected() -> Problem {
-    Problem::new(ProblemKind::Internal, "the leader has sent an unexpected answer")
 }

@@ -70,7 +70,6 @@ mod merge;
 pub mod message;
 mod prefetch;
 mod reader;
-pub(crate) mod reissue;
 mod reports;
 mod reverts;
 mod salvage;

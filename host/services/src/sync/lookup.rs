@@ -12,10 +12,9 @@ use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
 use skerry_store::ShardStore;
 
-use super::SyncService;
+use super::{SyncService, reissue};
 use crate::documents::write_path::panicked;
 use crate::evaluate::{WorkingDocument, storage_problem};
-use crate::links::reissue;
 use crate::shard::keys::lineage;
 use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::mistake::Mistake;

@@ -11,7 +11,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
 use super::limits::EDGES_KEEP_CHANGES;
-use super::merge::{ask_leader, changing, unexpected};
+use super::link_requests::{ask_leader, changing, unexpected};
 use crate::documents::DocumentService;
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader};
@@ -27,7 +27,7 @@ use crate::shard::limits::REISSUED_CHANGES_MAX;
 use crate::shard::record::{Documents, LinkNote};
 
 /// Whether a question about the changes to a document must go through [`ask`].
-pub(crate) fn is_needed(node: &Node, at: &Address) -> bool {
+pub(super) fn is_needed(node: &Node, at: &Address) -> bool {
     let (catalog, rows) = (node.catalog_shard().state.catalog(), node.shard_of(&at.collection, &at.key).state.store());
     let shared =
         catalog.collection(&at.collection).filter(|known| known.shared().is_some() && catalog.links_transactions());
@@ -36,7 +36,7 @@ pub(crate) fn is_needed(node: &Node, at: &Address) -> bool {
 }
 
 /// For each change of an edge, whether it counts in the document. The others never will.
-pub(crate) async fn ask(documents: &DocumentService, at: Address, changes: Vec<Version>) -> Result<Vec<bool>, Problem> {
+pub(super) async fn ask(documents: &DocumentService, at: Address, changes: Vec<Version>) -> Result<Vec<bool>, Problem> {
     let node = documents.node();
     let (first, mut complete) = (&node.catalog_shard().state, Vec::new());
     for cluster in first.catalog().links.away() {
@@ -55,7 +55,7 @@ pub(crate) async fn ask(documents: &DocumentService, at: Address, changes: Vec<V
 }
 
 /// The latch keeps an original from arriving between the answer and its note.
-pub(super) async fn answer_here(
+pub(crate) async fn answer_here(
     documents: &DocumentService,
     shard: &Shard,
     at: &Address,

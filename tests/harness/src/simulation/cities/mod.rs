@@ -188,11 +188,13 @@ impl Cities {
         let between_us = if has_losses { BETWEEN_US_MAX } else { 3 * BETWEEN_US_MAX / 2 };
         self.endure(between_us)?;
         for command in commands {
+            self.name_new_nodes()?;
             self.await_members()?;
             self.operate(*command)?;
             self.endure(between_us)?;
         }
         self.heal()?;
+        self.name_new_nodes()?;
         // The histories of a restored cluster were checked before the loss.
         self.with_each(|Self { world, .. }| if world.versions.is_some() { world.end_transactions() } else { Ok(()) })?;
         self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;

@@ -208,20 +208,44 @@ impl Cities {
     }
 
     pub(super) fn link_again(&mut self, other: usize) -> Result<(), String> {
-        // A former member would let each request time out.
-        let urls_of_voters = |world: &World| {
-            let city = world.cities().find(|city| city.number() == other).expect("it is in the world");
-            Vec::from_iter(city.voters().into_iter().map(|at| city.plan.address(city.machines[at].id).http))
-        };
+        self.world.faults.add(FaultKind::LinkedAgain);
+        self.link_with(other, true)
+    }
+
+    /// If all nodes that a cluster knows of another one have left while the two had no contact, names the new ones.
+    pub(super) fn name_new_nodes(&mut self) -> Result<(), String> {
+        self.with_each(|cities| {
+            let Some(node) = cities.world.leader().and_then(|at| cities.world.machines[at].node()) else {
+                return Ok(());
+            };
+            let catalog = node.catalog_shard().state.catalog();
+            drop(node);
+            for (other, id) in cities.ids.clone().into_iter().enumerate() {
+                let urls = cities.urls_of_voters(other);
+                let is_known = |url| catalog.links.members[&id].description.urls.contains(url);
+                if catalog.links.connects_to(id) && !urls.is_empty() && !urls.iter().any(is_known) {
+                    cities.link_with(other, false)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// A former member would let each request time out.
+    fn urls_of_voters(&self, city: usize) -> Vec<String> {
+        let city = self.world.cities().find(|it| it.number() == city).expect("it is in the world");
+        city.voters().into_iter().map(|at| city.plan.address(city.machines[at].id).http).collect()
+    }
+
+    fn link_with(&mut self, other: usize, again: bool) -> Result<(), String> {
         let end = self.world.now_us + HEAL_US_MAX;
-        while self.world.now_us < end && urls_of_voters(&self.world).is_empty() {
+        while self.world.now_us < end && self.urls_of_voters(other).is_empty() {
             self.pause_faults();
             self.tick()?;
         }
-        let urls = urls_of_voters(&self.world);
-        self.world.faults.add(FaultKind::LinkedAgain);
-        self.command("linking again", |services| {
-            let link = NewLink { urls: urls.clone(), token: None, authority: None, again: true };
+        let urls = self.urls_of_voters(other);
+        self.command(if again { "linking again" } else { "naming new nodes" }, |services| {
+            let link = NewLink { urls: urls.clone(), token: None, authority: None, again };
             async move {
                 match services.links.link(link).await {
                     Err(problem) if !problem.detail.contains("is linked already") => Err(problem),

@@ -8,7 +8,7 @@ use skerry_host::documents::limits::DELETED_COLLECTIONS_EVERY;
 use skerry_store::fjall::FjallState;
 use skerry_store::{Direction, KeyRange, Limit, StateDb as _};
 use skerry_tests::cities::{Mesh, city, replica, until_listed};
-use skerry_tests::processes::{Cluster, Edge, http, metric, run, until};
+use skerry_tests::processes::{Cluster, Edge, http, metric, run, until, until_periodic};
 
 use super::lines::large;
 use super::links::{automerge_url, increment, link, put, until_collection, until_count, until_read};
@@ -439,7 +439,6 @@ fn row_bytes(cluster: &mut Cluster) -> usize {
 
 /// Histories are compressed, so the test weighs the rows instead of searching them for the content.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the rows of ended epochs are swept less often than `until` waits")]
 fn the_content_of_a_deleted_document_leaves_the_rows_of_both_cities() {
     const BYTES: usize = 400_000;
     let options = ["--history", "1", "--rejoin-window", "1", "--read-grace", "1"];
@@ -453,10 +452,9 @@ fn the_content_of_a_deleted_document_leaves_the_rows_of_both_cities() {
         until("the content in the rows", || (row_bytes(city) > BYTES).then_some(()));
     }
     cities[1].cli(&["delete", "files", "passport"]).unwrap();
-    thread::sleep(DELETED_COLLECTIONS_EVERY);
-    for city in &mut cities {
-        until("the content to leave the rows", || (row_bytes(city) < BYTES / 4).then_some(()));
-    }
+    until_periodic(DELETED_COLLECTIONS_EVERY, "the content to leave the rows", || {
+        cities.iter_mut().all(|city| row_bytes(city) < BYTES / 4).then_some(())
+    });
     urls.iter().for_each(|url| assert_eq!(read(url, "files", "passport"), None));
     put(&urls[1], "files/passport", &json!({ "is_new": true }));
     until_read(&urls[0], "files/passport", &json!({ "is_new": true }));

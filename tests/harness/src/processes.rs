@@ -138,15 +138,20 @@ impl Drop for Process {
 }
 
 /// Calls `look` until it returns a value. Panics after [`PATIENCE`]; `what` then says what was missing.
+pub fn until<T>(what: impl Display, look: impl FnMut() -> Option<T>) -> T {
+    until_periodic(Duration::ZERO, what, look)
+}
+
+/// Like [`until`], for the result of a task that runs once in each `period`. Waits that much longer, and looks less often.
 #[expect(clippy::disallowed_methods, reason = "an external process can only be polled until it is ready")]
-pub fn until<T>(what: impl Display, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+pub fn until_periodic<T>(period: Duration, what: impl Display, mut look: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + period + PATIENCE;
     loop {
         if let Some(found) = look() {
             return found;
         }
         assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL.max(period / 20));
     }
 }
 

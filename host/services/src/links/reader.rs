@@ -407,7 +407,7 @@ impl LinkService {
                 catalog.collection(name).is_some_and(|it| !it.policy.merges() && it.is_home(self.own_id()));
             is_own_strict && *part != HeldPart::Collection && (is_restore || collections.contains(name))
         };
-        for remote in (0..catalog.feeds_of(cluster)).map(|shard| RemoteShard { cluster, shard: ShardId::new(shard) }) {
+        for remote in RemoteShard::all(cluster, catalog.feeds_of(cluster)) {
             let held = || {
                 held_parts(&self.cursor_shard(remote).state.store(), remote).map_err(|error| storage_problem(&error))
             };

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use skerry_channel::pull::Position;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Conditions};
-use skerry_model::{ClusterId, CollectionId, CollectionName, ShardId, VersionId};
+use skerry_model::{ClusterId, CollectionId, CollectionName, VersionId};
 use skerry_store::{Direction, KeyRange, OrderedStore};
 use tokio::time::sleep;
 
@@ -57,12 +56,10 @@ impl LinkService {
     /// A version of another cluster up to which this one has all its writes to a collection.
     fn read_of(&self, cluster: ClusterId, name: &CollectionName) -> Result<VersionId, read::Error> {
         let mut lowest = None;
-        for remote in
-            (0..self.catalog().feeds_of(cluster)).map(|shard| RemoteShard { cluster, shard: ShardId::new(shard) })
-        {
+        for remote in RemoteShard::all(cluster, self.catalog().feeds_of(cluster)) {
             let rows = self.cursor_shard(remote).state.store();
-            let read = match link::progress(&rows, remote)?.cursor.map(|cursor| cursor.position) {
-                Some(Position::Feed { after }) if !held_parts(&rows, remote)?.contains_key(name) => after,
+            let read = match link::progress(&rows, remote)?.cursor.and_then(|cursor| cursor.in_feed()) {
+                Some(after) if !held_parts(&rows, remote)?.contains_key(name) => after,
                 _ => VersionId::ZERO,
             };
             lowest = Some(lowest.map_or(read, |lowest: VersionId| lowest.min(read)));

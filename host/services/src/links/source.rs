@@ -54,7 +54,7 @@ impl LinkService {
             self.reach_cursor(&shards[0], cursor).await?;
         }
         let (heard_ms, timeline, read) =
-            (self.node.clock().now_ms(), question.reader.timeline, cursor.and_then(in_feed));
+            (self.node.clock().now_ms(), question.reader.timeline, cursor.and_then(LinkCursor::in_feed));
         let report = ShardReport { heard_ms, timeline, read, held: question.held.clone() };
         self.report(cluster, |known| known.shards.extend(shards.iter().map(|shard| (shard.id, report.clone()))));
         let bytes = bytes.clamp(PULL_BYTES_MIN, LINK_BATCH_BYTES_MAX);
@@ -102,7 +102,7 @@ impl LinkService {
     ) -> Result<Answer, Problem> {
         // Another node may have named these documents, which was ahead of this one.
         self.be_complete(shards).await?;
-        let (position, keys) = (to.and_then(in_feed), (keys_of(from), keys_of(to)));
+        let (position, keys) = (to.and_then(LinkCursor::in_feed), (keys_of(from), keys_of(to)));
         let announced = question.is_merged.then(|| announced_of(to));
         let read = move |mut feed: LinkFeed<'_>| {
             let (mut delivery, covered) = feed.wanted(&wanted, position)?;
@@ -325,11 +325,6 @@ fn read_batch(
         reverts::landmarks(feed.cut, &indexes).map(|landmarks| MergedCursor { keys, announced, indexes, landmarks })
     });
     Ok((batch, merged.transpose()?))
-}
-
-/// `None` during a comparison.
-const fn in_feed(cursor: &LinkCursor) -> Option<VersionId> {
-    if let Position::Feed { after } = cursor.position { Some(after) } else { None }
 }
 
 fn keys_of(cursor: Option<&LinkCursor>) -> Scn {

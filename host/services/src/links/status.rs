@@ -2,7 +2,7 @@
 
 use skerry_api::bodies::{HeldDocument, Link as LinkBody, Replica, ReplicaKind, ReplicaState};
 use skerry_model::problem::Problem;
-use skerry_model::{ClusterId, ShardId, VersionId};
+use skerry_model::{ClusterId, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::LinkService;
@@ -109,9 +109,9 @@ impl LinkService {
         })
     }
 
-    fn untaken(&self, cluster: ClusterId, shards: u16) -> Result<Untaken, read::Error> {
+    fn untaken(&self, cluster: ClusterId, feeds: u16) -> Result<Untaken, read::Error> {
         let mut untaken = Untaken::default();
-        for remote in (0..shards).map(|shard| RemoteShard { cluster, shard: ShardId::new(shard) }) {
+        for remote in RemoteShard::all(cluster, feeds) {
             let rows = self.cursor_shard(remote).state.store();
             let progress = link::progress(&rows, remote)?;
             untaken.held += progress.held;

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use skerry_channel::pull::Position;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionName, DocumentKey, VersionId};
 use skerry_store::Direction;
@@ -101,7 +100,7 @@ impl LinkService {
         let pause = if next.is_some() { VERIFICATION_PAUSE } else { VERIFIED_EVERY };
         let is_due = question.is_merged
             && question.wish == Wish::Batch(Urgency::Patient)
-            && question.cursor.as_ref().is_some_and(|cursor| matches!(cursor.position, Position::Feed { .. }))
+            && question.cursor.as_ref().is_some_and(|cursor| cursor.in_feed().is_some())
             && Duration::from_millis(self.node.clock().now_ms().abs_diff(at_ms)) >= pause
             && !Mistake::RevertsUnnoticed.is_made();
         let Some((collection, after)) =

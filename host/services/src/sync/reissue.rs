@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use skerry_channel::pull::Position;
 use skerry_model::ShardId;
 use skerry_model::engine::Version;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -35,14 +34,14 @@ pub(super) fn is_needed(node: &Node, at: &Address) -> bool {
     shared.is_some_and(|known| catalog.links.away().next().is_some() || has_notes(known.id))
 }
 
-/// For each change of an edge, whether it counts in the document. The others never will.
+/// For each change of an edge, whether it counts in the document. A missing change is noted, and cancelled if it arrives.
 pub(super) async fn ask(documents: &DocumentService, at: Address, changes: Vec<Version>) -> Result<Vec<bool>, Problem> {
     let node = documents.node();
     let (first, mut complete) = (&node.catalog_shard().state, Vec::new());
     for cluster in first.catalog().links.away() {
         let progress = link::progress(&first.store(), RemoteShard { cluster, shard: ShardId::new(0) });
         let progress = progress.map_err(|error| storage_problem(&error))?;
-        let Some(Position::Feed { after }) = progress.cursor.map(|cursor| cursor.position) else { continue };
+        let Some(after) = progress.cursor.and_then(|cursor| cursor.in_feed()) else { continue };
         let away_ms = node.clock().now_ms().saturating_sub(after.scn.millis().max(progress.verification.at_ms));
         complete.extend((u128::from(away_ms) < EDGES_KEEP_CHANGES.as_millis()).then_some(cluster));
     }

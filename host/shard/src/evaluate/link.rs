@@ -161,7 +161,10 @@ impl LinkedMerge<'_> {
         deltas: &[Delta],
     ) -> Result<MergeOutcome, Problem> {
         let Self { context, collection, from, document, .. } = *self;
-        let mut before = merge_document(working).scratch();
+        let before = merge_document(working).version();
+        // While a copy of a json document exists, a merge must clone its whole history. Only a cancellation needs that copy.
+        let needs_copy = !self.reissued.changes.is_empty() || merge_document(working).as_json().is_none();
+        let unmerged = needs_copy.then(|| merge_document(working).scratch());
         let mut taken = match merge_document(working).merge_linked(deltas) {
             Ok(Some(taken)) => vec![taken],
             Err(error) if is_other_copy(&error) => return Ok(MergeOutcome::Forked(working.epoch())),
@@ -177,12 +180,14 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
-        taken.extend(self.cancel_reissued(working, &*before)?);
+        if let Some(unmerged) = &unmerged {
+            taken.extend(self.cancel_reissued(working, &**unmerged)?);
+        }
         self.check_reissued(working, working.view.clone());
-        let new = self.concluded(working, &before.version(), &mut taken)?;
+        let new = self.concluded(working, &before, &mut taken)?;
         if is_arbitrated
-            && let Some(state) = deltas.last()
-            && matches!(before.merge(state), Err(engine::Error::CreatedAgain))
+            && let Some((mut unmerged, state)) = unmerged.zip(deltas.last())
+            && matches!(unmerged.merge(state), Err(engine::Error::CreatedAgain))
         {
             let theirs = self.load(deltas)?.view(Chooser::Lww)?.view;
             for lost in [working.view.clone(), theirs].into_iter().filter(|view| view.is_some() && *view != new.view) {

@@ -22,6 +22,11 @@ pub struct RemoteShard {
 }
 
 impl RemoteShard {
+    /// The first `feeds` shards of a cluster: one for each feed that this cluster pulls from it.
+    pub fn all(cluster: ClusterId, feeds: u16) -> impl Iterator<Item = Self> {
+        (0..feeds).map(move |shard| Self { cluster, shard: ShardId::new(shard) })
+    }
+
     /// The index of the shard here that has its rows.
     #[must_use]
     pub fn local(self, shards: usize) -> usize {
@@ -51,6 +56,14 @@ pub struct LinkCursor {
     /// Set if the position is in the merged feed of all shards. Since format 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<MergedCursor>,
+}
+
+impl LinkCursor {
+    /// The version up to which the reader has the feed. `None` during a comparison.
+    #[must_use]
+    pub const fn in_feed(&self) -> Option<VersionId> {
+        if let Position::Feed { after } = self.position { Some(after) } else { None }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

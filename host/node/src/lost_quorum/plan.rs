@@ -12,6 +12,7 @@ use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{CatalogStep, MemberStep};
+use crate::shard::format::Format;
 use crate::shard::raft::{Entry, LogId, Membership, NodeAddress, Vote};
 use crate::shard::record::{Effect, Record};
 
@@ -63,6 +64,14 @@ pub(super) fn plan(
     let mut steps = steps_ahead(catalog, &survivor.shards)?;
     let reached = steps.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after(step));
     let members = reached.members;
+    if members.is_gone(sole.node) {
+        // A node that still votes may be the only one with data. Nodes of older formats would not take back its removal.
+        let votes = survivor.shards.iter().any(|shard| shard.reached.membership.voter_ids().any(|id| id == sole.node));
+        if !votes || reached.format < Format::LINKED_TRANSACTIONS {
+            return Err(Error::NoMember { node: sole.node });
+        }
+        steps.push(CatalogStep::Members(MemberStep::Add(sole.node, sole.address.clone())));
+    }
     let removed = survivor.others();
     let still_wanted = removed.iter().filter(|node| !members.is_gone(**node));
     steps.extend(still_wanted.map(|node| CatalogStep::Members(MemberStep::Remove(*node))));
@@ -94,11 +103,10 @@ pub(super) fn plan(
 
 fn sole(survivor: &Survivor, timeline: Timeline, choices: &Choices) -> Result<SoleCluster, Error> {
     let node = survivor.node();
-    let is_gone = survivor.shards.iter().any(|shard| shard.reached.catalog.members.is_gone(node));
     let added = survivor.shards.iter().find_map(|shard| shard.reached.catalog.members.added.get(&node));
     let in_groups = || survivor.shards.iter().find_map(|shard| shard.reached.membership.get_node(&node));
     let address = choices.address.as_ref().or(added).or_else(in_groups);
-    let address = address.filter(|_| !is_gone).ok_or(Error::NoMember { node })?.clone();
+    let address = address.ok_or(Error::NoMember { node })?.clone();
     let cluster = choices.new_cluster.unwrap_or(survivor.cluster);
     Ok(SoleCluster { node, address, cluster, timeline, replay_edges: choices.replay_edges })
 }

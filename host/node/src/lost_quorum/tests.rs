@@ -179,6 +179,17 @@ async fn a_survivor_becomes_the_whole_cluster() {
     assert_eq!(rows(&disk), before, "a second recovery changes nothing");
 }
 
+/// Its successor may not have copied anything yet.
+#[tokio::test]
+async fn a_removed_node_that_still_votes_is_recovered() {
+    let removal = CatalogStep::Members(MemberStep::Remove(NodeId::new(1)));
+    let steps = [step(1, CatalogStep::RaiseFormat(Format::LINKED_TRANSACTIONS)), step(2, removal)];
+    let disk = survivor([&steps, &steps]).await;
+    recover(&folder(&disk)).await.unwrap();
+    check_recovered(&disk);
+    assert!(!recover(&folder(&disk)).await.unwrap().changed);
+}
+
 /// Applied records count like those that are only in the log. Here the log begins after the applied ones.
 #[tokio::test]
 async fn applied_records_count() {

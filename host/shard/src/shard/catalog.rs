@@ -784,7 +784,13 @@ impl Members {
 
     fn take(&mut self, step: &MemberStep) {
         match step.clone() {
-            MemberStep::Add(node, address) | MemberStep::Move(node, address) => drop(self.added.insert(node, address)),
+            // Only a recovery adds a node that is leaving.
+            MemberStep::Add(node, address) => {
+                self.removed.remove(&node);
+                self.replaced.remove(&node);
+                self.added.insert(node, address);
+            }
+            MemberStep::Move(node, address) => drop(self.added.insert(node, address)),
             MemberStep::Remove(node) => drop(self.removed.insert(node)),
             MemberStep::Replace { old, new, address } => {
                 self.added.insert(new, address);

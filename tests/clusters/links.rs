@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skerry_runtime::standard::{MULTI_VALUE, STOCK};
+use skerry_runtime::standard::{BOUNDED_COUNTER, MULTI_VALUE, STOCK};
 use skerry_tests::cities::{Line, Mesh, city, replica, until_listed};
 use skerry_tests::processes::{Cluster, Edge, free_port, http, metrics, until};
 
@@ -254,6 +254,10 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     for (name, policy) in [("visitors", "counter"), ("items", "json"), ("accounts", "strict")] {
         create(&at_berlin, name, policy);
     }
+    deploy(&mesh.cities[0], BOUNDED_COUNTER, &[]).unwrap();
+    create(&at_berlin, "seats", "plugin:shop");
+    let seats = |operation| http(&document(&at_berlin, "seats/opera/operations"), "POST", Some(&operation)).unwrap().0;
+    assert_eq!(seats(json!({ "add": 2 })), 201);
     put(&at_berlin, "items/log", &json!({ "lines": [] }));
     let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
     let shop = Edge::start(&mesh.cities[0], "shop-1");
@@ -266,6 +270,7 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     shop.synced();
     mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
     work(10, json!(["saved", "heard"]));
+    assert_eq!(seats(json!({ "take": 2 })), 200);
     put(&at_berlin, "accounts/ann", &json!({ "balance": 1 }));
     shop.synced();
     mesh.until_current();
@@ -282,7 +287,8 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     berlin.cli(&[&["restore", "--from", &backup, "--at", "end"][..], &places].concat()).unwrap();
     berlin.start_node(0);
     berlin.ready();
-    // Clients are served at once, but strict collections and edges wait for Munich.
+    // Clients are served at once, but strict collections, rights and edges wait for Munich.
+    assert_eq!(seats(json!({ "take": 2 })), 503);
     increment(&at_berlin, 10_000);
     assert_eq!(write(&at_berlin, "PUT", "accounts", "ann", &json!({})), 503);
     let reading = json!({ "read": ["accounts/ann"] });
@@ -297,6 +303,7 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     }
     until_read(&at_berlin, "accounts/ann", &json!({ "balance": 1 }));
     assert_eq!(sync_status(&shop, "stranded"), 0);
+    assert_eq!(seats(json!({ "take": 2 })), 422);
 }
 
 #[test]

@@ -36,3 +36,6 @@ mod seeds;
 mod snapshots;
 #[cfg(test)]
 mod transactions;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

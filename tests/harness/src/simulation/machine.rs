@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use skerry_api::bodies::Replica;
 use skerry_api::memory::Memory;
 use skerry_host::api::Services;
 use skerry_host::archive;
@@ -207,13 +208,20 @@ impl Machine {
     /// The node; `None` until it has started.
     #[must_use]
     pub fn node(&self) -> Option<Node> {
-        self.services().map(|services| services.node)
+        Some(self.process.as_ref()?.started.lock().services.as_ref()?.node.clone())
     }
 
     /// The services that answer clients; `None` until the node has started.
     #[must_use]
     pub fn services(&self) -> Option<Services> {
         self.process.as_ref().and_then(|process| process.started.lock().services.clone())
+    }
+
+    /// What the node says about the linked clusters. That depends on the time of its runtime.
+    #[must_use]
+    pub fn links(&self) -> Option<Vec<Replica>> {
+        let _entered = self.process.as_ref()?.runtime.enter();
+        self.services()?.links.describe_all().ok()
     }
 
     /// Whether the node still asks for the cluster at addresses that nodes have left. Only its operator can help it.

@@ -875,8 +875,9 @@ impl World {
 fn running(node: &Node, shard: ShardId, run: u64) -> Option<RunningView> {
     use openraft::async_runtime::WatchReceiver;
     let shard = node.shard(shard)?;
-    let metrics = shard.raft.metrics().borrow_watched().clone();
-    let progress = shard.state.progress();
+    let (progress, differing) = (shard.state.progress(), node.differing(shard).len());
+    let (watched, majority) = (shard.raft.metrics(), shard.majority().min(committed_majority(shard)));
+    let metrics = watched.borrow_watched();
     Some(RunningView {
         run,
         term: metrics.current_term,
@@ -887,9 +888,9 @@ fn running(node: &Node, shard: ShardId, run: u64) -> Option<RunningView> {
         applied: progress.index,
         scn: progress.scn,
         effects: progress.effects,
-        differing: node.differing(shard).len(),
+        differing,
         gone: metrics.purged.map_or(0, |id| id.index),
-        majority: shard.majority().min(committed_majority(shard)),
+        majority,
     })
 }
 

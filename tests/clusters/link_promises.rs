@@ -266,9 +266,8 @@ fn a_sale_that_a_moved_edge_has_brought_counts_once_when_its_city_returns() {
     check_nothing_is_stranded(&mesh);
 }
 
-/// Berlin cancels the original, so finding it in the document's history does not make the retry moot.
 #[test]
-fn an_order_that_a_move_has_stranded_can_be_retried_after_its_city_returns() {
+fn an_order_that_a_move_has_stranded_counts_once_after_its_city_returns() {
     let (mesh, urls) = mesh_with::<2>(&[("orders", "json"), ("visitors", "counter")]);
     increment(&urls[0], 1);
     let mut shop = Edge::start(&mesh.cities[1], "shop-1");
@@ -288,12 +287,12 @@ fn an_order_that_a_move_has_stranded_can_be_retried_after_its_city_returns() {
 
     mesh.heal();
     mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
-    until_count(&shop.url(), 101);
-    mesh.cities[0].cli(&["delete", "orders", "17"]).unwrap();
-    until("the delete", || read(&shop.url(), "orders", "17").is_none().then_some(()));
+    until_count(&shop.url(), 111);
+    until_read(&shop.url(), "orders/17", &json!({ "rope": 10, "sail": 1 }));
     run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();
-    urls.iter().for_each(|url| until_count(url, 111));
-    urls.iter().for_each(|url| until_read(url, "orders/17", &json!({ "rope": 10 })));
+    increment(&shop.url(), 1_000);
+    urls.iter().for_each(|url| until_count(url, 1_111));
+    check_nothing_is_stranded(&mesh);
 }
 
 /// Each epoch has its own Automerge URL. Munich's list would show a late write that is lost or rebased twice.
@@ -445,19 +444,26 @@ fn the_content_of_a_deleted_document_leaves_the_rows_of_both_cities() {
     let mut cities = [1, 2].map(|shards| Cluster::start_with(BINARIES, 1, shards, &options));
     let urls = cities.each_ref().map(|city| city.url(0));
     create(&urls[0], "files", "lww");
+    create(&urls[0], "albums", "set");
     link(&cities[1], &urls[0]);
+    let album = |url| format!("{url}/v1/collections/albums/documents/holiday/operations");
+    ask("POST", &album(&urls[0]), &[], &json!({ "add": large(BYTES / 2, 2) }));
+    until_read(&urls[1], "albums/holiday", &json!({ "items": [large(BYTES / 2, 2)] }));
     put(&urls[0], "files/passport", &large(BYTES, 1));
     until_read(&urls[1], "files/passport", &large(BYTES, 1));
     for city in &mut cities {
         until("the content in the rows", || (row_bytes(city) > BYTES).then_some(()));
     }
     cities[1].cli(&["delete", "files", "passport"]).unwrap();
+    cities[1].cli(&["delete", "albums", "holiday"]).unwrap();
     until_periodic(DELETED_COLLECTIONS_EVERY, "the content to leave the rows", || {
         cities.iter_mut().all(|city| row_bytes(city) < BYTES / 4).then_some(())
     });
     urls.iter().for_each(|url| assert_eq!(read(url, "files", "passport"), None));
     put(&urls[1], "files/passport", &json!({ "is_new": true }));
     until_read(&urls[0], "files/passport", &json!({ "is_new": true }));
+    ask("POST", &album(&urls[1]), &[], &json!({ "add": "new" }));
+    until_read(&urls[0], "albums/holiday", &json!({ "items": ["new"] }));
     // This test lasts long enough for a background comparison, which must not take the purge for a difference.
     for url in &urls {
         until("a comparison", || (metric(url, "skerry_link_verified_documents_total") > 0.0).then_some(()));

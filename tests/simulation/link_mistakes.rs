@@ -86,7 +86,7 @@ fn increments_count_once_across_the_epochs_of_a_counter() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_digests_find_a_missing_write() {
-    Scenario::Difference.run(1).unwrap_or_else(|failure| panic!("{failure}"));
+    pass(Scenario::Difference, 1);
 }
 
 #[test]
@@ -160,6 +160,19 @@ fn a_reverted_cluster_is_noticed() {
 #[test]
 fn a_sale_counts_once_after_linking_again() {
     find_once(Scenario::LinkAgain, Mistake::RepeatsKept);
+}
+
+#[test]
+fn sales_count_once_if_a_move_is_interrupted() {
+    find_once(Scenario::InterruptedMove { requests: 6, has_epochs: false }, Mistake::RepeatsKept);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_move_can_be_interrupted_after_any_request() {
+    for requests in 1..=14 {
+        pass(Scenario::InterruptedMove { requests, has_epochs: requests % 2 == 0 }, requests);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A change that an edge wrote, and the hash chain over all its changes. For the protocol see [`push`](crate::push).
 
 use bytes::Bytes;
+use ciborium::Value;
 use serde::{Deserialize, Serialize};
 use skerry_model::engine::Delta;
 use skerry_model::ids::hash_field;
@@ -142,6 +143,15 @@ impl Change {
         check_size(bytes.len())?;
         ciborium::from_reader(bytes).map_err(|error| Error::Decode(error.to_string()))
     }
+}
+
+/// Adds a field that [`Change`] does not have.
+pub(crate) fn with_field(frame: &[u8], name: &str, value: Value) -> Result<Bytes, Error> {
+    let Ok(Value::Map(mut fields)) = ciborium::from_reader(frame) else {
+        return Err(Error::Decode("it is not a map".to_owned()));
+    };
+    fields.push((name.into(), value));
+    encode(&Value::Map(fields))
 }
 
 pub(crate) fn encode(frame: &impl Serialize) -> Result<Bytes, Error> {

@@ -36,9 +36,5 @@ impl SchemaDigest {
 /// [`Error`] if the frame is no change, or becomes too large.
 pub fn with_digest(frame: Bytes, digest: Option<SchemaDigest>) -> Result<Bytes, Error> {
     let Some(SchemaDigest(digest)) = digest else { return Ok(frame) };
-    let Ok(Value::Map(mut fields)) = ciborium::from_reader(&frame[..]) else {
-        return Err(Error::Decode("it is not a map".to_owned()));
-    };
-    fields.push(("schema".into(), Value::Bytes(digest.to_vec())));
-    change::encode(&Value::Map(fields))
+    change::with_field(&frame, "schema", Value::Bytes(digest.to_vec()))
 }

@@ -22,6 +22,7 @@ pub mod pace;
 pub mod patch;
 pub mod pull;
 pub mod push;
+pub mod reissue;
 pub mod rights;
 #[cfg(test)]
 mod script;

@@ -65,6 +65,8 @@ pub const INCARNATIONS_AHEAD_MAX: u32 = 1 << 20;
 pub const REFUSAL_CHARS_MAX: usize = 500;
 /// Changes in one lookup. The core may have to load a document for each.
 pub const LOOKUP_CHANGES_MAX: usize = 250;
+/// Originals that one change names. Each move or restore that loses the change can add one.
+pub const ORIGINALS_MAX: usize = 64;
 /// The first size of messages, in bytes, while the speed of the connection is unknown.
 pub const PACE_BYTES_FIRST: usize = 32 << 10;
 /// The smallest size of messages on a slow connection, in bytes.

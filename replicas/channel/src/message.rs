@@ -175,7 +175,7 @@ pub struct LinkedRestore {
     /// Whether the core can find the changes of ended epochs, and reads [`Lookup::ended`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lineages: bool,
-    /// Whether a linked cluster is away. Then the core cancels a change that arrives after a lookup has missed it.
+    /// Whether a linked cluster is away. Then the changes that the edge writes again are [reissues](crate::reissue).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cancels_originals: bool,
 }
@@ -197,6 +197,9 @@ pub struct Lookup {
         deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>"
     )]
     pub ended: Vec<(usize, Epoch)>,
+    /// Whether the edge names each missing change in its reissue. If not, the core lists the document when such a change arrives.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub names_originals: bool,
 }
 
 /// How far the core has come with an edge's chain in one shard. It repeats the verdicts on the last batch, because the

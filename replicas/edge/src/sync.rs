@@ -3,7 +3,7 @@
 
 mod push;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,9 +18,11 @@ use skerry_channel::message::{
 };
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::causes::with_causes;
+use skerry_model::engine::Version;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Outcome, Problem};
-use skerry_model::{ClusterId, Origin, PluginDigest, PluginName, ShardId, Timeline};
+use skerry_model::request::Address;
+use skerry_model::{ClusterId, Epoch, Origin, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::push::ReadyPush;
@@ -198,7 +200,7 @@ impl Exchange {
             let welcomed_ms = self.clock.counted_ms();
             let mut findings = self.probe(welcome.clone()).await?;
             if restored.linked.is_some() {
-                findings.contained = self.look_up(name, welcome.clone()).await?;
+                self.look_up(name, welcome.clone(), &mut findings).await?;
             }
             let (clock, findings, is_move) = (Arc::clone(&self.clock), Arc::new(findings), welcome.is_move());
             let follow = move |replica: &mut Replica, welcome: Welcome| {
@@ -244,16 +246,33 @@ impl Exchange {
         Ok(findings)
     }
 
-    /// Asks a restored core about the changes that its watermarks lack. Returns those that its documents contain.
-    async fn look_up(&self, replica: Origin, welcome: Welcome) -> Result<BTreeSet<ChangeId>, Error> {
+    /// Asks a restored core about the changes that its watermarks lack.
+    async fn look_up(&self, replica: Origin, welcome: Welcome, findings: &mut Findings) -> Result<(), Error> {
         let timeline = welcome.timeline;
-        let doubtful = self.owner.run(move |replica| replica.doubtful_changes(&welcome)).await?;
-        let epochs = self.owner.run(|replica| replica.ended_epochs()).await?;
+        let doubts = move |it: &mut Replica| {
+            Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, it.ended_epochs()?))
+        };
+        let (changes, originals, epochs) = self.owner.run(doubts).await?;
+        let mut empty = Lookup { replica, timeline, changes: Vec::new(), ended: Vec::new(), names_originals: true };
+        findings.contained = self.contained(&empty, &changes, &epochs).await?;
+        // The core that took a reissue may be lost, and with it the knowledge that its original must not count.
+        empty.names_originals = false;
+        findings.original_contained = self.contained(&empty, &originals, &BTreeMap::new()).await?;
+        Ok(())
+    }
+
+    /// Sends as many lookups like `empty` as the changes need. Returns those that the core's documents contain.
+    async fn contained(
+        &self,
+        empty: &Lookup,
+        doubtful: &[(ChangeId, Address, Version)],
+        epochs: &BTreeMap<ChangeId, Epoch>,
+    ) -> Result<BTreeSet<ChangeId>, Error> {
         let mut contained = BTreeSet::new();
         for part in doubtful.chunks(LOOKUP_CHANGES_MAX) {
             let ended = part.iter().enumerate().filter_map(|(at, (id, ..))| Some((at, *epochs.get(id)?))).collect();
             let changes = part.iter().map(|(_, at, version)| (at.clone(), version.clone())).collect();
-            let lookup = Request::Lookup(Lookup { replica: replica.clone(), timeline, changes, ended });
+            let lookup = Request::Lookup(Lookup { changes, ended, ..empty.clone() });
             match self.core.exchange(&lookup, Duration::ZERO).await? {
                 Answer::Contained(found) if found.len() == part.len() => {
                     contained.extend(part.iter().zip(found).filter(|(_, is_there)| *is_there).map(|((id, ..), _)| *id));

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
+use skerry_model::Epoch;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::lineage::{Copies, EpochContent, Lineage, OldEpoch};
-use skerry_model::engine::state::{Counter, StateEngine};
+use skerry_model::engine::reissue::{ChangeName, Duplicate, Presence};
+use skerry_model::engine::state::{Counter, Set, StateEngine, is_purged};
 use skerry_model::engine::{Author, Engine, Error, MergeDocument, Version, Write, WriteContext};
 use skerry_model::limits::LATE_CHANGES_MAX;
 use skerry_model::policy::Chooser::Lww;
-use skerry_model::{ClusterId, Epoch};
 
 struct City {
     author: Author,
@@ -237,17 +238,108 @@ fn a_late_reset_of_a_counter_is_refused() {
     assert!(one.try_pull(&home).unwrap().refusal.unwrap().contains("reset"));
 }
 
+fn named_append(city: &mut City, item: usize) -> ChangeName {
+    let before = city.document.version();
+    city.append(item);
+    ChangeName::of_write(&city.document.delta(&before).unwrap(), city.epoch).unwrap()
+}
+
+fn presence(city: &mut City, name: &ChangeName) -> Presence {
+    city.document.as_shared().unwrap().find(&city.lineage, &[name])[0]
+}
+
+/// Cancels twice, as a cluster does that was restored in between.
+fn pull_and_cancel(home: &mut City, from: &City, duplicates: &[Duplicate]) {
+    let before = home.document.scratch();
+    home.pull(from);
+    for _ in 0..2 {
+        home.document.as_shared().unwrap().cancel(&*before, duplicates, Lww).unwrap();
+    }
+}
+
 #[test]
-fn an_original_that_arrives_after_its_repeat_is_cancelled() {
+fn an_original_that_arrives_after_its_reissue_is_cancelled() {
     let [mut home, mut one, _] = notes();
     let originals = [1, 2].map(|item| {
         home.append(item);
-        one.append(item);
-        one.document.version()
+        Duplicate { name: named_append(&mut one, item), increment: 0 }
     });
     one.append(3);
-    let before = home.document.scratch();
-    home.pull(&one);
-    home.document.as_shared().unwrap().cancel(&*before, &originals, &[ClusterId::from_bytes([2; 16])], Lww).unwrap();
+    pull_and_cancel(&mut home, &one, &originals);
     assert_eq!(home.items(), [1, 2, 3]);
+}
+
+#[test]
+fn only_the_reissued_increments_of_a_writer_are_cancelled() {
+    let [mut home, mut one, _] = counters();
+    [10, -200, 3_000].into_iter().for_each(|by| one.write(inc(by)));
+    let originals = [(2, -200), (1, 10)].map(|(sequence, increment)| {
+        home.write(inc(increment));
+        Duplicate { name: ChangeName::of_operation(one.author.origin.clone(), (1, sequence), 1), increment }
+    });
+    pull_and_cancel(&mut home, &one, &originals);
+    assert_eq!(home.view(), json!({ "value": 2_811 }));
+}
+
+#[test]
+fn a_write_is_found_after_its_epoch_has_ended() {
+    let [mut home, mut one, _] = notes();
+    let early = named_append(&mut one, 1);
+    one.append(2);
+    home.pull(&one);
+    home.renew();
+    let late = named_append(&mut one, 3);
+    assert_eq!([&early, &late].map(|name| presence(&mut home, name)), [Presence::Present, Presence::Absent]);
+    home.pull(&one);
+    assert_eq!(presence(&mut home, &late), Presence::Present);
+}
+
+#[test]
+fn an_operation_after_a_move_back_proves_no_earlier_one() {
+    let [_, mut one, _] = counters();
+    let unsent = ChangeName::of_operation(one.author.origin.clone(), (1, 1), 1);
+    assert_eq!(presence(&mut one, &unsent), Presence::Absent);
+    one.author.incarnation = 3;
+    one.write(inc(1));
+    assert_eq!(presence(&mut one, &unsent), Presence::Hidden);
+}
+
+fn add(item: &str) -> Write {
+    Write::Operation(json!({ "add": item }))
+}
+
+fn sets() -> [City; 3] {
+    cities(&StateEngine::new(Arc::new(Set)), add("secret"))
+}
+
+#[test]
+fn a_purged_set_keeps_late_items_and_new_creations() {
+    let [mut home, mut one, mut other] = sets();
+    home.write(Write::Delete);
+    one.pull(&home);
+    assert!(!is_purged(&home.document.delta(&Version::default()).unwrap()));
+    let purged = home.document.as_shared().unwrap().purge(&home.author).unwrap().unwrap();
+    assert!(is_purged(&purged) && !String::from_utf8_lossy(&purged.0).contains("secret"));
+    assert_eq!(home.view(), Value::Null);
+    one.write(add("created"));
+    other.write(add("late"));
+    one.pull(&home);
+    home.write(add("at home"));
+    other.pull(&one);
+    home.pull(&other);
+    assert_eq!(home.view(), json!({ "items": ["at home", "created", "late"] }));
+}
+
+#[test]
+fn a_set_follows_a_new_epoch_and_reports_its_late_items() {
+    let [mut home, mut one, mut other] = sets();
+    one.write(add("early"));
+    home.pull(&one);
+    home.renew();
+    one.pull(&home);
+    one.write(add("new"));
+    home.pull(&one);
+    assert_eq!(home.view(), json!({ "items": ["early", "new", "secret"] }));
+    other.write(add("late"));
+    assert!(home.try_pull(&other).unwrap().refusal.is_some());
 }

@@ -1,11 +1,14 @@
 //! Begins epochs of shared documents outside of writes: to end a fork, and to drop deleted content. A tombstone must stay, because
-//! a linked cluster may come back after any time. So after the rejoin window, the home *purges* it with an empty epoch.
+//! a linked cluster may come back after any time. So after the rejoin window, the home *purges* it: a json
+//! document with an empty epoch, and a state with an operation.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use skerry_model::policy::EngineKind;
+use skerry_model::engine::state;
+use skerry_model::policy::{EngineKind, Policy};
+use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Epoch, Scn};
 use skerry_store::{Direction, KeyRange, OrderedStore};
@@ -16,14 +19,18 @@ use super::limits::{LINK_POLL, PURGED_EVERY};
 use crate::documents::latches::Latching;
 use crate::documents::limits::SCAN_STEP;
 use crate::documents::write_path::{Footprint, Loader};
-use crate::evaluate::renew_shared;
+use crate::evaluate::{Context, WorkingDocument, purge_shared};
 use crate::messages::link::LinkRequest;
 use crate::node::Shard;
 use crate::node::refused::Refused;
+use crate::shard::catalog::Collection;
 use crate::shard::keys::head::{self, Head};
 use crate::shard::keys::lineage;
 use crate::shard::read;
+use crate::shard::record::DocumentEffect;
 use crate::shard::transaction::earlier;
+
+type Renewal = fn(&Context, &Collection, WorkingDocument) -> Result<Option<DocumentEffect>, Problem>;
 
 impl LinkService {
     /// Tells the evaluations of this node whether a new epoch would make few changes late.
@@ -48,11 +55,12 @@ impl LinkService {
         }
     }
 
-    /// Lets a document begin a new epoch, if this cluster is its home and its head is still `due`.
+    /// Renews or purges a document, if this cluster is its home and its head is still `due`.
     pub(super) async fn renew_here(
         &self,
         shard: &Shard,
         at: &Address,
+        renewal: Renewal,
         due: impl FnOnce(&Head) -> bool + Send + 'static,
     ) -> Result<(), Refused> {
         let id = (self.documents.collection_here(shard, &at.collection).await?, at.key.clone());
@@ -64,7 +72,7 @@ impl LinkService {
             let (working, context) = (loader.load(&id)?, &loader.context);
             let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
             let is_due = collection.is_home(context.cluster) && working.head().is_some_and(due);
-            if is_due { renew_shared(context, collection, working) } else { Ok(None) }
+            if is_due { renewal(context, collection, working) } else { Ok(None) }
         };
         let effect = attempt.evaluate(permit, renew).await??;
         attempt.propose(attempt.record(effect), []).await.map(drop)
@@ -81,9 +89,11 @@ impl LinkService {
                 continue;
             }
             for (name, known) in catalog.collections().filter(|(_, known)| known.shared().is_some()) {
+                // A counter needs its old sums to subtract them from late increments.
                 if catalog.may_renew(known)
-                    && catalog.engine(&known.policy) == EngineKind::Json
-                    && let Err(refused) = self.purge(&shard, (name, known.id), before).await
+                    && !matches!(known.policy, Policy::Strict | Policy::Counter)
+                    && let Err(refused) =
+                        self.purge(&shard, (name, known.id, catalog.engine(&known.policy)), before).await
                 {
                     tracing::debug!(collection = %name, ?refused, "deleted documents were not purged; trying again later");
                 }
@@ -94,17 +104,18 @@ impl LinkService {
     async fn purge(
         &self,
         shard: &Shard,
-        (name, id): (&CollectionName, CollectionId),
+        (name, id, engine): (&CollectionName, CollectionId, EngineKind),
         before: Scn,
     ) -> Result<(), Refused> {
         let (mut rest, mut result) = (Some(head::range(id, "")), Ok(()));
         while let Some(range) = rest.filter(|_| shard.raft.is_leader()) {
             let rows = shard.state.store();
-            let (keys, next) = self.read_aside(move || unpurged(&rows, range, before)).await?;
+            let (keys, next) = self.read_aside(move || unpurged(&rows, engine, range, before)).await?;
             rest = next;
             for key in keys {
                 let at = Address { collection: name.clone(), key };
-                result = result.and(self.renew_here(shard, &at, move |head| is_old_tombstone(head, before)).await);
+                result = result
+                    .and(self.renew_here(shard, &at, purge_shared, move |head| is_old_tombstone(head, before)).await);
             }
         }
         result
@@ -118,14 +129,20 @@ fn is_old_tombstone(head: &Head, before: Scn) -> bool {
 /// The documents to purge among the first heads of a range, and the rest of the range.
 fn unpurged(
     rows: &dyn OrderedStore,
+    engine: EngineKind,
     range: KeyRange,
     before: Scn,
 ) -> Result<(Vec<DocumentKey>, Option<KeyRange>), read::Error> {
     let (heads, mut keys) = (read::heads(rows, &range, SCAN_STEP)?, Vec::new());
     let rest = heads.get(SCAN_STEP - 1).map(|(id, key, _)| range.behind(head::key(*id, key), Direction::Forward));
     for (id, key, head) in heads.into_iter().filter(|(.., head)| is_old_tombstone(head, before)) {
-        let seen = read::version(rows, id, &key, head.version)?.version.seen;
-        if seen.as_ref() != Some(lineage::read(rows, id, &key, head.epoch)?.start()) {
+        let is_purged = if engine == EngineKind::State {
+            read::newest_state(rows, id, &key, &head)?.is_none_or(|newest| state::is_purged(&newest.state))
+        } else {
+            let seen = read::version(rows, id, &key, head.version)?.version.seen;
+            seen.as_ref() == Some(lineage::read(rows, id, &key, head.epoch)?.start())
+        };
+        if !is_purged {
             keys.push(key);
         }
     }

@@ -16,7 +16,7 @@ use super::{LinkService, count};
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
-use crate::evaluate::{WorkingDocument, evaluate_linked, storage_problem};
+use crate::evaluate::{WorkingDocument, evaluate_linked, renew_shared, storage_problem};
 use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
@@ -204,7 +204,7 @@ impl LinkService {
             }
             LinkRequest::Reissue(at, asked) => return reissue::answer_here(&self.documents, shard, &at, asked).await,
             LinkRequest::Renew(at, epoch) => {
-                self.renew_here(shard, &at, move |head| head.epoch == epoch).await.map(|()| None)?
+                self.renew_here(shard, &at, renew_shared, move |head| head.epoch == epoch).await.map(|()| None)?
             }
             LinkRequest::Note(notes) => return self.note_here(shard, notes).await,
             LinkRequest::Reports(node, reports) => {
@@ -322,8 +322,8 @@ fn evaluate_part(
         };
         let context = &loader.context;
         let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-        let reissued = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
-        let evaluated = evaluate_linked(context, collection, working, (from, document), reissued);
+        let awaited = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
+        let evaluated = evaluate_linked(context, collection, working, (from, document), awaited);
         logged += evaluated.notes.iter().map(LinkNote::approximate_bytes).sum::<usize>();
         part.notes.extend(evaluated.notes);
         logged += evaluated.effect.as_ref().map_or(0, |effect| effect.approximate_bytes());

@@ -55,5 +55,3 @@ pub const PUSH_PART_DOCUMENTS_MIN: usize = 64;
 pub const CLIENT_WRITE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long the hello of an edge waits for its move to this cluster. The edge then asks again.
 pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an edge keeps its acknowledged changes.
-pub const EDGES_KEEP_CHANGES: Duration = Duration::from_secs(24 * 60 * 60);

@@ -25,7 +25,7 @@ impl SyncService {
     /// only the rights limit the answer.
     pub(super) async fn look_up(
         &self,
-        Lookup { timeline, changes, ended, .. }: Lookup,
+        Lookup { timeline, changes, ended, names_originals, .. }: Lookup,
         rights: &Rights,
     ) -> Result<Vec<bool>, Problem> {
         self.check_restored()?;
@@ -36,13 +36,13 @@ impl SyncService {
             self.node.read_index(shard).await?;
             shard.await_all_writers().await?;
         }
-        let mut contained = vec![false; changes.len()];
+        let (mut contained, ended) = (vec![false; changes.len()], BTreeMap::from_iter(ended));
         let mut by_document: BTreeMap<Address, (Vec<usize>, Vec<Version>)> = BTreeMap::new();
         for (position, (at, version)) in changes.into_iter().enumerate() {
             if !rights.include(&Right::to_read(at.collection.clone(), &at.key)) {
                 continue;
             }
-            if let Some((_, epoch)) = ended.iter().find(|(ended, _)| *ended == position)
+            if let Some(epoch) = ended.get(&position)
                 && self.has_forgotten(&at, *epoch).await?
             {
                 contained[position] = true;
@@ -57,7 +57,7 @@ impl SyncService {
                 self.check_not_held(&at)?;
             }
             let may_write = rights.include(&Right::to_write(at.collection.clone(), &at.key));
-            let included = match may_write && reissue::is_needed(&self.node, &at) {
+            let included = match may_write && !names_originals && reissue::is_needed(&self.node, &at) {
                 true => reissue::ask(&self.documents, at, versions).await?,
                 false => self.included(at, versions).await?,
             };

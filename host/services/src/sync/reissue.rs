@@ -1,51 +1,38 @@
-//! An edge that moves, or follows a restore, writes the changes again that its cluster lacks. A removed or paused cluster may
-//! still have the originals. So the cluster notes the changes before it answers, and cancels an original that arrives later
-//! (`host/shard/src/evaluate/link.rs`).
+//! Notes the missing changes of a lookup whose reissues this cluster will not recognize. A removed or paused cluster may still
+//! have them. If one arrives, its document is listed (`host/shard/src/evaluate/reissue.rs`).
 
 use std::collections::BTreeSet;
 
-use skerry_model::ShardId;
 use skerry_model::engine::Version;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
-use super::limits::EDGES_KEEP_CHANGES;
 use super::link_requests::{ask_leader, changing, unexpected};
 use crate::documents::DocumentService;
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader};
-use crate::evaluate::storage_problem;
+use crate::evaluate::{can_count_twice, storage_problem};
 use crate::messages::link::{LinkReply, LinkRequest};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
-use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::keys::reissued::{self, Reissued};
 use crate::shard::limits::REISSUED_CHANGES_MAX;
 use crate::shard::record::{Documents, LinkNote};
 
 /// Whether a question about the changes to a document must go through [`ask`].
 pub(super) fn is_needed(node: &Node, at: &Address) -> bool {
-    let (catalog, rows) = (node.catalog_shard().state.catalog(), node.shard_of(&at.collection, &at.key).state.store());
-    let shared =
-        catalog.collection(&at.collection).filter(|known| known.shared().is_some() && catalog.links_transactions());
-    let has_notes = |id| !matches!(rows.get(&reissued::key(id, &at.key)), Ok(None));
-    shared.is_some_and(|known| catalog.links.away().next().is_some() || has_notes(known.id))
+    let catalog = node.catalog_shard().state.catalog();
+    catalog.links_transactions()
+        && catalog.links.away().next().is_some()
+        && catalog.collection(&at.collection).is_some_and(can_count_twice)
 }
 
-/// For each change of an edge, whether it counts in the document. A missing change is noted, and cancelled if it arrives.
+/// For each change of an edge, whether the document contains it. Notes the others.
 pub(super) async fn ask(documents: &DocumentService, at: Address, changes: Vec<Version>) -> Result<Vec<bool>, Problem> {
     let node = documents.node();
-    let (first, mut complete) = (&node.catalog_shard().state, Vec::new());
-    for cluster in first.catalog().links.away() {
-        let progress = link::progress(&first.store(), RemoteShard { cluster, shard: ShardId::new(0) });
-        let progress = progress.map_err(|error| storage_problem(&error))?;
-        let Some(after) = progress.cursor.and_then(|cursor| cursor.in_feed()) else { continue };
-        let away_ms = node.clock().now_ms().saturating_sub(after.scn.millis().max(progress.verification.at_ms));
-        complete.extend((u128::from(away_ms) < EDGES_KEEP_CHANGES.as_millis()).then_some(cluster));
-    }
-    let (shard, asked) = (node.shard_of(&at.collection, &at.key), Reissued { changes, complete });
+    let (shard, asked) = (node.shard_of(&at.collection, &at.key), Reissued { changes });
     let here = || answer_here(documents, shard, &at, asked.clone());
     match ask_leader(node, shard, &LinkRequest::Reissue(at.clone(), asked.clone()), here).await? {
         LinkReply::Contained(contained) => Ok(contained),
@@ -73,13 +60,11 @@ pub(crate) async fn answer_here(
 }
 
 fn evaluate(loader: &mut Loader, id: DocumentId, asked: Reissued) -> Result<(Vec<bool>, Option<LinkNote>), Problem> {
-    let mut noted = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
-    let (mut contained, count) = (loader.load(&id)?.contains(&asked.changes), noted.changes.len());
+    let mut noted = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?.to_list;
+    let (contained, count) = (loader.load(&id)?.contains(&asked.changes), noted.changes.len());
     let mut known: BTreeSet<_> = noted.changes.iter().cloned().collect();
-    for (change, is_contained) in asked.changes.into_iter().zip(&mut contained) {
-        // A change that has arrived after its note was cancelled.
-        *is_contained &= !known.contains(&change);
-        if !*is_contained && known.insert(change.clone()) {
+    for (change, is_contained) in asked.changes.into_iter().zip(&contained) {
+        if !is_contained && known.insert(change.clone()) {
             noted.changes.push(change);
         }
     }
@@ -88,6 +73,5 @@ fn evaluate(loader: &mut Loader, id: DocumentId, asked: Reissued) -> Result<(Vec
             format!("edges would write more than {REISSUED_CHANGES_MAX} changes to document {} again, the limit", id.1);
         return Err(Problem::new(ProblemKind::TooLarge, detail));
     }
-    noted.complete = asked.complete;
     Ok((contained, (noted.changes.len() > count).then_some(LinkNote::Reissue(id, noted))))
 }

@@ -3,6 +3,7 @@
 
 mod epochs;
 
+use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use skerry_model::Timeline;
@@ -14,17 +15,17 @@ use skerry_model::engine::{self, Delta, MergeDocument, Version};
 use skerry_model::policy::Chooser;
 use skerry_model::problem::Problem;
 
+use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::working_document::NewView;
 use super::write::{note_failure, repair, settled_view};
-use super::{Context, WorkingDocument, chooser};
+use super::{Context, WorkingDocument};
 use crate::evaluate::limits::{BACKLOG_AGE_MS, LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::feed::Received;
-use crate::shard::keys::reissued::Reissued;
+use crate::shard::keys::reissued::AwaitedOriginals;
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
-use crate::shard::mistake::Mistake;
 use crate::shard::record::{DocumentEffect, LinkNote, VersionEffect};
 
 /// The result of merging a document of a linked cluster.
@@ -34,7 +35,7 @@ pub struct LinkEvaluation {
     pub effect: Option<DocumentEffect>,
     /// The document after the merge. `None` if it must not be used again.
     pub working: Option<WorkingDocument>,
-    /// The stranded documents.
+    /// The stranded documents, and the originals that are still awaited.
     pub notes: Vec<LinkNote>,
 }
 
@@ -45,11 +46,12 @@ pub fn evaluate_linked(
     collection: &Collection,
     mut working: WorkingDocument,
     (from, document): (Timeline, &LinkedDocument),
-    reissued: Reissued,
+    awaited: AwaitedOriginals,
 ) -> LinkEvaluation {
     let held =
         |reason| LinkEvaluation { outcome: MergeOutcome::Held(reason), effect: None, working: None, notes: Vec::new() };
-    let mut merge = LinkedMerge { context, collection, from, document, reissued, notes: Vec::new() };
+    let deduplication = Deduplication::new(context, collection, &working);
+    let mut merge = LinkedMerge { context, collection, from, document, awaited, deduplication, notes: Vec::new() };
     let outcome = match catch_unwind(AssertUnwindSafe(|| merge.run(&mut working))) {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(problem)) => return held(problem.detail),
@@ -59,6 +61,7 @@ pub fn evaluate_linked(
     if bytes > LINKED_VERSION_BYTES_MAX {
         return held(format!("its new version would have {bytes} bytes, the limit is {LINKED_VERSION_BYTES_MAX}"));
     }
+    merge.notes.extend(merge.deduplication.into_notes(&working));
     LinkEvaluation { outcome, effect: working.effect(), working: Some(working), notes: merge.notes }
 }
 
@@ -67,8 +70,8 @@ struct LinkedMerge<'a> {
     collection: &'a Collection,
     from: Timeline,
     document: &'a LinkedDocument,
-    /// The changes that must not count if they arrive now.
-    reissued: Reissued,
+    awaited: AwaitedOriginals,
+    deduplication: Deduplication<'a>,
     notes: Vec<LinkNote>,
 }
 
@@ -77,8 +80,8 @@ impl LinkedMerge<'_> {
         if self.document.epoch.get() > LINKED_EPOCH_MAX {
             return Err(malformed(&format!("its epoch is above the limit of {LINKED_EPOCH_MAX}")));
         }
-        let mut known = working.knows(&self.reissued.changes).into_iter();
-        self.reissued.changes.retain(|_| known.next() == Some(false));
+        let mut known = working.knows(&self.awaited.to_list.changes).into_iter();
+        self.awaited.to_list.changes.retain(|_| known.next() == Some(false));
         let id = self.document.facts.as_ref().map(|facts| facts.epoch).unwrap_or_default();
         if working.head().is_none() && id == EpochId::default() {
             working.create_in_epoch(self.context, self.collection, self.document.epoch);
@@ -144,7 +147,7 @@ impl LinkedMerge<'_> {
         deltas: &[Delta],
     ) -> Result<Option<MergeOutcome>, Problem> {
         let Self { context, collection, from, document, .. } = *self;
-        let (None, [delta], []) = (working.head(), deltas, &self.reissued.changes[..]) else { return Ok(None) };
+        let (None, [delta], true) = (working.head(), deltas, self.awaited.is_empty()) else { return Ok(None) };
         let first = context.engine(collection)?.and_then(|engine| engine.first_linked_version(delta));
         let Some(first) = first.filter(|first| first.seen == document.version) else { return Ok(None) };
         let plugin = context.catalog.digest(&collection.policy);
@@ -163,7 +166,7 @@ impl LinkedMerge<'_> {
         let Self { context, collection, from, document, .. } = *self;
         let before = merge_document(working).version();
         // While a copy of a json document exists, a merge must clone its whole history. Only a cancellation needs that copy.
-        let needs_copy = !self.reissued.changes.is_empty() || merge_document(working).as_json().is_none();
+        let needs_copy = !self.awaited.to_cancel.is_empty() || merge_document(working).as_json().is_none();
         let unmerged = needs_copy.then(|| merge_document(working).scratch());
         let mut taken = match merge_document(working).merge_linked(deltas) {
             Ok(Some(taken)) => vec![taken],
@@ -180,10 +183,7 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
-        if let Some(unmerged) = &unmerged {
-            taken.extend(self.cancel_reissued(working, &**unmerged)?);
-        }
-        self.check_reissued(working, working.view.clone());
+        taken.extend(self.deduplication.after_link((unmerged.as_deref(), working), take(&mut self.awaited))?);
         let new = self.concluded(working, &before, &mut taken)?;
         if is_arbitrated
             && let Some((mut unmerged, state)) = unmerged.zip(deltas.last())
@@ -234,49 +234,6 @@ impl LinkedMerge<'_> {
         let mut document = engine.empty();
         document.merge_linked(deltas)?;
         Ok(document)
-    }
-
-    /// Takes back the reissued changes that a merge has brought. `before` is the document without them.
-    fn cancel_reissued(
-        &mut self,
-        working: &mut WorkingDocument,
-        before: &dyn MergeDocument,
-    ) -> Result<Vec<Delta>, Problem> {
-        let mut arrived = self.reissued.changes.clone();
-        arrived.retain(|change| merge_document(working).includes(change));
-        if arrived.is_empty() || Mistake::RepeatsKept.is_made() {
-            return Ok(Vec::new());
-        }
-        self.reissued.changes.retain(|change| !merge_document(working).includes(change));
-        let resolver = self.context.resolver(&self.collection.policy)?;
-        let chooser = chooser(&self.collection.policy, resolver.as_ref()).for_key(self.document.key.as_str());
-        let mut cancelled = merge_document(working).scratch();
-        match epochs::shared(&mut *cancelled).cancel(before, &arrived, &self.reissued.complete, chooser) {
-            Ok(deltas) => {
-                working.merge = Some(cancelled);
-                Ok(deltas)
-            }
-            Err(error @ engine::Error::Unavailable { .. }) => Err(error.into()),
-            Err(error) => {
-                self.strand_repeated(&error.to_string(), working.view.clone());
-                Ok(Vec::new())
-            }
-        }
-    }
-
-    /// Lists the document if it has got reissued changes from another epoch. `before` is its view without them.
-    fn check_reissued(&mut self, working: &mut WorkingDocument, before: Option<View>) {
-        if working.knows(&self.reissued.changes).contains(&true) {
-            self.strand_repeated("they come from another epoch", before);
-        }
-    }
-
-    fn strand_repeated(&mut self, why: &str, before: Option<View>) {
-        let reason = format!(
-            "an edge has repeated changes whose originals have arrived too, and these cannot be taken back ({why}): \
-         compare the document with this content from before their arrival"
-        );
-        self.strand(Cause::Repeated, reason, before);
     }
 
     fn strand(&mut self, cause: Cause, reason: String, content: Option<View>) {

@@ -17,6 +17,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use std::sync::Arc;
 
 use super::authors::PushAuthors;
+use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::schema::{self, NextVersion};
 use super::write::{repair, settled_view};
@@ -24,7 +25,7 @@ use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
 use crate::shard::format::Format;
-use crate::shard::record::{Documents, PushEffect};
+use crate::shard::record::{Documents, LinkNote, PushEffect};
 
 /// The result of evaluating a push.
 pub struct PushEvaluation {
@@ -63,6 +64,7 @@ pub fn check_changes(context: &Context, push: &Push) -> Result<Vec<Result<Change
 pub type ByDocument = BTreeMap<DocumentId, Vec<(usize, Change)>>;
 
 /// Verdicts on some changes of a push, with their positions in the push.
+#[derive(Default)]
 pub struct Judged {
     /// The position of the first change to an epoch that has ended. If there is one, these verdicts are not used: the push
     /// is cut before that change, and judged again.
@@ -70,6 +72,7 @@ pub struct Judged {
     verdicts: Vec<(usize, Verdict)>,
     working_documents: Vec<WorkingDocument>,
     originals: Vec<(usize, Original)>,
+    notes: Vec<LinkNote>,
 }
 
 impl Judged {
@@ -84,7 +87,7 @@ impl Judged {
 /// Groups the changes of a push by document. Changes that are refused already get their verdicts.
 #[must_use]
 pub fn by_document(changes: Vec<Result<Change, Refusal>>) -> (ByDocument, Judged) {
-    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents: Vec::new(), originals: Vec::new() };
+    let mut judged = Judged::default();
     let mut by_document = ByDocument::new();
     for (at, change) in changes.into_iter().enumerate() {
         match change {
@@ -110,7 +113,7 @@ pub fn judge_documents(
 ) -> Result<Judged, Problem> {
     let authors = PushAuthors::new(context, push);
     let working_documents = Vec::with_capacity(documents.len());
-    let mut judged = Judged { ended: None, verdicts: Vec::new(), working_documents, originals: Vec::new() };
+    let mut judged = Judged { working_documents, ..Judged::default() };
     let mut engines = BTreeMap::new();
     for (mut working, changes) in documents {
         let (id, _) = working.place();
@@ -121,7 +124,9 @@ pub fn judge_documents(
         };
         let engine = engine.as_deref().expect("check has refused changes to strict collections");
         let author = authors.of(context, collection, &changes);
-        let document = DocumentPush { context, push, collection, engine, author, resolver: resolver.as_ref() };
+        let deduplication = Deduplication::new(context, collection, &working);
+        let mut document =
+            DocumentPush { context, push, collection, engine, author, deduplication, resolver: resolver.as_ref() };
         for (at, change) in &changes {
             if !can_take(context, collection, &working, change)? {
                 judged.ended = Some(judged.ended.map_or(*at, |first| first.min(*at)));
@@ -131,6 +136,7 @@ pub fn judge_documents(
             continue;
         }
         judged.verdicts.extend(document.judge(&mut working, &changes)?);
+        judged.notes.extend(document.deduplication.into_notes(&working));
         renew_if_overgrown(context, collection, &mut working);
         if working.head().is_none() {
             // An edge that creates many documents rarely writes to one of them again soon. To load such a document,
@@ -177,11 +183,12 @@ pub fn evaluate_push(
         return Err(ended);
     }
     let mut verdicts = vec![None; push.changes.len()];
-    let (mut working_documents, mut originals) = (Vec::new(), Vec::new());
+    let (mut working_documents, mut originals, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for part in parts {
         part.verdicts.into_iter().for_each(|(at, verdict)| verdicts[at] = Some(verdict));
         working_documents.extend(part.working_documents);
         originals.extend(part.originals);
+        notes.extend(part.notes);
     }
     let verdicts = verdicts.into_iter().map(|verdict| verdict.expect("each change was judged")).collect();
     let mut watermark = Watermark { judged_ms: context.now_ms, ..Watermark::after(known, push, end, verdicts) };
@@ -200,7 +207,7 @@ pub fn evaluate_push(
         reapplied,
     };
     let documents = working_documents.iter_mut().filter_map(WorkingDocument::effect).collect();
-    let documents = Documents { catalog: context.catalog.version, documents, push: Some(effect), notes: Vec::new() };
+    let documents = Documents { catalog: context.catalog.version, documents, push: Some(effect), notes };
     Ok(PushEvaluation { documents, working_documents })
 }
 
@@ -248,17 +255,19 @@ struct DocumentPush<'a> {
     collection: &'a Collection,
     engine: &'a dyn Engine,
     author: &'a Author,
+    deduplication: Deduplication<'a>,
     resolver: Option<&'a Arc<dyn Resolver>>,
 }
 
 impl DocumentPush<'_> {
     /// Judges all changes of the push to one document.
     fn judge(
-        &self,
+        &mut self,
         working: &mut WorkingDocument,
         changes: &[(usize, Change)],
     ) -> Result<Vec<(usize, Verdict)>, Problem> {
         if let [(at, change)] = changes
+            && self.deduplication.original(self.push, *at).is_none()
             && self.create(working, change)
         {
             return Ok(vec![(*at, Verdict::Accepted)]);
@@ -300,16 +309,16 @@ impl DocumentPush<'_> {
     ///
     /// A version for each change would need a view for each, whose cost grows with the size of the document.
     fn judge_merged(
-        &self,
+        &mut self,
         working: &mut WorkingDocument,
         changes: &[(usize, Change)],
     ) -> Result<Vec<(usize, Verdict)>, Problem> {
-        let before = scratch(working);
-        let refusal = match self.take(working, changes)? {
+        let (before, deduplication) = (scratch(working), self.deduplication.clone());
+        let refusal = match self.take(&*before, working, changes)? {
             Ok(verdicts) => return Ok(verdicts),
             Err(refusal) => refusal,
         };
-        working.merge = Some(before);
+        (working.merge, self.deduplication) = (Some(before), deduplication);
         if let [(at, _)] = changes {
             return Ok(vec![(*at, Verdict::Refused(refusal))]);
         }
@@ -321,12 +330,12 @@ impl DocumentPush<'_> {
 
     /// Merges changes into one new version. The inner error says why the result is not a valid document.
     fn take(
-        &self,
+        &mut self,
+        unmerged: &dyn MergeDocument,
         working: &mut WorkingDocument,
         changes: &[(usize, Change)],
     ) -> Result<Result<Vec<(usize, Verdict)>, Refusal>, Problem> {
-        let document = working.merge.as_ref().expect("a collection that merges has a merge document");
-        let before = document.version();
+        let before = unmerged.version();
         if changes.first().is_some_and(|(_, change)| working.stays_deleted(&change.delta)) {
             let detail = "the core does not have the document any more: it was deleted long ago";
             return Ok(Err(refusal(ProblemKind::DocumentNotFound, detail.to_owned())));
@@ -349,6 +358,12 @@ impl DocumentPush<'_> {
             }
         };
         let viewed = catch_unwind(AssertUnwindSafe(|| {
+            deltas.extend(self.deduplication.after_push(
+                (unmerged, working),
+                (self.push, self.author),
+                changes,
+                &verdicts,
+            )?);
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             let next = NextVersion { context: self.context, collection: self.collection, working, new: &new };

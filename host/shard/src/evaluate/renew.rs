@@ -55,12 +55,13 @@ pub(super) fn most_writers_are_gone(
     let writers = document.writers();
     // This cluster does not know when the edges of another one were last heard.
     if collection.shared().is_some() {
-        let most = if context.has_current_links {
-            context.renewal.writers.saturating_mul(SHARED_WRITERS_GROWTH)
-        } else {
-            WRITERS_MAX / 2
+        // Only the late operations of a counter can be rebased, so other documents wait as long as they can.
+        let most = match (collection.policy == Policy::Counter, context.has_current_links) {
+            (true, true) => context.renewal.writers.saturating_mul(SHARED_WRITERS_GROWTH),
+            (true, false) | (false, true) => WRITERS_MAX / 2,
+            (false, false) => WRITERS_MAX / 10 * 9,
         };
-        return Ok(writers.len() >= most && collection.policy == Policy::Counter);
+        return Ok(writers.len() >= most);
     }
     let mut transient = writers.iter().filter(|writer| writer.name().is_transient());
     if writers.len() >= TRANSIENT_WRITERS_MAX && transient.nth(TRANSIENT_WRITERS_MAX - 1).is_some() {
@@ -144,6 +145,24 @@ pub fn renew_shared(
     let Some(document) = working.merge.as_deref_mut().and_then(MergeDocument::as_shared) else { return Ok(None) };
     let content = document.content(working.lineage.id())?;
     working.end_epoch(context, collection, content)?;
+    Ok(working.effect())
+}
+
+/// Drops the content of a deleted shared document.
+///
+/// # Errors
+/// A problem if that is impossible at the moment.
+pub fn purge_shared(
+    context: &Context,
+    collection: &Collection,
+    mut working: WorkingDocument,
+) -> Result<Option<DocumentEffect>, Problem> {
+    let Some(document) = working.merge.as_deref_mut().and_then(MergeDocument::as_shared) else { return Ok(None) };
+    let Some(purged) = document.purge(&context.core_in(collection))? else {
+        return renew_shared(context, collection, working);
+    };
+    let new = new_view(context, collection, &working, None)?;
+    working.push(&context.core, context.time_ms(), new, Some(vec![purged]));
     Ok(working.effect())
 }
 

@@ -344,6 +344,10 @@ impl WorkingDocument {
 
     /// Adds a version. `deltas` are the changes that the merge document took for it, or `None` for a strict document.
     pub(super) fn push(&mut self, author: &Author, time_ms: i64, new: NewView, deltas: Option<Vec<Delta>>) {
+        // As a patch, a purged state would keep the deleted one on the disk.
+        if let Some(state) = self.state.as_mut().filter(|_| !self.exists && new.view.is_none()) {
+            state.whole = None;
+        }
         let merge = deltas.map(|deltas| self.merged(deltas));
         self.add_version(author, time_ms, new, merge);
     }

@@ -36,7 +36,7 @@ use super::keys::head::StoredSize;
 use super::keys::horizon::Horizon;
 use super::keys::issuers::Issuers;
 use super::keys::link::PullEffect;
-use super::keys::reissued::Reissued;
+use super::keys::reissued::{Originals, Reissued};
 use super::keys::stranded::StrandedDocument;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
@@ -249,6 +249,8 @@ pub enum LinkNote {
     Strand(StrandedDocument),
     Discard(Nonce),
     Reissue(DocumentId, Reissued),
+    /// Without duplicates, it deletes their row.
+    Originals(DocumentId, Originals),
 }
 
 impl LinkNote {
@@ -259,6 +261,7 @@ impl LinkNote {
             Self::Announce(keys, _) => FRAME + keys.len() * FRAME / 8,
             Self::Key(_, answer) => answer.approximate_bytes(),
             Self::Strand(stranded) => FRAME + stranded.approximate_bytes(),
+            Self::Originals(_, originals) => FRAME + super::keys::encode(originals).len(),
             Self::Reissue(_, reissued) => FRAME + reissued.changes.iter().map(|change| change.0.len()).sum::<usize>(),
         }
     }

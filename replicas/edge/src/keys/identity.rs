@@ -87,7 +87,16 @@ impl Identity {
 
     /// The cluster for which the changes of an incarnation were written. `None` if the edge has not moved since.
     pub(crate) fn former_cluster(&self, incarnation: &Incarnation) -> Option<ClusterId> {
-        self.moved_from.iter().find(|former| incarnation.number <= former.until).map(|former| former.cluster)
+        self.stay_of(incarnation).map(|former| former.cluster)
+    }
+
+    /// The last incarnation that the edge had in the cluster of this one. `None` if it has not moved since.
+    pub(crate) fn last_before_move(&self, incarnation: &Incarnation) -> Option<u32> {
+        self.stay_of(incarnation).map(|former| former.until)
+    }
+
+    fn stay_of(&self, incarnation: &Incarnation) -> Option<&FormerCluster> {
+        self.moved_from.iter().find(|former| incarnation.number <= former.until)
     }
 
     /// This edge, as the author of its changes.

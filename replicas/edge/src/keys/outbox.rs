@@ -6,6 +6,7 @@ use serde_bytes::ByteArray;
 use skerry_channel::change::{Change, Original};
 use skerry_channel::checked::{SchemaDigest, with_digest};
 use skerry_channel::push::sender::UnsentChange;
+use skerry_channel::reissue::{originals, with_originals};
 use skerry_model::Incarnation;
 use skerry_model::document::View;
 
@@ -137,8 +138,9 @@ pub(crate) enum Withdrawal {
     Renumbered,
     /// The core no longer knows whether it has the change.
     Forgotten,
-    /// The core lacks the change, and cancels it if a link brings it later. So it does not count in a document that has it.
-    Cancelled,
+    /// A linked cluster that is away may have the change. So it is replaced by a reissue, which names it.
+    #[serde(alias = "Cancelled")]
+    Reissued,
 }
 
 impl OutboxEntry {
@@ -183,6 +185,7 @@ impl OutboxEntry {
 
     pub(crate) fn with_change(self, change: &Change) -> Result<Self, Error> {
         let change = change.encode().and_then(|frame| with_digest(frame, SchemaDigest::in_frame(&self.change)));
+        let change = change.and_then(|frame| with_originals(frame, &originals(&self.change)));
         let change = change.map_err(|error| change::ROWS.error(error.to_string()))?;
         Ok(Self { change, ..self })
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_channel::change::Change;
+use skerry_channel::reissue::{originals, with_originals};
 use skerry_model::engine::Delta;
 use skerry_model::env::Clock;
 use skerry_store::Limit;
@@ -181,5 +182,7 @@ pub(super) fn mark_kept(table: &mut Table, KeptSlot { ran_ms, slot }: KeptSlot, 
 /// The change's frame without its delta: the core has it already, or has lost the version that it builds on.
 fn without_delta(entry: &OutboxEntry) -> Bytes {
     let stripped = entry.change().ok().and_then(|change| Change { delta: Delta::default(), ..change }.encode().ok());
-    stripped.unwrap_or_else(|| entry.change.clone())
+    stripped
+        .and_then(|frame| with_originals(frame, &originals(&entry.change)).ok())
+        .unwrap_or_else(|| entry.change.clone())
 }

@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Delta, Error, MergeDocument, Renewed, Version, WriteContext};
-use crate::ids::{ClusterId, Epoch};
+use super::reissue::{ChangeName, Duplicate, Presence};
+use super::{Author, Delta, Error, MergeDocument, Renewed, Version, WriteContext};
+use crate::ids::Epoch;
 use crate::limits::{LINEAGE_EPOCHS_MAX, LINEAGE_WRITERS_MAX};
 use crate::policy::Chooser;
 
@@ -83,7 +84,7 @@ pub trait SharedDocument {
     /// The changes of the document, whose epoch has this id.
     ///
     /// # Errors
-    /// [`Error`] when late changes could not be copied under this policy. The epoch must then not end.
+    /// [`Error`] when the document is damaged. The epoch must then not end.
     fn content(&self, id: EpochId) -> Result<EpochContent, Error>;
 
     /// Whether each version of an earlier epoch is known to be contained. The json engine knows only the copies, and each
@@ -102,19 +103,29 @@ pub trait SharedDocument {
         chooser: Chooser<'_>,
     ) -> Result<Copies, Error>;
 
-    /// Takes back changes that a merge has brought, because their edge has written them again. `before` is the document
-    /// before the merge, and `changes` are in the order of their writing. The edges of the `complete` clusters have written
-    /// all their missing changes again.
+    /// Whether the document has each of these changes.
+    fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence>;
+
+    /// Takes back changes that a merge has brought, unless it has brought their cancellation too. `before` is the document
+    /// before the merge.
     ///
     /// # Errors
     /// [`Error::Refused`] when the effect of the changes is not known.
     fn cancel(
         &mut self,
         before: &dyn MergeDocument,
-        changes: &[Version],
-        complete: &[ClusterId],
+        duplicates: &[Duplicate],
         chooser: Chooser<'_>,
     ) -> Result<Vec<Delta>, Error>;
+
+    /// Drops the content of a deleted document, as a new creation would, but leaves it deleted. `None` if it exists, or if its
+    /// engine needs a new epoch for that.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`].
+    fn purge(&mut self, _author: &Author) -> Result<Option<Delta>, Error> {
+        Ok(None)
+    }
 
     /// Like [`MergeDocument::renewed`], also if that saves nothing. A deleted json document loses its content.
     ///

@@ -16,6 +16,7 @@
 pub mod json;
 pub mod lineage;
 pub mod rebase;
+pub mod reissue;
 pub mod state;
 
 use std::collections::BTreeMap;

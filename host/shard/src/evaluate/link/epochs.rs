@@ -1,7 +1,7 @@
 //! Merges a document that is in another epoch in the linked cluster. The higher epoch stays, and gets copies of the other one's
 //! late changes. Both clusters do the same, so neither waits for the other. `replicas/model/src/engine/lineage.rs` has the rules.
 
-use std::mem::swap;
+use std::mem::{swap, take};
 
 use skerry_model::Epoch;
 use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch, SharedDocument};
@@ -38,7 +38,7 @@ impl OldSide {
     }
 }
 
-pub(super) fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {
+fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {
     document.as_shared().expect("both engines support linked clusters")
 }
 
@@ -71,7 +71,6 @@ impl LinkedMerge<'_> {
         }
         let resolver = context.resolver(&collection.policy)?;
         let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(document.key.as_str());
-        let shown = working.view.clone();
         if let Some(reason) = self.rebase(working, &mut old, changes, chooser)? {
             let content = old.document.view(chooser)?.view;
             if content != working.view {
@@ -82,7 +81,7 @@ impl LinkedMerge<'_> {
                 );
             }
         }
-        self.check_reissued(working, shown);
+        self.deduplication.after_link((None, working), take(&mut self.awaited))?;
         Ok(if working.epoch == document.epoch { self.outcome(working) } else { MergeOutcome::Complete })
     }
 

@@ -159,6 +159,15 @@ impl<'a> ChangeInstaller<'a> {
                 batch.delete(stranded::key(*id));
                 self.count_stranded(*id, false)?;
             }
+            LinkNote::Originals((collection, key), originals) if originals.duplicates.is_empty() => {
+                batch.delete(reissued::originals_key(*collection, key, originals.after));
+            }
+            LinkNote::Originals((collection, key), originals) => {
+                batch.put(reissued::originals_key(*collection, key, originals.after), keys::encode(originals));
+                if self.shard.rows.get(&reissued::key(*collection, key)).map_err(read::Error::from)?.is_none() {
+                    batch.put(reissued::key(*collection, key), keys::encode(&reissued::Reissued::default()));
+                }
+            }
             LinkNote::Reissue((collection, key), changes) => {
                 batch.put(reissued::key(*collection, key), keys::encode(changes))
             }

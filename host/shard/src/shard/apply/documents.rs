@@ -14,7 +14,9 @@ use crate::shard::format::Format;
 use crate::shard::keys::ended::Ended;
 use crate::shard::keys::feed::Tie;
 use crate::shard::keys::head::Head;
-use crate::shard::keys::{automerge, change, ended, feed, head, lineage, reapplied, tombstone, version, watermark};
+use crate::shard::keys::{
+    automerge, change, ended, feed, fold, head, lineage, reapplied, tombstone, version, watermark,
+};
 use crate::shard::limits::INLINE_VERSION_BYTES_MAX;
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{PushEffect, SharedVersion};
@@ -124,6 +126,11 @@ fn install_document(
         // Each whole state contains everything that the states before it did. All other changes are still needed.
         let is_whole_state = made.merge.as_ref().is_some_and(|merge| merge.is_whole_state);
         let replaced_changes = if previous.is_some() && is_whole_state { state.differences + 1 } else { 0 };
+        // A purge, whose deleted content may still be in a fold.
+        let was_deleted = before.is_some_and(|old| !old.head.live);
+        if is_whole_state && was_deleted && made.view == ViewKind::Deleted && format >= Format::LINKED_TRANSACTIONS {
+            batch.delete(fold::key(collection, key));
+        }
         let SharedVersion { received, revision } = made.shared;
         let entry =
             feed::Entry { collection, key: key.clone(), epoch, previous, replaced, replaced_changes, received, tie };

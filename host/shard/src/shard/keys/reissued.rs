@@ -1,33 +1,67 @@
-//! Changes that their edges write again, because this cluster lacked them while a linked cluster was away. If that cluster
-//! brings the originals after all, these are cancelled. The row lies behind the changes of its document, and is deleted with it.
+//! The [originals](skerry_model::engine::reissue) that must not count again if a link brings them. Their rows lie behind the
+//! changes of their document, and are deleted with it. A document with [`Originals`] also has the row of [`Reissued`], so other
+//! documents need no scan.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::engine::Version;
-use skerry_model::{ClusterId, CollectionId, DocumentKey, Epoch, VersionId};
-use skerry_store::OrderedStore;
+use skerry_model::engine::reissue::Duplicate;
+use skerry_model::{CollectionId, DocumentKey, Epoch, Scn, VersionId};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
+use super::change;
 use crate::shard::read::Error;
 
+/// Originals whose reissues this cluster cannot recognize. If one arrives, its document is listed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Reissued {
-    /// Each as a version that a document includes exactly if it has the original, in the order of their writing.
+    /// Each as a version that a document includes exactly if it has the original.
     pub changes: Vec<Version>,
-    /// The clusters that were away so briefly that their edges still had all changes of that time.
-    pub complete: Vec<ClusterId>,
+}
+
+/// The originals of the reissues in one push. If one arrives, it is cancelled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Originals {
+    /// The version of the document before the push.
+    pub after: VersionId,
+    pub duplicates: Vec<Duplicate>,
+}
+
+/// All originals of a document that have not arrived.
+#[derive(Debug, Default)]
+pub struct AwaitedOriginals {
+    pub to_list: Reissued,
+    pub to_cancel: Vec<Originals>,
+}
+
+impl AwaitedOriginals {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.to_list.changes.is_empty() && self.to_cancel.is_empty()
+    }
 }
 
 #[must_use]
 pub fn key(collection: CollectionId, key: &DocumentKey) -> Bytes {
-    super::change::key(collection, key, Epoch::new(u32::MAX), VersionId::ZERO)
+    change::key(collection, key, Epoch::new(u32::MAX), VersionId::ZERO)
+}
+
+#[must_use]
+pub fn originals_key(collection: CollectionId, key: &DocumentKey, after: VersionId) -> Bytes {
+    change::key(collection, key, Epoch::new(u32::MAX - 1), after)
 }
 
 /// # Errors
-/// When the row cannot be read, or decoded.
-pub fn read(rows: &dyn OrderedStore, collection: CollectionId, document: &DocumentKey) -> Result<Reissued, Error> {
-    Ok(rows
-        .get(&key(collection, document))?
-        .map(|row| super::decode("reissued changes", &row))
-        .transpose()?
-        .unwrap_or_default())
+/// When a row cannot be read, or decoded.
+pub fn read(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    document: &DocumentKey,
+) -> Result<AwaitedOriginals, Error> {
+    let Some(row) = rows.get(&key(collection, document))? else { return Ok(AwaitedOriginals::default()) };
+    let [newest, oldest] = [VersionId::last_of(Scn::from_bits(u64::MAX)), VersionId::ZERO]
+        .map(|after| originals_key(collection, document, after));
+    let pushes = rows.scan(&KeyRange::new(newest..=oldest), Limit::rows(usize::MAX), Direction::Forward)?;
+    let to_cancel = pushes.iter().map(|(_, row)| super::decode("originals", row)).collect::<Result<_, _>>()?;
+    Ok(AwaitedOriginals { to_list: super::decode("reissued changes", &row)?, to_cancel })
 }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use skerry_channel::change::{Change, Original};
 use skerry_channel::message::{ChainProgress, Refusal, SequenceRuns, Verdict};
 use skerry_channel::push::sender::ForkedChange;
+use skerry_channel::reissue;
 use skerry_model::engine::MergeDocument;
+use skerry_model::engine::reissue::ChangeName;
 use skerry_model::problem::ProblemKind;
 use skerry_model::{Incarnation, Origin, ShardId};
 
@@ -77,6 +79,8 @@ pub(crate) enum BeforeRestore {
 pub(crate) struct Findings {
     /// Changes that came back through linked clusters.
     pub(crate) contained: BTreeSet<ChangeId>,
+    /// Reissues of which an original has come that way.
+    pub(crate) original_contained: BTreeSet<ChangeId>,
     /// The responses to probes.
     pub(crate) runs: BTreeMap<(Origin, ShardId), SequenceRuns>,
 }
@@ -124,11 +128,10 @@ pub(crate) fn classify(local: &LocalChange<'_>, evidence: Evidence<'_>) -> Fate 
         Evidence::Restore(core, before) => core.fate(local, before),
         Evidence::Notes => match entry.withdrawn {
             Some(Withdrawal::Renumbered) => Fate::Renumbered,
-            Some(Withdrawal::Cancelled) => Fate::Missing,
             // A number proves nothing. Such a change is reapplied, and the core recognizes its original.
             _ if entry.covered && !is_by_number => Fate::InCore,
             Some(Withdrawal::Forgotten) => Fate::Unknown,
-            None => Fate::Missing,
+            Some(Withdrawal::Reissued) | None => Fate::Missing,
         },
         Evidence::Stranded(row, published) => {
             let is_in_core =
@@ -172,15 +175,32 @@ impl LocalChange<'_> {
             && (found == ForkedChange::Taken || (found == ForkedChange::Missing && is_forgotten && self.is_by_number))
     }
 
-    fn is_cancelled(&self) -> bool {
-        self.entry.withdrawn == Some(Withdrawal::Cancelled)
+    /// The name for a reissue. `None` if the change cannot count twice: a delete, or an operation that the next one of its writer replaces.
+    pub(super) fn name(&self) -> Option<ChangeName> {
+        let (Change { delta, epoch, sequence, .. }, incarnation) = (&self.change, &self.entry.incarnation);
+        if !self.is_by_number {
+            return ChangeName::of_write(delta, *epoch);
+        }
+        let until =
+            self.identity.last_before_move(incarnation).filter(|_| self.entry.operation != Operation::Delete)?;
+        Some(ChangeName::of_operation(self.identity.author_of(incarnation), (incarnation.number, *sequence), until))
+    }
+
+    /// The originals that the change names when it is written again.
+    pub(super) fn originals(&self) -> Vec<ChangeName> {
+        let mut originals = reissue::originals(&self.entry.change);
+        if self.entry.withdrawn == Some(Withdrawal::Reissued) {
+            originals.extend(self.name());
+        }
+        // The edge may have moved back.
+        originals.retain(|name| name.writer() != Some(&self.identity.author()));
+        originals
     }
 
     /// Whether a document proves that it contains this stranded change.
     fn is_in(&self, document: &dyn MergeDocument, row: &Stranded) -> bool {
         if !self.is_by_number {
-            return !self.is_cancelled()
-                && document.left_by(&self.change.delta).is_some_and(|version| document.includes(&version));
+            return document.left_by(&self.change.delta).is_some_and(|version| document.includes(&version));
         }
         // Under the present name, a higher number may be that of a change which was written after this one was lost.
         let writer = self.identity.author_of(&self.entry.incarnation);
@@ -195,9 +215,12 @@ impl LocalChange<'_> {
 impl RestoredCore<'_> {
     fn fate(&self, local: &LocalChange<'_>, before: BeforeRestore) -> Fate {
         let fates = self.by_each_number(local, before);
-        let is_contained = self.findings.contained.contains(&(local.slot.position, local.entry.incarnation));
-        if (is_contained && !local.is_cancelled()) || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
+        let id = (local.slot.position, local.entry.incarnation);
+        if self.findings.contained.contains(&id) || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
             return Fate::InCore;
+        }
+        if self.findings.original_contained.contains(&id) {
+            return Fate::Renumbered;
         }
         let present = fates.into_iter().next().filter(|_| before != BeforeRestore::Unsent);
         present.map_or(Fate::Missing, |(_, fate)| fate)

@@ -210,7 +210,7 @@ impl Replica {
         entry: &OutboxEntry,
         earlier: &mut EarlierChanges,
     ) -> Result<ReapplyResult, Error> {
-        if entry.withdrawn.is_some() || entry.ties.outdated.is_some() {
+        if entry.withdrawn.is_some_and(|reason| reason != Withdrawal::Reissued) || entry.ties.outdated.is_some() {
             // Later changes to the document contain the effect of this one, so they cannot be renumbered.
             earlier.numbers.end();
         }

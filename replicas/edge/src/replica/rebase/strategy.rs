@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use skerry_channel::change::Change;
 use skerry_channel::message::{Collection, Refusal};
+use skerry_channel::reissue::with_originals;
 use skerry_model::Epoch;
 use skerry_model::document::View;
 use skerry_model::engine::state::Renumbering;
@@ -126,7 +127,8 @@ impl Replica {
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
             let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
-            let frame = frame(&change, create_only)?;
+            let frame = with_originals(frame(&change, create_only)?, &local.originals())
+                .map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
             // A retry is a new write. Any other reapplied change is a merge, which the schema does not judge.
             let frame = match change.original {
                 Some(_) => schema::marked_like(frame, &entry.change)?,

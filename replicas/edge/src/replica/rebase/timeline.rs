@@ -15,9 +15,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skerry_channel::change::Change;
 use skerry_channel::message::{Catalog, Collection, Push, Restored, Welcome};
 use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::reissue;
 use skerry_model::engine::Version;
 use skerry_model::request::Address;
 use skerry_model::{CollectionId, ShardId};
@@ -69,6 +69,23 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn doubtful_changes(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
+        self.doubtful(welcome, |LocalChange { entry, change, .. }| {
+            let (writer, number) =
+                (self.identity.author_of(&entry.incarnation), (entry.incarnation.number, change.sequence));
+            self.engines.get(&change.collection)?.version_with(&change.delta, &writer, number)
+        })
+    }
+
+    /// The same for the originals that these changes name.
+    pub(crate) fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
+        self.doubtful(welcome, |local| reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
+    }
+
+    fn doubtful<V: IntoIterator<Item = Version>>(
+        &self,
+        welcome: &Welcome,
+        versions: impl Fn(&LocalChange<'_>) -> V,
+    ) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
         let (Some(restored), Some(home)) = (&welcome.restored, self.identity.home) else { return Ok(Vec::new()) };
         let nothing = Findings::default();
         let (core, changes) = self.compare_with(restored, &nothing)?;
@@ -84,18 +101,10 @@ impl Replica {
                 // A document that knows changes by their numbers would take any later change for this one.
                 StoredAs::Stranded => false,
             };
-            if !is_doubtful {
-                continue;
-            }
-            let Change { collection, key, sequence, delta, .. } = local.change;
-            let (Some(known), Some(engine)) = (self.known.by_id(collection), self.engines.get(&collection)) else {
-                continue;
-            };
-            let writer = self.identity.author_of(&entry.incarnation);
-            if let Some(version) = engine.version_with(&delta, &writer, (entry.incarnation.number, sequence)) {
-                let at = Address { collection: known.name.clone(), key };
-                doubtful.push(((slot.position, entry.incarnation), at, version));
-            }
+            let Some(known) = self.known.by_id(local.change.collection).filter(|_| is_doubtful) else { continue };
+            let at = Address { collection: known.name.clone(), key: local.change.key.clone() };
+            let id = (slot.position, entry.incarnation);
+            doubtful.extend(versions(&local).into_iter().map(|version| (id, at.clone(), version)));
         }
         Ok(doubtful)
     }
@@ -237,9 +246,10 @@ impl Replica {
         for StoredChange { slot, mut entry, row } in changes {
             let local = self.local(slot, &entry)?;
             let (place, fate) = (local.place(), classify(&local, Evidence::Restore(core, row.before_restore())));
-            let LocalChange { change, is_by_number, .. } = local;
-            if core.cancels_originals && fate != Fate::InCore && !is_by_number {
-                entry.withdrawn = Some(Withdrawal::Cancelled);
+            let is_reissued = core.cancels_originals && fate != Fate::InCore && local.name().is_some();
+            let change = local.change;
+            if is_reissued && entry.withdrawn != Some(Withdrawal::Forgotten) {
+                entry.withdrawn = Some(Withdrawal::Reissued);
             }
             let fate = match (row, fate) {
                 (StoredAs::Stranded, _) if self.identity.former_cluster(&entry.incarnation).is_some() => continue,

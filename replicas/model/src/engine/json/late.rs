@@ -14,11 +14,12 @@ use super::bytes::{Changes, SeenHeads};
 use super::marks::{self, ChangeMark};
 use super::merge::ChangeSource;
 use super::walk::milliseconds;
-use super::{JsonDocument, JsonEngine, merged_by_character, splices_between, within};
+use super::{JsonDocument, JsonEngine, chunk, merged_by_character, splices_between, within};
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
 use crate::engine::rebase::{LateWrite, add_hidden_candidates, decided};
+use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence};
 use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
-use crate::ids::{ClusterId, Origin, Writer};
+use crate::ids::{Epoch, Origin, Writer};
 use crate::limits::LATE_BYTES_MAX;
 use crate::policy::{Chooser, Conflict};
 
@@ -111,6 +112,19 @@ fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
     SeenHeads { heads: heads.into_iter().collect(), ..SeenHeads::default() }.encode()
 }
 
+impl ChangeName {
+    /// The name of a write in the json engine. `None` for a delete, which does no harm the second time.
+    #[must_use]
+    pub fn of_write(delta: &Delta, epoch: Epoch) -> Option<Self> {
+        let chunks = Changes::decode(delta).ok()?.chunks;
+        let changes: Vec<_> = chunks.iter().map(|bytes| chunk::read(bytes).ok()).collect::<Option<_>>()?;
+        let (actor, sequence) =
+            changes.first().map(|first| (first.actor_id().to_bytes().to_vec().into(), first.seq()))?;
+        let version = version_of(changes.iter().map(automerge::Change::hash));
+        Some(Self { version, by: NamedWriter::Json { epoch, actor, sequence } })
+    }
+}
+
 impl SharedDocument for JsonDocument {
     fn content(&self, id: EpochId) -> Result<EpochContent, Error> {
         let content = EpochContent { deletes: self.deleted.then_some(0), ..EpochContent::default() };
@@ -183,26 +197,42 @@ impl SharedDocument for JsonDocument {
         Ok(Copies { deltas: made.into_delta().into_iter().collect(), refusal })
     }
 
+    fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence> {
+        let (ended, mut known) = (lineage.ended().unwrap_or_default(), EpochContent::default());
+        for copy in self.actors.keys().filter_map(|actor| OriginalId::in_actor(actor.to_bytes())) {
+            known.add(copy.stream, StreamEnd((0, copy.sequence), [0; 2]));
+        }
+        let known = known.with(&ended);
+        let has = |name: &ChangeName| {
+            let NamedWriter::Json { epoch, actor, sequence } = &name.by else { return false };
+            self.includes(&name.version)
+                || ended.iter().any(|it| it.number == *epoch && known.has(Stream::of(it.id, actor), (0, *sequence)))
+        };
+        names.iter().map(|name| if has(name) { Presence::Present } else { Presence::Absent }).collect()
+    }
+
     fn cancel(
         &mut self,
         before: &dyn MergeDocument,
-        changes: &[Version],
-        _: &[ClusterId],
+        duplicates: &[Duplicate],
         chooser: Chooser<'_>,
     ) -> Result<Vec<Delta>, Error> {
-        let (merged, known) = (self.clone(), self.copies());
-        let seen = changes.iter().map(|version| self.at(version)).collect::<Result<Vec<_>, _>>()?;
-        // A delete does no harm the second time.
-        let hashes = seen.iter().filter(|seen| !seen.deleted).flat_map(|seen| &seen.heads);
-        let changes: Vec<_> = hashes.filter_map(|hash| merged.document.get_change_meta_by_hash(hash)).collect();
+        let (merged, known, mut hashes) = (self.clone(), self.copies(), BTreeSet::new());
+        for duplicate in duplicates {
+            hashes.extend(self.at(&duplicate.name.version)?.heads);
+        }
+        let mut changes: Vec<_> =
+            hashes.iter().filter_map(|hash| merged.document.get_change_meta_by_hash(hash)).collect();
+        changes.sort_by_key(|change| change.start_op);
         let (mut heads, mut deltas) = (self.at(&before.version())?.heads, Vec::new());
         for run in changes.chunk_by(|one, next| next.deps == [one.hash] && next.actor == one.actor) {
             let last = &run[run.len() - 1];
             let id = OriginalId { stream: Stream::cancelling(&last.hash.0), sequence: 1, hash: 0 };
             let [without, with] = [&run[0].deps[..], &[last.hash]].map(|more| [&heads, more].concat());
             let mut fork = self.fork(&with)?;
-            let is_repeated = !known.contains_key(&id) && !self.is_unwritten(&without);
-            if is_repeated && let Some(edit) = self.edit(&with, &without, (last, id), chooser)? {
+            if !known.contains_key(&id)
+                && let Some(edit) = self.edit(&with, &without, (last, id), chooser)?
+            {
                 deltas.extend(self.take(fork.rewrite(&edit, chooser)?, ChangeSource::Trusted)?.into_delta());
             }
             heads = fork.document.get_heads().into_iter().chain(known.get(&id).copied()).collect();

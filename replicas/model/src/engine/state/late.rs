@@ -1,8 +1,8 @@
 //! Copies the late operations on a counter into a newer epoch. [`lineage`](crate::engine::lineage) has the rules.
 //!
 //! The copy of a writer's operations is the entry of another writer, `late-STREAM`, with the numbers of the originals and the
-//! sums that the new epoch lacks. The engine cannot divide the states of other policies by writer, so shared documents of
-//! these keep their epoch.
+//! sums that the new epoch lacks. The engine cannot divide the states of other policies by writer, so their late operations
+//! are refused.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,16 @@ use super::delta::{CausalState, StateDelta};
 use super::seen::{Dot, VersionVector};
 use super::{Counter, StateDocument, counter};
 use crate::engine::lineage::{
-    Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd, hash,
+    Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd, StreamPosition, hash,
 };
-use crate::engine::{Delta, Error, MergeDocument, Renewed, Version, WriteContext};
-use crate::ids::{ClusterId, Writer};
+use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence};
+use crate::engine::{Author, Delta, Error, MergeDocument, Renewed, Version, WriteContext};
+use crate::ids::Writer;
 use crate::policy::{Chooser, MergePolicy as _};
 
 const COPY_PREFIX: &str = "late-";
 const COPY_SUFFIX: &str = "@link";
+const INDIVISIBLE: &str = "its merge policy cannot take operations apart";
 
 fn stream_of(writer: &Writer, epoch: EpochId) -> Stream {
     let digits = writer.as_str().strip_prefix(COPY_PREFIX).and_then(|rest| rest.strip_suffix(COPY_SUFFIX));
@@ -29,8 +31,8 @@ fn writer_of(stream: Stream) -> Writer {
     Writer::new(format!("{COPY_PREFIX}{}{COPY_SUFFIX}", hex::encode(stream.0))).expect("it is a valid id")
 }
 
-fn content(held: &CausalState, id: EpochId) -> Result<EpochContent, Error> {
-    let sums = if held.seen.is_empty() { BTreeMap::new() } else { counter::sums(&held.state)? };
+fn content(held: &CausalState, id: EpochId, is_counter: bool) -> Result<EpochContent, Error> {
+    let sums = if !is_counter || held.seen.is_empty() { BTreeMap::new() } else { counter::sums(&held.state)? };
     let end = |writer| {
         let (dot, sums) = (held.seen.of(writer)?, sums.get(writer).copied().unwrap_or_default());
         Some((stream_of(writer, id), StreamEnd((dot.incarnation, dot.sequence), sums)))
@@ -46,12 +48,33 @@ fn held_by(document: &dyn MergeDocument) -> Result<CausalState, Error> {
     if saved.is_empty() { Ok(CausalState::default()) } else { CausalState::decode("the document's state", &saved) }
 }
 
+/// Whether a whole state has no content left, see [`SharedDocument::purge`].
+#[must_use]
+pub fn is_purged(state: &Delta) -> bool {
+    StateDelta::decode(state).is_ok_and(|state| state.held.writers().next().is_none())
+}
+
 fn minus(sums: [u64; 2], less: [u64; 2]) -> Option<[u64; 2]> {
     Some([sums[0].checked_sub(less[0])?, sums[1].checked_sub(less[1])?])
 }
 
 fn refused(reason: &str) -> Error {
     Error::Refused { reason: reason.to_owned() }
+}
+
+impl ChangeName {
+    /// The name of an operation in the state engine. `until` is the last incarnation that its edge had in the writer's cluster.
+    #[must_use]
+    pub fn of_operation(writer: Writer, (incarnation, sequence): (u32, u64), until: u32) -> Self {
+        let mut seen = VersionVector::default();
+        seen.add(&writer, Dot { incarnation, sequence });
+        Self { version: seen.version(), by: NamedWriter::State { writer, until } }
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        let dot = VersionVector::in_version(&self.version).ok()?.of(self.writer()?)?;
+        Some((dot.incarnation, dot.sequence))
+    }
 }
 
 impl StateDocument {
@@ -72,8 +95,7 @@ impl StateDocument {
 
 impl SharedDocument for StateDocument {
     fn content(&self, id: EpochId) -> Result<EpochContent, Error> {
-        let counter = self.held.as_ref().filter(|_| self.is_counter());
-        content(counter.ok_or_else(|| refused("its merge policy cannot take operations apart"))?, id)
+        content(self.held.as_ref().unwrap_or(&CausalState::default()), id, self.is_counter())
     }
 
     fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool> {
@@ -92,10 +114,13 @@ impl SharedDocument for StateDocument {
 
     fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, _: usize, _: Chooser<'_>) -> Result<Copies, Error> {
         let ended = lineage.ended()?;
-        let Some(recorded) = old.among(&ended).filter(|_| self.is_counter()) else { return Ok(Copies::unrelated()) };
+        let Some(recorded) = old.among(&ended) else { return Ok(Copies::unrelated()) };
         let (inherited, mut late) =
-            (EpochContent::default().with(&ended), content(&held_by(old.document)?, recorded.id)?);
+            (EpochContent::default().with(&ended), content(&held_by(old.document)?, recorded.id, self.is_counter())?);
         late.streams.retain(|stream, end| !inherited.has(*stream, end.0));
+        if !self.is_counter() {
+            return Ok(if late.streams.is_empty() { Copies::default() } else { Copies::refused(INDIVISIBLE) });
+        }
         let mut is_reset = late.deletes != recorded.content.deletes && !late.streams.is_empty();
         for (stream, StreamEnd(_, sums)) in &mut late.streams {
             for epoch in ended.iter().filter(|epoch| epoch.number >= old.number) {
@@ -112,33 +137,61 @@ impl SharedDocument for StateDocument {
         Ok(Copies { deltas: self.merge_streams(&late.streams)?, refusal: None })
     }
 
+    fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence> {
+        let ended = lineage.ended().unwrap_or_default();
+        let known = self.content(lineage.id()).unwrap_or_default().with(&ended);
+        let find = |name: &ChangeName| {
+            let NamedWriter::State { writer, until } = &name.by else { return None };
+            let earlier = ended.iter().filter_map(|epoch| Some(known.streams.get(&stream_of(writer, epoch.id))?.0));
+            let (position, present) =
+                (name.position()?, self.seen().of(writer).map(|it| (it.incarnation, it.sequence)));
+            let (incarnation, _) = earlier.chain(present).filter(|end| *end >= position).min()?;
+            Some(if incarnation <= *until { Presence::Present } else { Presence::Hidden })
+        };
+        names.iter().map(|name| find(name).unwrap_or(Presence::Absent)).collect()
+    }
+
     fn cancel(
         &mut self,
         before: &dyn MergeDocument,
-        changes: &[Version],
-        complete: &[ClusterId],
+        duplicates: &[Duplicate],
         _: Chooser<'_>,
     ) -> Result<Vec<Delta>, Error> {
-        // A set has an item once, however often it is added.
-        if self.policy.digest().is_none() && !self.is_counter() {
-            return Ok(Vec::new());
+        if !self.is_counter() {
+            return Err(refused(INDIVISIBLE));
         }
-        let id = EpochId::default();
-        let (after, before) = (self.content(id)?, content(&held_by(before)?, id)?);
-        let join = |all: VersionVector, version| VersionVector::in_version(version).map(|one| all.join(&one));
-        let repeated = changes.iter().try_fold(VersionVector::default(), join)?;
-        let sums = |stream| before.streams.get(&stream).map_or([0; 2], |end| end.1);
-        let inverse = |writer: &Writer| {
-            let (stream, cancelling) = (stream_of(writer, id), Stream::cancelling(writer.as_str().as_bytes()));
-            let is_exact = after.deletes == before.deletes
-                && self.seen().of(writer) == repeated.of(writer)
-                && complete.iter().any(|cluster| Writer::edge(&writer.name(), *cluster) == *writer);
-            let StreamEnd(position, total) = *after.streams.get(&stream).filter(|_| is_exact)?;
-            let ([added, taken], earlier) = (minus(total, sums(stream))?, sums(cancelling));
-            Some((cancelling, StreamEnd(position, [earlier[0].checked_add(taken)?, earlier[1].checked_add(added)?])))
-        };
-        let streams = repeated.replicas().map(inverse).collect::<Option<_>>();
-        self.merge_streams(&streams.ok_or_else(|| refused("it is not known how much they have counted"))?)
+        let (id, unknown) = (EpochId::default(), || refused("it is not known how much they have counted"));
+        let (merged, mut inverse) = (self.content(id)?, BTreeMap::new());
+        if merged.deletes != content(&held_by(before)?, id, true)?.deletes {
+            return Err(unknown());
+        }
+        for Duplicate { name, increment } in duplicates {
+            let (writer, position) = name.writer().zip(name.position()).ok_or_else(unknown)?;
+            let stream = Stream::cancelling(writer.as_str().as_bytes());
+            if !merged.has(stream, position) {
+                let earlier = merged.streams.get(&stream).copied().unwrap_or(StreamEnd(position, [0; 2]));
+                let StreamEnd(end, [added, taken]) = inverse.entry(stream).or_insert(earlier);
+                let sum = if *increment < 0 { added } else { taken };
+                (*end, *sum) = (position.max(*end), sum.checked_add(increment.unsigned_abs()).ok_or_else(unknown)?);
+            }
+        }
+        let (deltas, cancelled) = (self.merge_streams(&inverse)?, self.content(id)?);
+        // A reset between two cancellations shifts their sums.
+        let is_exact = inverse.iter().all(|(stream, end)| cancelled.streams.get(stream) == Some(end));
+        if is_exact { Ok(deltas) } else { Err(unknown()) }
+    }
+
+    fn purge(&mut self, author: &Author) -> Result<Option<Delta>, Error> {
+        let Some(held) = self.held.as_ref().filter(|held| held.is_deleted()) else { return Ok(None) };
+        let mut seen = held.seen.clone();
+        seen.add(&author.origin, Dot::after(seen.of(&author.origin), author.incarnation));
+        let (state_version, state, offset) =
+            (self.policy.state_version(), self.policy.empty()?, self.offset_up_to(&seen));
+        let (covered, behind) = (seen.clone(), seen.clone());
+        self.held = Some(
+            CausalState { state_version, state, seen, covered, behind, offset, ..CausalState::default() }.bounded()?,
+        );
+        self.delta(&Version::default()).map(Some)
     }
 
     fn renewed_anyway(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error> {

@@ -44,6 +44,7 @@ use crate::ids::{PluginDigest, Writer};
 use crate::policy::{Chooser, ConflictSet, MergePolicy, OperationContext, PluginError, Policy};
 
 pub use self::counter::Counter;
+pub use self::late::is_purged;
 pub use self::renumber::Renumbering;
 pub use self::set::Set;
 pub use self::shares::Roster;

@@ -19,26 +19,25 @@ mod customers;
 mod operator;
 pub mod scenarios;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::iter::once;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use skerry_api::bodies::NewLink;
+use skerry_api::bodies::{NewLink, Replica, ReplicaState};
 use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
 use skerry_host::links::LinkOptions;
 use skerry_host::node::Node;
-use skerry_host::shard::keys::head;
+use skerry_host::shard::keys::head::{self, Head};
 use skerry_host::shard::read;
+use skerry_model::ClusterId;
 use skerry_model::engine::{Version, state};
 use skerry_model::env::Clock as _;
 use skerry_model::policy::EngineKind;
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, VersionId};
 
 pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
@@ -47,7 +46,7 @@ use super::edges::CHANGING;
 use super::lines::Lines;
 use super::machine::Machine;
 use super::storm::Storm;
-use super::{Failure, HEAL_US_MAX, Report, Setup, World};
+use super::{COMPARE_EVERY, Failure, HEAL_US_MAX, Report, Setup, World};
 use crate::checkers::ledger::ListingCause;
 use crate::cities::CITIES;
 
@@ -175,7 +174,8 @@ impl Cities {
     }
 
     fn live(&mut self, has_past: bool, has_losses: bool, commands: &[Command]) -> Result<(), String> {
-        if !has_losses && self.random.random_bool(0.5) {
+        let has_gap = !has_losses && self.random.random_bool(0.5);
+        if has_gap {
             self.lines.cut(1, 2, u64::MAX);
         }
         if has_past {
@@ -198,6 +198,7 @@ impl Cities {
         // The histories of a restored cluster were checked before the loss.
         self.with_each(|Self { world, .. }| if world.versions.is_some() { world.end_transactions() } else { Ok(()) })?;
         self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;
+        self.await_current_links(has_gap)?;
         self.world.await_same_ledger()?;
         self.world.rest()?;
         self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;
@@ -274,6 +275,33 @@ impl Cities {
         while self.world.now_us < end && !self.know_each_other() {
             self.pause_faults();
             self.tick()?;
+        }
+        Ok(())
+    }
+
+    /// Equal views do not show that a link works: it may lack only changes without effect. With a gap, only the first cluster
+    /// reaches all others.
+    fn await_current_links(&mut self, has_gap: bool) -> Result<(), String> {
+        let is_current = |city: &World, other: &World| {
+            let links = city.machines[city.leader()?].links()?;
+            let is_other = |it: &Replica| it.link.as_ref().is_some_and(|link| link.id == self.ids[other.number()]);
+            let link = links.into_iter().find(is_other)?;
+            Some(link.state == ReplicaState::Current && link.lag_changes == Some(0))
+        };
+        let are_current = |world: &World| {
+            let remaining = || world.cities().filter(|city| !city.is_lost());
+            let pairs = remaining().flat_map(|city| remaining().map(move |other| (city, other)));
+            let has_line = |one, other| one != other && (!has_gap || one == 0 || other == 0);
+            pairs
+                .filter(|(city, other)| has_line(city.number(), other.number()))
+                .all(|(city, other)| is_current(city, other) == Some(true))
+        };
+        let end = self.world.now_us + 2 * HEAL_US_MAX;
+        while !are_current(&self.world) {
+            if self.world.now_us > end {
+                return Err("a link does not become current".to_owned());
+            }
+            self.world.pass(COMPARE_EVERY)?;
         }
         Ok(())
     }
@@ -364,8 +392,9 @@ impl World {
     /// What each node says about the linked clusters, for error reports.
     fn describe_links(&self) -> String {
         let describe = |machine: &Machine| {
-            let linked = machine.services().and_then(|services| services.links.replicas().now_or_never()?.ok());
-            let linked = linked.map(|all| Vec::from_iter(all.into_iter().map(|it| (it.name, it.state, it.advice))));
+            let linked = machine
+                .links()
+                .map(|all| Vec::from_iter(all.into_iter().map(|it| (it.name, it.state, it.lag_changes, it.advice))));
             format!("{}: {:?}, {linked:?}", self.plan.address(machine.id).http, machine.ended())
         };
         self.machines.iter().map(describe).collect::<Vec<_>>().join("\n")
@@ -397,15 +426,24 @@ impl World {
 
     /// Checks that the clusters have come to rest.
     fn check_still(&mut self, time: Duration) -> Result<(), String> {
-        // Equal views can still lack a change that has no effect.
+        // A relayed change without effect may still be on its way.
         self.pass(STILL_FOR / 2)?;
-        let before = self.newest_versions();
-        self.pass(time)?;
-        let after = self.newest_versions();
-        if before == after {
-            Ok(())
-        } else {
-            Err(format!("the clusters still make versions: {before:?}, then {after:?}"))
+        let mut purged = BTreeSet::new();
+        loop {
+            let before = self.shared_heads();
+            self.pass(time)?;
+            let mut changed = self.shared_heads();
+            changed.retain(|at, head| before.get(at).is_none_or(|old| old.version != head.version));
+            if changed.is_empty() {
+                return Ok(());
+            }
+            // The rejoin window of a deleted document can end just now.
+            if let Some((at, head)) = changed.into_iter().find(|(at, head)| head.live || !purged.insert(at.clone())) {
+                return Err(format!(
+                    "the clusters still make versions of {at:?}: {:?}, then {head:?}",
+                    before.get(&at)
+                ));
+            }
         }
     }
 
@@ -426,17 +464,21 @@ impl World {
         differing.map_or(Ok(()), Err)
     }
 
-    /// The newest version in each shard of each cluster, except in the collections of its own clients.
-    fn newest_versions(&self) -> Vec<Option<VersionId>> {
-        let leaders = self.cities().filter_map(|city| city.machines[city.leader()?].node());
-        let shards = leaders.flat_map(|node| node.shards().to_vec());
-        let newest = shards.map(|shard| {
-            let (catalog, heads) =
-                (shard.state.catalog(), read::heads(&shard.state.store(), &head::all(), usize::MAX).ok()?);
-            let is_shared = |id| catalog.collection_by_id(id).is_some_and(|(_, known)| known.shared().is_some());
-            heads.into_iter().filter(|(id, ..)| is_shared(*id)).map(|(.., head)| head.version).max()
-        });
-        newest.collect()
+    /// The heads of all shared documents, by the number of their cluster and their address.
+    fn shared_heads(&self) -> BTreeMap<(usize, Address), Head> {
+        let mut all = BTreeMap::new();
+        for (city, node) in
+            self.cities().filter_map(|city| Some((city.number(), city.machines[city.leader()?].node()?)))
+        {
+            for shard in node.shards() {
+                let catalog = shard.state.catalog();
+                for (id, key, head) in read::heads(&shard.state.store(), &head::all(), usize::MAX).unwrap_or_default() {
+                    let shared = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some());
+                    all.extend(shared.map(|(name, _)| ((city, Address { collection: name.clone(), key }), head)));
+                }
+            }
+        }
+        all
     }
 }
 

@@ -70,6 +70,8 @@ pub enum Scenario {
     OlderFolder,
     /// The edge of a removed cluster moves, and the cluster is linked again. The writes of the edge count once.
     LinkAgain,
+    /// The same, but the edge loses its line after some `requests`. Its writes count once, before and after it returns.
+    InterruptedMove { requests: u64, has_epochs: bool },
     /// Two homes write to a strict document. The version that loses is listed.
     TwoHomes,
     /// Of a deleted collection, exactly the writes that the home had not seen are listed.
@@ -87,7 +89,7 @@ impl Scenario {
         let mut random = StdRng::seed_from_u64(seed);
         let mut retention =
             Retention { history: KEPT_FOR, read: KEPT_FOR, rejoin_window: KEPT_FOR, ..Retention::default() };
-        if matches!(self, Self::LateWrite) {
+        if matches!(self, Self::LateWrite | Self::InterruptedMove { has_epochs: true, .. }) {
             retention.renewal.history_bytes = 500;
         }
         if matches!(self, Self::Difference) {
@@ -136,6 +138,7 @@ impl Scenario {
                 Self::LateWrite => cities.late_write(),
                 Self::OlderFolder => cities.older_folder(),
                 Self::LinkAgain => cities.sale_of_removed_cluster(),
+                Self::InterruptedMove { requests, has_epochs } => cities.interrupted_move(requests, has_epochs),
                 Self::TwoHomes => cities.two_homes(),
                 Self::DeletedCollection => cities.deleted_collection(),
                 Self::ResetBeforeLink => cities.reset_before_link(),
@@ -283,7 +286,7 @@ impl Cities {
         self.lines.mend();
         let (end, mut versions) = (self.world.now() + A_WHILE, BTreeSet::new());
         while self.world.now() < end {
-            versions.insert(self.world.newest_versions().into_iter().take(self.world.plan.shards.into()).max());
+            versions.insert(self.world.shared_heads().get(&(BERLIN, at.clone())).map(|head| head.version));
             self.world.pass(TICK)?;
         }
         // One version is Berlin's write. The other one has Munich's write and the settlement.

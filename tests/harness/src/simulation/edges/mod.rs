@@ -144,6 +144,11 @@ impl Edges {
         self.machines.iter().for_each(|edge| edge.wire.set_manners(manners));
     }
 
+    /// The wire of the edge that has moved here last delivers only this many more requests.
+    pub(super) fn break_last_wire_after(&self, requests: u64) {
+        self.machines.last().into_iter().for_each(|edge| edge.wire.break_after(requests));
+    }
+
     /// How many batches were sent before the answer to the previous one.
     pub(super) fn pushes_ahead(&self) -> usize {
         self.machines.iter().map(|edge| edge.wire.pushes_ahead()).sum()

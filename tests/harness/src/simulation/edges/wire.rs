@@ -57,6 +57,8 @@ struct State {
     /// The whole core is lost.
     lost: bool,
     sent: u64,
+    /// Requests with higher numbers are lost.
+    last_delivered: u64,
     /// Requests under way, by the time of their arrival and their number.
     on_the_way: BTreeMap<(u64, u64), Letter>,
     /// Requests that nodes are working on, by their number.
@@ -109,6 +111,7 @@ impl EdgeWire {
             cut: false,
             lost: false,
             sent: 0,
+            last_delivered: u64::MAX,
             on_the_way: BTreeMap::new(),
             at_nodes: BTreeMap::new(),
             pushes: Vec::new(),
@@ -125,6 +128,12 @@ impl EdgeWire {
     /// Cuts the edge off from every node, or connects it again.
     pub(crate) fn set_cut(&self, cut: bool) {
         self.0.lock().cut = cut;
+    }
+
+    /// Loses all requests after the next `requests`.
+    pub(crate) fn break_after(&self, requests: u64) {
+        let state = &mut *self.0.lock();
+        state.last_delivered = state.sent.saturating_add(requests);
     }
 
     /// Sets whether the whole core is lost.
@@ -155,7 +164,8 @@ impl EdgeWire {
         let state = &mut *self.0.lock();
         state.now_us = now_us;
         let late = state.on_the_way.split_off(&(now_us + 1, 0));
-        let arrived = std::mem::replace(&mut state.on_the_way, late);
+        let mut arrived = std::mem::replace(&mut state.on_the_way, late);
+        arrived.retain(|_, letter| letter.number <= state.last_delivered);
         if state.cut || state.lost {
             return Vec::new();
         }

@@ -73,12 +73,7 @@ impl Cities {
         self.lines.cut_off(BERLIN, u64::MAX);
         self.patch(MUNICH, &at, json!({ "late": 1 }))?;
         self.must_write(MUNICH, &at, insert_letter())?;
-        self.turn_to(BERLIN);
-        let (before, mut writes) = (self.epoch(&at), 0..WRITES_OF_AN_EPOCH_MAX);
-        while self.epoch(&at) == before {
-            let number = writes.next().ok_or("the home begins no epoch")?;
-            self.patch(BERLIN, &at, json!({ "filling": format!("{number:0>100}") }))?;
-        }
+        self.end_epoch(&at)?;
         // Hamburg has the late writes too, so all three clusters rebase them.
         self.world.pass(A_MOMENT)?;
         self.lines.mend();
@@ -159,6 +154,42 @@ impl Cities {
         check(self.view(&text).contains(LETTER), "the edge's letter is gone")
     }
 
+    pub(super) fn interrupted_move(&mut self, requests: u64, has_epochs: bool) -> Result<(), String> {
+        let (at, text) = (address(COUNTING, 0), address(GROWING, 0));
+        self.patch(MUNICH, &text, json!({ "first": 1 }))?;
+        self.world.rest()?;
+        self.lines.cut_off(MUNICH, u64::MAX);
+        self.world.edges.write(text.clone(), insert_letter());
+        // Each order is a push of its own, so the line can break between two changes to one document.
+        for digit in 0..5 {
+            self.world.edges.write(at.clone(), increment(3u64.pow(digit)));
+            self.world.edges.order();
+            self.world.pass(A_MOMENT / 4)?;
+        }
+        self.world.edges.write(text.clone(), Write::Patch(json!({ "last": 1 })));
+        self.world.pass(A_MOMENT)?;
+        let (_, sold) = self.world.shown_by_voters().pop().ok_or("no node runs")?;
+        self.turn_to(BERLIN);
+        self.remove(self.ids[MUNICH])?;
+        self.move_edge_here();
+        self.world.edges.break_last_wire_after(requests);
+        self.world.pass(3 * A_MOMENT)?;
+        self.lines.mend();
+        self.link_again(MUNICH)?;
+        self.world.pass(A_WHILE / 2)?;
+        let (_, shown) = self.world.shown_by_voters().pop().ok_or("no node runs")?;
+        for name in ORDER_DOCUMENTS.iter().chain([&at, &text]).map(ToString::to_string) {
+            let [found, right] = [&shown, &sold].map(|all| all[&name].as_ref().map(|(view, _)| view));
+            check(found == right, &format!("while the edge is away, {name} is {found:?}, not {right:?}"))?;
+        }
+        if has_epochs {
+            self.end_epoch(&text)?;
+        }
+        self.world.edges.break_last_wire_after(u64::MAX);
+        self.check_count(&at, 121)?;
+        check(self.view(&text).matches(LETTER).count() == 1, "the edge's letter does not count once")
+    }
+
     pub(super) fn two_homes(&mut self) -> Result<(), String> {
         let at = address(STRICT, 0);
         self.lines.cut_off(BERLIN, u64::MAX);
@@ -213,6 +244,17 @@ impl Cities {
         let at = address(COUNTING, 0);
         self.must_write(MUNICH, &at, increment(1))?;
         self.check_count(&at, 1)
+    }
+
+    /// Writes at the home until a document begins a new epoch.
+    fn end_epoch(&mut self, at: &Address) -> Result<(), String> {
+        self.turn_to(BERLIN);
+        let (before, mut writes) = (self.epoch(at), 0..WRITES_OF_AN_EPOCH_MAX);
+        while self.epoch(at) == before {
+            let number = writes.next().ok_or("the home begins no epoch")?;
+            self.patch(BERLIN, at, json!({ "filling": format!("{number:0>100}") }))?;
+        }
+        Ok(())
     }
 
     /// At the cluster in front.

@@ -1,0 +1,58 @@
+//! An edge *reissues* the changes that its cluster lacks after a move or a restore. A linked cluster that is away may have the
+//! *originals*. So a reissue names its original, and a cluster that gets both cancels the second one.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::Version;
+use crate::ids::{Epoch, Writer};
+
+/// Identifies a change of an edge in each cluster, also after its epoch has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeName {
+    /// In the epoch of the change, a document that has it includes this version.
+    pub version: Version,
+    pub(super) by: NamedWriter,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum NamedWriter {
+    Json {
+        epoch: Epoch,
+        actor: Bytes,
+        sequence: u64,
+    },
+    /// `until` is the last incarnation of the edge before it left the writer's cluster.
+    State {
+        writer: Writer,
+        until: u32,
+    },
+}
+
+/// A change that must not count.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Duplicate {
+    /// Which change it is.
+    pub name: ChangeName,
+    /// What it adds, if its document is a counter.
+    pub increment: i64,
+}
+
+/// Whether a document has a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// The change may still arrive.
+    Absent,
+    /// The document has it from any epoch.
+    Present,
+    /// The edge has moved back. Its later operations hide whether it had ever sent this one.
+    Hidden,
+}
+
+impl ChangeName {
+    /// The writer of an operation in the state engine.
+    #[must_use]
+    pub const fn writer(&self) -> Option<&Writer> {
+        if let NamedWriter::State { writer, .. } = &self.by { Some(writer) } else { None }
+    }
+}

@@ -145,6 +145,7 @@ fn a_key_travels_with_its_write() {
 #[test]
 fn a_key_that_ran_in_two_clusters_is_listed() {
     find_once(Scenario::KeyInBoth, Mistake::NothingStranded);
+    find_once(Scenario::KeyOfLostCluster, Mistake::NothingStranded);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use skerry_model::{CollectionId, CollectionName, DocumentKey, Epoch, Origin, Scn
 use skerry_store::Direction;
 
 use super::cut::Cut;
-use super::message::{LinkedKey, Want};
+use super::message::{AnnouncedKey, LinkedKey, Want};
 use super::stored::{StoredDocument, StoredVersion};
 use crate::links::limits::{LINK_GROUP_BYTES_MAX, LINK_READ_BYTES_MAX, LINKED_AT_ONCE_BYTES_MAX, RELAYED_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument};
@@ -22,7 +22,6 @@ use crate::shard::keys::head;
 use crate::shard::limits::FEED_STEP;
 use crate::shard::mistake::Mistake;
 use crate::shard::read::Error;
-use crate::shard::transaction::RequestKey;
 
 /// The documents of one answer.
 pub(super) struct LinkFeed<'a> {
@@ -63,7 +62,7 @@ impl Budget {
 pub(super) struct Delivery {
     pub(super) documents: Vec<LinkedDocument>,
     pub(super) keys: Vec<LinkedKey>,
-    pub(super) announced: Vec<RequestKey>,
+    pub(super) announced: Vec<AnnouncedKey>,
     pub(super) is_piece: bool,
 }
 

@@ -2,18 +2,19 @@
 //! stored answers in the order of their SCNs, beside its feed. A refusal stays in its cluster, because it has written nothing.
 //!
 //! Pieces can bring a write before its key. So the source first *announces* its keys. A request with such a key gets 503 until
-//! the answer has arrived.
+//! the answer has arrived. The source may be lost before that, so an announcement is enough to list a request that ran twice.
 
 use std::collections::BTreeMap;
 
-use skerry_model::Scn;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::{Address, DocumentChange};
+use skerry_model::{Nonce, Scn};
+use skerry_store::OrderedStore;
 
 use super::LinkService;
 use super::feed::LinkFeed;
 use super::limits::{LINK_BATCH_BYTES_MAX, LINK_KEYS_STEP};
-use super::message::LinkedKey;
+use super::message::{AnnouncedKey, LinkedKey};
 use crate::messages::link::LinkRequest;
 use crate::node::Node;
 use crate::shard::keys::answer::{self, StoredAnswer};
@@ -32,7 +33,7 @@ pub(super) struct StoredKeys {
     by_scn: Vec<(Scn, Vec<LinkedKey>)>,
     pub(super) complete_to: Scn,
     /// The keys that were only announced to the source itself.
-    announced: Vec<RequestKey>,
+    announced: Vec<AnnouncedKey>,
 }
 
 impl StoredKeys {
@@ -74,7 +75,9 @@ impl LinkFeed<'_> {
             for (shard, (name, _)) in names.into_iter().filter(|(_, (_, counted))| *counted > 0) {
                 let Some(stored) = answer::read::<Error>(self.cut.0[shard].1, name)? else { continue };
                 let key = RequestKey { name, request: stored.request, is_counted: true };
-                found.announced.extend(stored.is_announcement().then_some(key));
+                if stored.is_announcement() {
+                    found.announced.push(AnnouncedKey { key, commit: announced_commit(self.cut.0[shard].1, &key)? });
+                }
                 keys.extend(
                     stored
                         .result
@@ -93,10 +96,15 @@ impl LinkFeed<'_> {
     }
 
     /// The first keys after an SCN, also those that no batch could have yet. Returns the SCN up to which that is all.
-    pub(super) fn announce(&mut self, after: Scn) -> Result<(Vec<RequestKey>, Scn), Error> {
+    pub(super) fn announce(&mut self, after: Scn) -> Result<(Vec<AnnouncedKey>, Scn), Error> {
         self.compared = Scn::from_bits(u64::MAX);
         let StoredKeys { by_scn, mut announced, complete_to, .. } = self.keys((after, self.compared), false)?;
-        announced.extend(by_scn.iter().flat_map(|(_, keys)| keys).map(|key| key.key));
+        announced.extend(
+            by_scn
+                .iter()
+                .flat_map(|(_, keys)| keys)
+                .map(|it| AnnouncedKey { key: it.key, commit: Some(it.answer.scn) }),
+        );
         Ok((announced, complete_to.min(self.cut.end().scn)))
     }
 
@@ -115,14 +123,13 @@ impl LinkFeed<'_> {
 
 impl LinkService {
     /// Stores the announced keys that this cluster does not have.
-    pub(super) async fn take_announced(&self, keys: Vec<RequestKey>) -> Result<(), Problem> {
+    pub(super) async fn take_announced(&self, keys: Vec<AnnouncedKey>) -> Result<(), Problem> {
         if keys.is_empty() {
             return Ok(());
         }
         let node = self.node.clone();
-        let if_new =
-            move |key: RequestKey| stored_under(&node, &key).map(|stored| stored.is_empty().then_some(key)).transpose();
-        let new = self.read_aside(move || keys.into_iter().filter_map(if_new).collect()).await?;
+        let (new, repeated) = self.read_aside(move || sort_announced(&node, keys)).await?;
+        self.list_all_repeated(repeated).await?;
         let detail = "a linked cluster has run this request, and its answer has not arrived here yet: try again";
         let note = LinkNote::Announce(new, Problem::unavailable(Outcome::Unknown, detail));
         self.log_at_leader(self.node.catalog_shard(), LinkRequest::Note(vec![note])).await
@@ -135,6 +142,10 @@ impl LinkService {
         }
         let node = self.node.clone();
         let (new, repeated) = self.read_aside(move || sort_keys(&node, keys)).await?;
+        self.list_all_repeated(repeated).await.map(|()| new)
+    }
+
+    async fn list_all_repeated(&self, repeated: Vec<RepeatedKey>) -> Result<(), Problem> {
         for (key, own) in repeated {
             for at in key.written() {
                 self.list_repeated(at.clone(), [own, key.answer.scn]).await?;
@@ -142,7 +153,7 @@ impl LinkService {
             let listed = LinkNote::Key(listing_key(&key, own), Answer { documents: Vec::new(), ..key.answer });
             self.log_at_leader(self.node.catalog_shard(), LinkRequest::Note(vec![listed])).await?;
         }
-        Ok(new)
+        Ok(())
     }
 
     async fn list_repeated(&self, at: Address, mut commits: [Scn; 2]) -> Result<(), Problem> {
@@ -153,7 +164,7 @@ impl LinkService {
         commits.sort_unstable();
         let reason = format!(
             "two clusters have run a request with one Idempotency-Key before they heard of each other, at the SCNs {} and {}: \
-             undo one of the two writes, in one cluster",
+             if the document has both writes, undo one, in one cluster",
             commits[0], commits[1]
         );
         let time_ms = i64::try_from(self.node.clock().now_ms()).unwrap_or(i64::MAX);
@@ -178,17 +189,52 @@ fn stored_under(node: &Node, key: &RequestKey) -> Result<Vec<StoredAnswer>, Erro
     node.shards().iter().filter_map(|shard| answer::read(&shard.state.store(), key.name).transpose()).collect()
 }
 
+/// The key that is stored beside an announcement. It has the SCN of the commit in place of the hash of a request.
+fn commit_key(key: &RequestKey, commit: Scn) -> RequestKey {
+    let request = Nonce::from_bytes(u128::from(commit.bits()).to_le_bytes());
+    RequestKey { name: hash(&("announced", key.name, key.request)), request, is_counted: false }
+}
+
+fn announced_commit(rows: &dyn OrderedStore, key: &RequestKey) -> Result<Option<Scn>, Error> {
+    let stored = answer::read::<Error>(rows, commit_key(key, Scn::ZERO).name)?;
+    Ok(stored.and_then(|it| Some(Scn::from_bits(u64::from_le_bytes(*it.request.as_bytes().first_chunk()?)))))
+}
+
+/// `None` unless the request was also committed at an `other` SCN, and that is not listed yet.
+fn unlisted(node: &Node, key: &LinkedKey, other: Option<Scn>) -> Result<Option<RepeatedKey>, Error> {
+    let Some(other) = other else { return Ok(None) };
+    Ok(stored_under(node, &listing_key(key, other))?.is_empty().then(|| (key.clone(), other)))
+}
+
+fn sort_announced(node: &Node, keys: Vec<AnnouncedKey>) -> Result<(Vec<RequestKey>, Vec<RepeatedKey>), Error> {
+    let (mut new, mut repeated) = (Vec::new(), Vec::new());
+    for AnnouncedKey { key, commit } in keys {
+        let stored = stored_under(node, &key)?;
+        if stored.is_empty() {
+            new.push(key);
+            new.extend(commit.map(|commit| commit_key(&key, commit)));
+        }
+        for answer in stored.into_iter().filter(|it| it.request == key.request).filter_map(|it| it.result.ok()) {
+            let other = commit.filter(|commit| *commit != answer.scn);
+            repeated.extend(unlisted(node, &LinkedKey { key, answer }, other)?);
+        }
+    }
+    Ok((new, repeated))
+}
+
 fn sort_keys(node: &Node, keys: Vec<LinkedKey>) -> Result<(Vec<LinkedKey>, Vec<RepeatedKey>), Error> {
     let (mut new, mut repeated) = (Vec::new(), Vec::new());
     for key in keys {
         let stored = stored_under(node, &key.key)?;
         let mut same =
             stored.iter().filter(|it| it.request == key.key.request).filter_map(|it| it.result.as_ref().ok());
-        match same.find(|own| is_other_commit(own, &key.answer)) {
-            Some(own) if stored_under(node, &listing_key(&key, own.scn))?.is_empty() => repeated.push((key, own.scn)),
-            None if stored.iter().all(StoredAnswer::is_announcement) => new.push(key),
-            _ => {}
+        let mut other = same.find(|own| is_other_commit(own, &key.answer)).map(|own| own.scn);
+        let is_new = stored.iter().all(StoredAnswer::is_announcement);
+        if is_new && !stored.is_empty() {
+            other = announced_commit(&node.catalog_shard().state.store(), &key.key)?.filter(|it| *it != key.answer.scn);
         }
+        repeated.extend(unlisted(node, &key, other)?);
+        new.extend(is_new.then_some(key));
     }
     Ok((new, repeated))
 }

@@ -10,7 +10,7 @@ use skerry_channel::limits::PULL_DOCUMENTS_MAX;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, PluginDigest, ShardId, VersionId};
+use skerry_model::{CatalogVersion, ClusterId, CollectionName, DocumentKey, PluginDigest, Scn, ShardId, VersionId};
 
 use super::malformed;
 use crate::links::limits::{HELD_LISTED_MAX, LINK_KEYS_MAX, RELAYED_BYTES_MAX};
@@ -213,7 +213,7 @@ pub struct Answer {
     pub keys: Vec<LinkedKey>,
     /// Keys whose writes may be among the pieces, although their answers come later.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub announced: Vec<RequestKey>,
+    pub announced: Vec<AnnouncedKey>,
 }
 
 /// An idempotency key, and the answer that its request has got.
@@ -221,6 +221,13 @@ pub struct Answer {
 pub struct LinkedKey {
     pub key: RequestKey,
     pub answer: transaction::Answer,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnouncedKey {
+    pub key: RequestKey,
+    /// The SCN of its commit, which tells two runs of one request apart.
+    pub commit: Option<Scn>,
 }
 
 /// How much of a [`Wish`] an answer covers.

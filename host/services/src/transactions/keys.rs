@@ -63,7 +63,11 @@ pub(crate) fn hash(value: &impl Serialize) -> Nonce {
 /// The answer to a request whose key has an answer already. `may_be_own` if this very request may have stored it.
 pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer, may_be_own: bool) -> MarkedAnswer {
     if stored.request == key.request {
-        return Marked { is_repeated: !may_be_own && !stored.is_announcement(), result: stored.result };
+        let is_from_link = stored.result.as_ref().is_ok_and(|answer| answer.timeline.is_some());
+        return Marked {
+            is_repeated: is_from_link || !(may_be_own || stored.is_announcement()),
+            result: stored.result,
+        };
     }
     Marked::first(Err(reused()))
 }

@@ -162,7 +162,7 @@ impl Cities {
     }
 
     /// Destroys the next cluster, and points its edges at the one in front. Then removes it there.
-    fn destroy_next(&mut self) -> Result<(), String> {
+    pub(super) fn destroy_next(&mut self) -> Result<(), String> {
         self.repair()?;
         let (cluster, world) = (self.ids[self.next_number()], &mut self.world);
         let (lost, faults) = &mut world.linked[0];

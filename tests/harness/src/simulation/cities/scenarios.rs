@@ -60,6 +60,8 @@ pub enum Scenario {
     KeyElsewhere,
     /// A key that two clusters execute while they are cut off is listed.
     KeyInBoth,
+    /// The same, but one of them is lost in the middle of a comparison, when its write has just arrived.
+    KeyOfLostCluster,
     /// The home begins an epoch while it is cut off. The writes of the others count once.
     LateWrite,
     /// The home begins an epoch of a counter with each version, while all clusters and edges count. Each increment counts once.
@@ -135,6 +137,7 @@ impl Scenario {
                 Self::Transfers => cities.transfers(),
                 Self::KeyElsewhere => cities.key_elsewhere(),
                 Self::KeyInBoth => cities.key_in_both(),
+                Self::KeyOfLostCluster => cities.key_of_lost_cluster(),
                 Self::LateWrite => cities.late_write(),
                 Self::OlderFolder => cities.older_folder(),
                 Self::LinkAgain => cities.sale_of_removed_cluster(),

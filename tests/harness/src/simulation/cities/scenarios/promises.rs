@@ -66,6 +66,24 @@ impl Cities {
         check(!self.world.listed()?.is_empty(), "a key that two clusters have executed is not listed")
     }
 
+    pub(super) fn key_of_lost_cluster(&mut self) -> Result<(), String> {
+        let at = address(COUNTING, 0);
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.pay_under_key(MUNICH, &at)?;
+        self.pay_under_key(BERLIN, &at)?;
+        self.world.pass(A_WHILE)?;
+        self.lines.mend();
+        let (end, once) = (self.world.now() + 2 * A_WHILE, self.world.shown_by_voters());
+        while self.world.shown_by_voters() == once {
+            check(self.world.now() < end, "the second payment does not arrive")?;
+            self.world.pass(TICK)?;
+        }
+        self.lines.cut_off(BERLIN, u64::MAX);
+        self.destroy_next()?;
+        self.allow(ListingCause::Repeated, COUNTING);
+        check(!self.world.listed()?.is_empty(), "a key that two clusters have executed is not listed")
+    }
+
     pub(super) fn late_write(&mut self) -> Result<(), String> {
         let at = address(GROWING, 0);
         self.patch(BERLIN, &at, json!({ "first": 1 }))?;

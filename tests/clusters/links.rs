@@ -254,7 +254,7 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     for (name, policy) in [("visitors", "counter"), ("items", "json"), ("accounts", "strict")] {
         create(&at_berlin, name, policy);
     }
-    deploy(&mesh.cities[0], BOUNDED_COUNTER, &[]).unwrap();
+    deploy(&mesh.cities[0], BOUNDED_COUNTER.component, &[]).unwrap();
     create(&at_berlin, "seats", "plugin:shop");
     let seats = |operation| http(&document(&at_berlin, "seats/opera/operations"), "POST", Some(&operation)).unwrap().0;
     assert_eq!(seats(json!({ "add": 2 })), 201);

@@ -248,12 +248,59 @@ fn presence(city: &mut City, name: &ChangeName) -> Presence {
     city.document.as_shared().unwrap().find(&city.lineage, &[name])[0]
 }
 
-/// Cancels twice, as a cluster does that was restored in between.
-fn pull_and_cancel(home: &mut City, from: &City, duplicates: &[Duplicate]) {
+/// Cancels twice, as a cluster does that was restored in between. Returns whether a person must look.
+fn pull_and_cancel(home: &mut City, from: &City, duplicates: &[Duplicate]) -> bool {
     let before = home.document.scratch();
     home.pull(from);
-    for _ in 0..2 {
-        home.document.as_shared().unwrap().cancel(&*before, duplicates, Lww).unwrap();
+    let mut cancel = || home.document.as_shared().unwrap().cancel(&*before, duplicates, &context(&home.author), Lww);
+    let [first, _] = [cancel(), cancel()];
+    first.unwrap().refusal.is_some()
+}
+
+/// Makes an operation in one city, and its reissue at home.
+fn reissue(home: &mut City, one: &mut City, write: Write) -> Duplicate {
+    let (before, writer) = (home.document.scratch(), one.author.origin.clone());
+    one.write(write.clone());
+    home.write(write);
+    let number = one.document.last_operation(&writer).unwrap();
+    home.document.as_shared().unwrap().duplicate(&*before, ChangeName::of_operation(writer, number, 1)).unwrap()
+}
+
+#[test]
+fn an_item_that_either_cluster_has_removed_stays_removed() {
+    let [mut home, mut one, mut other] = sets();
+    let originals = ["a", "b", "c", "c"].map(|item| reissue(&mut home, &mut one, add(item)));
+    other.pull(&one);
+    home.write(Write::Operation(json!({ "remove": "a" })));
+    other.write(Write::Operation(json!({ "remove": "b" })));
+    assert!(!pull_and_cancel(&mut home, &other, &originals));
+    assert_eq!(home.view(), json!({ "items": ["c", "secret"] }));
+}
+
+#[test]
+fn an_original_alone_revives_no_document() {
+    for ([mut home, mut one, _], write) in [(sets(), add("a")), (counters(), inc(10))] {
+        let original = reissue(&mut home, &mut one, write);
+        home.write(Write::Delete);
+        assert!(!pull_and_cancel(&mut home, &one, &[original]));
+        assert_eq!(home.view(), Value::Null);
+    }
+    let [mut home, mut one, _] = notes();
+    let original = named_append(&mut one, 1).into();
+    home.append(1);
+    home.write(Write::Delete);
+    assert!(!pull_and_cancel(&mut home, &one, &[original]));
+    assert_eq!(home.view(), Value::Null);
+}
+
+#[test]
+fn a_removal_that_has_seen_only_the_original_is_reported() {
+    for removal in [Write::Delete, Write::Put(json!({ "log": "-", "items": [] }).as_object().unwrap().clone())] {
+        let [mut home, mut one, _] = notes();
+        let original = named_append(&mut one, 1).into();
+        home.append(1);
+        one.write(removal);
+        assert!(pull_and_cancel(&mut home, &one, &[original]));
     }
 }
 
@@ -262,22 +309,19 @@ fn an_original_that_arrives_after_its_reissue_is_cancelled() {
     let [mut home, mut one, _] = notes();
     let originals = [1, 2].map(|item| {
         home.append(item);
-        Duplicate { name: named_append(&mut one, item), increment: 0 }
+        named_append(&mut one, item).into()
     });
     one.append(3);
-    pull_and_cancel(&mut home, &one, &originals);
+    assert!(!pull_and_cancel(&mut home, &one, &originals));
     assert_eq!(home.items(), [1, 2, 3]);
 }
 
 #[test]
 fn only_the_reissued_increments_of_a_writer_are_cancelled() {
     let [mut home, mut one, _] = counters();
-    [10, -200, 3_000].into_iter().for_each(|by| one.write(inc(by)));
-    let originals = [(2, -200), (1, 10)].map(|(sequence, increment)| {
-        home.write(inc(increment));
-        Duplicate { name: ChangeName::of_operation(one.author.origin.clone(), (1, sequence), 1), increment }
-    });
-    pull_and_cancel(&mut home, &one, &originals);
+    let originals = [10, -200].map(|by| reissue(&mut home, &mut one, inc(by)));
+    one.write(inc(3_000));
+    assert!(!pull_and_cancel(&mut home, &one, &originals));
     assert_eq!(home.view(), json!({ "value": 2_811 }));
 }
 

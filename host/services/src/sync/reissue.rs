@@ -11,7 +11,7 @@ use super::link_requests::{ask_leader, changing, unexpected};
 use crate::documents::DocumentService;
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader};
-use crate::evaluate::{can_count_twice, storage_problem};
+use crate::evaluate::storage_problem;
 use crate::messages::link::{LinkReply, LinkRequest};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -26,7 +26,7 @@ pub(super) fn is_needed(node: &Node, at: &Address) -> bool {
     let catalog = node.catalog_shard().state.catalog();
     catalog.links_transactions()
         && catalog.links.away().next().is_some()
-        && catalog.collection(&at.collection).is_some_and(can_count_twice)
+        && catalog.collection(&at.collection).is_some_and(|known| known.shared().is_some())
 }
 
 /// For each change of an edge, whether the document contains it. Notes the others.

@@ -34,7 +34,6 @@ use crate::shard::read;
 pub use health::Health;
 pub use link::{LinkEvaluation, evaluate_linked};
 pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
-pub use reissue::can_count_twice;
 pub use renew::{RenewalRule, purge_shared, renew_shared};
 pub use review::{diverges, review};
 pub use working_document::{WorkingDocument, load_merge};

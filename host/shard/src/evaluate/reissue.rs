@@ -9,13 +9,15 @@ use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Verdict};
 use skerry_channel::reissue::originals;
 use skerry_model::document::View;
+use skerry_model::engine::lineage::Copies;
 use skerry_model::engine::reissue::{ChangeName, Duplicate, Presence};
-use skerry_model::engine::{self, Author, Delta, MergeDocument};
+use skerry_model::engine::{self, Author, Delta, MergeDocument, WriteContext};
 use skerry_model::policy::{Chooser, Policy};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_model::{VersionId, Writer};
 
+use super::working_document::shared;
 use super::{Context, WorkingDocument, chooser};
 use crate::shard::catalog::Collection;
 use crate::shard::keys::reissued::{AwaitedOriginals, Originals};
@@ -24,14 +26,9 @@ use crate::shard::mistake::Mistake;
 use crate::shard::record::LinkNote;
 
 const OTHER_EPOCH: &str = "they come from another epoch";
+const CHANGED_SINCE: &str = "their first effect had been undone meanwhile";
 const MOVED_BACK: &str = "the edge has moved back";
 const NOT_NAMED: &str = "an older edge has repeated them, or another cluster has taken the repeats";
-
-/// Whether a change to the collection can count twice. A set has an item once, however often it is added.
-#[must_use]
-pub fn can_count_twice(collection: &Collection) -> bool {
-    collection.shared().is_some() && collection.policy != Policy::Set
-}
 
 /// Finds and cancels the duplicates in one document.
 #[derive(Clone)]
@@ -54,7 +51,7 @@ impl<'a> Deduplication<'a> {
 
     /// The original of the change at a position in a push. The edge has asked for earlier ones in its lookup.
     pub(super) fn original(&self, push: &Push, at: usize) -> Option<ChangeName> {
-        let matters = self.context.catalog.links_transactions() && can_count_twice(self.collection);
+        let matters = self.context.catalog.links_transactions() && self.collection.shared().is_some();
         matters.then(|| originals(&push.changes[at]).pop())?
     }
 
@@ -73,20 +70,36 @@ impl<'a> Deduplication<'a> {
             return Ok(Vec::new());
         }
         let (mut found, mut duplicates) = (find(working, &names).into_iter(), Vec::new());
-        let mut counter = (self.collection.policy == Policy::Counter).then(|| before.scratch());
-        for (Change { delta, epoch, sequence, .. }, original) in accepted {
-            let increment = counter.as_deref_mut().map_or(Ok(0), |counter| self.increment(counter, delta, author))?;
-            let Some(name) = original else { continue };
+        let has_effects = matches!(self.collection.policy, Policy::Counter | Policy::Set);
+        let mut replayed = has_effects.then(|| before.scratch());
+        for (change, original) in accepted {
+            let mut changes_view = true;
+            let duplicate = match &mut replayed {
+                Some(document) => {
+                    let earlier = document.scratch();
+                    document.merge_from(&change.delta, author, self.context.time_ms())?;
+                    changes_view = document.view(Chooser::Lww)?.view != earlier.view(Chooser::Lww)?.view;
+                    original.map(|name| shared(&mut **document).duplicate(&*earlier, name)).transpose()?
+                }
+                None => original.map(Duplicate::from),
+            };
+            let Some(duplicate) = duplicate else { continue };
             match found.next().expect("each name has a result") {
-                Presence::Absent => self.awaited.push(Duplicate { name, increment }),
+                Presence::Absent => self.awaited.push(duplicate),
                 Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
+                // The reissue may bring back what an earlier reissue has removed, and then it must stay.
+                Presence::Present if self.collection.policy == Policy::Set || !working.exists => {
+                    self.doubt = changes_view.then(|| CHANGED_SINCE.to_owned()).or(self.doubt.take());
+                }
                 Presence::Present => {
                     let number = push.incarnation.number;
-                    let own = match name.writer() {
-                        Some(_) => Some(ChangeName::of_operation(author.origin.clone(), (number, *sequence), number)),
-                        None => ChangeName::of_write(delta, *epoch),
+                    let own = match duplicate.name.writer() {
+                        Some(_) => {
+                            Some(ChangeName::of_operation(author.origin.clone(), (number, change.sequence), number))
+                        }
+                        None => ChangeName::of_write(&change.delta, change.epoch),
                     };
-                    duplicates.extend(own.map(|name| Duplicate { name, increment }));
+                    duplicates.extend(own.map(|name| Duplicate { name, ..duplicate }));
                 }
             }
         }
@@ -137,7 +150,7 @@ impl<'a> Deduplication<'a> {
             let (name, _) = context.catalog.collection_by_id(collection.id).expect("the document was loaded from it");
             let at = Address { collection: name.clone(), key: working.key.clone() };
             let reason = format!(
-                "changes of an edge may have arrived a second time, and cannot be taken back ({why}): compare the \
+                "changes of an edge may have arrived a second time, and cannot be taken back exactly ({why}): compare the \
                  document with this content from before their arrival"
             );
             let (cause, time_ms) = (Cause::Repeated, context.time_ms());
@@ -149,17 +162,6 @@ impl<'a> Deduplication<'a> {
     fn has_copied_cluster_of(&self, writer: &Writer) -> bool {
         let mut links = self.context.catalog.links.others();
         links.any(|(cluster, _, link)| !link.is_torn && Writer::edge(&writer.name(), cluster) == *writer)
-    }
-
-    /// Merges a change into a counter, and returns what it has added.
-    fn increment(&self, counter: &mut dyn MergeDocument, delta: &Delta, author: &Author) -> Result<i64, engine::Error> {
-        let value = |counter: &dyn MergeDocument| {
-            let fields = counter.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
-            Ok::<_, engine::Error>(fields.and_then(|fields| fields.get("value")?.as_i64()).unwrap_or(0))
-        };
-        let before = value(counter)?;
-        counter.merge_from(delta, author, self.context.time_ms())?;
-        Ok(value(counter)? - before)
     }
 
     fn cancel(
@@ -174,9 +176,11 @@ impl<'a> Deduplication<'a> {
         let resolver = self.context.resolver(&self.collection.policy)?;
         let chooser = chooser(&self.collection.policy, resolver.as_ref()).for_key(working.key.as_str());
         let mut cancelled = working.document().expect("it has the duplicates").scratch();
-        match cancelled.as_shared().expect("both engines support linked clusters").cancel(before, duplicates, chooser) {
-            Ok(deltas) => {
-                working.merge = Some(cancelled);
+        let (author, time_ms) = (&*self.context.core_in(self.collection), self.context.time_ms());
+        let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
+        match shared(&mut *cancelled).cancel(before, duplicates, &circumstances, chooser) {
+            Ok(Copies { deltas, refusal }) => {
+                (working.merge, self.doubt) = (Some(cancelled), refusal.or(self.doubt.take()));
                 Ok(deltas)
             }
             Err(error @ engine::Error::Unavailable { .. }) => Err(error.into()),

@@ -2,7 +2,7 @@
 
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
-use skerry_model::engine::lineage::Lineage;
+use skerry_model::engine::lineage::{Lineage, SharedDocument};
 use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
 use skerry_model::policy::EngineKind;
@@ -447,6 +447,10 @@ impl WorkingDocument {
             versions,
         })
     }
+}
+
+pub(super) fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {
+    document.as_shared().expect("both engines support linked clusters")
 }
 
 /// Whether these writes need only the document's head. They do if they replace the document without conditions, and if

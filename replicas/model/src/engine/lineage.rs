@@ -70,12 +70,12 @@ pub struct OldEpoch<'a> {
     pub lineage: &'a Lineage,
 }
 
-/// The result of [`SharedDocument::copy_late`].
+/// The result of [`SharedDocument::copy_late`] and [`SharedDocument::cancel`].
 #[derive(Debug, Default)]
 pub struct Copies {
     /// The new changes, for other replicas.
     pub deltas: Vec<Delta>,
-    /// Why some late changes have no copy. A person must then look at the old document.
+    /// Why the result may be incomplete. A person must then look at the document.
     pub refusal: Option<String>,
 }
 
@@ -106,8 +106,17 @@ pub trait SharedDocument {
     /// Whether the document has each of these changes.
     fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence>;
 
+    /// The change `name`, with what the engine must know of its reissue to cancel it. The document is `before` with only that
+    /// reissue.
+    ///
+    /// # Errors
+    /// [`Error`] when a document is damaged.
+    fn duplicate(&self, _before: &dyn MergeDocument, name: ChangeName) -> Result<Duplicate, Error> {
+        Ok(name.into())
+    }
+
     /// Takes back changes that a merge has brought, unless it has brought their cancellation too. `before` is the document
-    /// before the merge.
+    /// before the merge. What they alone have revived is removed again, by the author in `context`.
     ///
     /// # Errors
     /// [`Error::Refused`] when the effect of the changes is not known.
@@ -115,8 +124,9 @@ pub trait SharedDocument {
         &mut self,
         before: &dyn MergeDocument,
         duplicates: &[Duplicate],
+        context: &WriteContext<'_>,
         chooser: Chooser<'_>,
-    ) -> Result<Vec<Delta>, Error>;
+    ) -> Result<Copies, Error>;
 
     /// Drops the content of a deleted document, as a new creation would, but leaves it deleted. `None` if it exists, or if its
     /// engine needs a new epoch for that.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Version;
+use super::state::Addition;
 use crate::ids::{Epoch, Writer};
 
 /// Identifies a change of an edge in each cluster, also after its epoch has ended.
@@ -36,6 +37,8 @@ pub struct Duplicate {
     pub name: ChangeName,
     /// What it adds, if its document is a counter.
     pub increment: i64,
+    /// What the reissue has added, if its document is a set.
+    pub addition: Option<Addition>,
 }
 
 /// Whether a document has a change.
@@ -47,6 +50,15 @@ pub enum Presence {
     Present,
     /// The edge has moved back. Its later operations hide whether it had ever sent this one.
     Hidden,
+}
+
+/// Why a person must look at a document although its duplicates are cancelled.
+pub(super) const REMOVED_ONCE: &str = "somebody has removed what they wrote, and it may have come back";
+
+impl From<ChangeName> for Duplicate {
+    fn from(name: ChangeName) -> Self {
+        Self { name, increment: 0, addition: None }
+    }
 }
 
 impl ChangeName {

@@ -4,7 +4,7 @@
 use std::mem::{swap, take};
 
 use skerry_model::Epoch;
-use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch, SharedDocument};
+use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch};
 use skerry_model::engine::{Error, MergeDocument};
 use skerry_model::limits::LATE_CHANGES_MAX;
 use skerry_model::policy::Chooser;
@@ -12,6 +12,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use super::{LinkedMerge, merge_document, note_source};
 use crate::evaluate::limits::{LINKED_HISTORY_BYTES_MAX, UNAIDED_LATE_CHANGES_MAX};
+use crate::evaluate::working_document::shared;
 use crate::evaluate::{WorkingDocument, chooser};
 use crate::messages::link::{LinkedChanges, LinkedContent, MergeOutcome};
 use crate::shard::keys::feed::Received;
@@ -36,10 +37,6 @@ impl OldSide {
     fn epoch(&mut self) -> OldEpoch<'_> {
         OldEpoch { document: &mut *self.document, number: self.number, lineage: &self.lineage }
     }
-}
-
-fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {
-    document.as_shared().expect("both engines support linked clusters")
 }
 
 impl LinkedMerge<'_> {

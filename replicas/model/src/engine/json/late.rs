@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use automerge::legacy::{OpId, OpType};
 use automerge::{ChangeHash, ChangeMetadata, ReadDoc};
 use serde_json::{Map, Value};
 
@@ -17,7 +18,7 @@ use super::walk::milliseconds;
 use super::{JsonDocument, JsonEngine, chunk, merged_by_character, splices_between, within};
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
 use crate::engine::rebase::{LateWrite, add_hidden_candidates, decided};
-use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence};
+use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
 use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
 use crate::ids::{Epoch, Origin, Writer};
 use crate::limits::LATE_BYTES_MAX;
@@ -215,8 +216,9 @@ impl SharedDocument for JsonDocument {
         &mut self,
         before: &dyn MergeDocument,
         duplicates: &[Duplicate],
+        _: &WriteContext<'_>,
         chooser: Chooser<'_>,
-    ) -> Result<Vec<Delta>, Error> {
+    ) -> Result<Copies, Error> {
         let (merged, known, mut hashes) = (self.clone(), self.copies(), BTreeSet::new());
         for duplicate in duplicates {
             hashes.extend(self.at(&duplicate.name.version)?.heads);
@@ -224,7 +226,9 @@ impl SharedDocument for JsonDocument {
         let mut changes: Vec<_> =
             hashes.iter().filter_map(|hash| merged.document.get_change_meta_by_hash(hash)).collect();
         changes.sort_by_key(|change| change.start_op);
-        let (mut heads, mut deltas) = (self.at(&before.version())?.heads, Vec::new());
+        let (SeenHeads { mut heads, deleted, .. }, mut deltas) = (self.at(&before.version())?, Vec::new());
+        let mut others = merged.document.get_changes_meta(&heads);
+        others.retain(|change| !hashes.contains(&change.hash) && OriginalId::of(change, EpochId::default()).is_some());
         for run in changes.chunk_by(|one, next| next.deps == [one.hash] && next.actor == one.actor) {
             let last = &run[run.len() - 1];
             let id = OriginalId { stream: Stream::cancelling(&last.hash.0), sequence: 1, hash: 0 };
@@ -237,7 +241,11 @@ impl SharedDocument for JsonDocument {
             }
             heads = fork.document.get_heads().into_iter().chain(known.get(&id).copied()).collect();
         }
-        Ok(deltas)
+        if deleted && others.is_empty() {
+            deltas.extend(self.delete().and_then(Changes::into_delta));
+        }
+        let is_doubtful = self.exists() && (merged.has_overruled_delete() || merged.removes_from(&others, &changes));
+        Ok(Copies { deltas, refusal: is_doubtful.then(|| REMOVED_ONCE.to_owned()) })
     }
 
     fn renewed_anyway(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error> {
@@ -352,6 +360,20 @@ impl JsonDocument {
         let is_gone = is_purged || (self.replaces(old) && self.fork(&start.heads)?.replaces(old));
         let has_seen_start = ended.last().is_some_and(|last| last.id == id && last.content.is_in(&seen));
         Ok(Some(Relation { old, id, changes, inherited, has_seen_start, is_gone }))
+    }
+
+    /// Whether one of the `later` changes removes a value that one of the `earlier` ones has written.
+    fn removes_from(&self, later: &[ChangeMetadata<'_>], earlier: &[ChangeMetadata<'_>]) -> bool {
+        let ends: BTreeMap<_, _> =
+            earlier.iter().map(|it| ((it.actor.to_bytes().to_vec(), it.start_op), it.max_op)).collect();
+        let is_earlier = |OpId(counter, actor): &OpId| {
+            let at = |counter| (actor.to_bytes().to_vec(), counter);
+            ends.range(at(0)..=at(*counter)).next_back().is_some_and(|(_, end)| counter <= end)
+        };
+        let changes = later.iter().filter_map(|change| self.document.get_change_by_hash(&change.hash));
+        changes
+            .flat_map(|change| change.decode().operations)
+            .any(|it| it.action == OpType::Delete && it.pred.iter().any(is_earlier))
     }
 
     /// The last change of each copy.

@@ -19,7 +19,7 @@ use crate::policy::{Chooser, MergePolicy as _};
 
 const COPY_PREFIX: &str = "late-";
 const COPY_SUFFIX: &str = "@link";
-const INDIVISIBLE: &str = "its merge policy cannot take operations apart";
+pub(super) const INDIVISIBLE: &str = "its merge policy cannot take operations apart";
 
 fn stream_of(writer: &Writer, epoch: EpochId) -> Stream {
     let digits = writer.as_str().strip_prefix(COPY_PREFIX).and_then(|rest| rest.strip_suffix(COPY_SUFFIX));
@@ -31,7 +31,7 @@ fn writer_of(stream: Stream) -> Writer {
     Writer::new(format!("{COPY_PREFIX}{}{COPY_SUFFIX}", hex::encode(stream.0))).expect("it is a valid id")
 }
 
-fn content(held: &CausalState, id: EpochId, is_counter: bool) -> Result<EpochContent, Error> {
+pub(super) fn content(held: &CausalState, id: EpochId, is_counter: bool) -> Result<EpochContent, Error> {
     let sums = if !is_counter || held.seen.is_empty() { BTreeMap::new() } else { counter::sums(&held.state)? };
     let end = |writer| {
         let (dot, sums) = (held.seen.of(writer)?, sums.get(writer).copied().unwrap_or_default());
@@ -58,10 +58,6 @@ fn minus(sums: [u64; 2], less: [u64; 2]) -> Option<[u64; 2]> {
     Some([sums[0].checked_sub(less[0])?, sums[1].checked_sub(less[1])?])
 }
 
-fn refused(reason: &str) -> Error {
-    Error::Refused { reason: reason.to_owned() }
-}
-
 impl ChangeName {
     /// The name of an operation in the state engine. `until` is the last incarnation that its edge had in the writer's cluster.
     #[must_use]
@@ -71,18 +67,18 @@ impl ChangeName {
         Self { version: seen.version(), by: NamedWriter::State { writer, until } }
     }
 
-    fn position(&self) -> Option<StreamPosition> {
+    pub(super) fn position(&self) -> Option<StreamPosition> {
         let dot = VersionVector::in_version(&self.version).ok()?.of(self.writer()?)?;
         Some((dot.incarnation, dot.sequence))
     }
 }
 
 impl StateDocument {
-    fn is_counter(&self) -> bool {
+    pub(super) fn is_counter(&self) -> bool {
         self.policy.digest().is_none() && self.policy.empty().ok() == Counter.empty().ok()
     }
 
-    fn merge_streams(&mut self, streams: &BTreeMap<Stream, StreamEnd>) -> Result<Vec<Delta>, Error> {
+    pub(super) fn merge_streams(&mut self, streams: &BTreeMap<Stream, StreamEnd>) -> Result<Vec<Delta>, Error> {
         let mut seen = VersionVector::default();
         for (stream, &StreamEnd((incarnation, sequence), _)) in streams {
             seen.add(&writer_of(*stream), Dot { incarnation, sequence });
@@ -151,34 +147,18 @@ impl SharedDocument for StateDocument {
         names.iter().map(|name| find(name).unwrap_or(Presence::Absent)).collect()
     }
 
+    fn duplicate(&self, before: &dyn MergeDocument, name: ChangeName) -> Result<Duplicate, Error> {
+        self.effect_since(&held_by(before)?, name)
+    }
+
     fn cancel(
         &mut self,
         before: &dyn MergeDocument,
         duplicates: &[Duplicate],
+        context: &WriteContext<'_>,
         _: Chooser<'_>,
-    ) -> Result<Vec<Delta>, Error> {
-        if !self.is_counter() {
-            return Err(refused(INDIVISIBLE));
-        }
-        let (id, unknown) = (EpochId::default(), || refused("it is not known how much they have counted"));
-        let (merged, mut inverse) = (self.content(id)?, BTreeMap::new());
-        if merged.deletes != content(&held_by(before)?, id, true)?.deletes {
-            return Err(unknown());
-        }
-        for Duplicate { name, increment } in duplicates {
-            let (writer, position) = name.writer().zip(name.position()).ok_or_else(unknown)?;
-            let stream = Stream::cancelling(writer.as_str().as_bytes());
-            if !merged.has(stream, position) {
-                let earlier = merged.streams.get(&stream).copied().unwrap_or(StreamEnd(position, [0; 2]));
-                let StreamEnd(end, [added, taken]) = inverse.entry(stream).or_insert(earlier);
-                let sum = if *increment < 0 { added } else { taken };
-                (*end, *sum) = (position.max(*end), sum.checked_add(increment.unsigned_abs()).ok_or_else(unknown)?);
-            }
-        }
-        let (deltas, cancelled) = (self.merge_streams(&inverse)?, self.content(id)?);
-        // A reset between two cancellations shifts their sums.
-        let is_exact = inverse.iter().all(|(stream, end)| cancelled.streams.get(stream) == Some(end));
-        if is_exact { Ok(deltas) } else { Err(unknown()) }
+    ) -> Result<Copies, Error> {
+        self.cancel_since(&held_by(before)?, duplicates, context)
     }
 
     fn purge(&mut self, author: &Author) -> Result<Option<Delta>, Error> {

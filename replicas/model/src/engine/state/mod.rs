@@ -10,6 +10,7 @@
 //! operation of a replica that saw the document, but not the delete, brings it back. Any other operation starts from an
 //! empty state, and merges with concurrent creations and late edits; `lives.rs` has the rules.
 
+mod cancel;
 mod counter;
 mod delta;
 mod late;
@@ -46,7 +47,7 @@ use crate::policy::{Chooser, ConflictSet, MergePolicy, OperationContext, PluginE
 pub use self::counter::Counter;
 pub use self::late::is_purged;
 pub use self::renumber::Renumbering;
-pub use self::set::Set;
+pub use self::set::{Addition, Set};
 pub use self::shares::Roster;
 pub use self::unavailable::Unavailable;
 

@@ -85,6 +85,19 @@ fn operation(operation: &Value) -> Result<Operation, PluginError> {
     }
 }
 
+/// One addition of an item to a set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addition {
+    /// As canonical JSON.
+    pub(super) item: String,
+    pub(super) by: (Writer, Dot),
+}
+
+/// The additions that were not removed, by their items.
+pub(super) fn standing(state: &Bytes) -> Result<BTreeMap<String, BTreeSet<(Writer, Dot)>>, PluginError> {
+    Ok(items(state)?.standing)
+}
+
 impl MergePolicy for Set {
     fn digest(&self) -> Option<PluginDigest> {
         None

@@ -11,10 +11,10 @@ use skerry_tests::cities::{Mesh, city, replica, until_listed};
 use skerry_tests::processes::{Cluster, Edge, http, metric, run, until, until_periodic};
 
 use super::lines::large;
-use super::links::{automerge_url, increment, link, put, until_collection, until_count, until_read};
+use super::links::{automerge_url, increment, link, lose_and_restore, put, until_collection, until_count, until_read};
 use super::membership::replaced;
 use super::recover::copy;
-use super::requests::{BINARIES, create, read, write};
+use super::requests::{BINARIES, create, read, sync_status, write};
 use super::transactions::{Answer, ask};
 
 /// Linked clusters of two shards that all know these collections, whose home is Berlin.
@@ -289,6 +289,35 @@ fn an_order_that_a_move_has_stranded_counts_once_after_its_city_returns() {
     mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
     until_count(&shop.url(), 111);
     until_read(&shop.url(), "orders/17", &json!({ "rope": 10, "sail": 1 }));
+    run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();
+    increment(&shop.url(), 1_000);
+    urls.iter().for_each(|url| until_count(url, 1_111));
+    check_nothing_is_stranded(&mesh);
+}
+
+#[test]
+fn a_sale_that_only_a_paused_link_has_after_a_restore_counts_once() {
+    let (mut mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
+    let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
+    let shop = Edge::start(&mesh.cities[0], "shop-1");
+    shop.synced();
+    increment(&shop.url(), 1);
+    until_count(&urls[1], 1);
+    mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
+    increment(&shop.url(), 10);
+    shop.synced();
+    until_count(&urls[1], 11);
+    mesh.cut_off(&[0]);
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end", "--edges", "strand"]);
+    mesh.cities[0].cli(&["replica", "pause", "munich"]).unwrap();
+    until_count(&shop.url(), 1);
+    increment(&shop.url(), 100);
+    until_count(&urls[0], 101);
+
+    mesh.heal();
+    mesh.cities[0].cli(&["replica", "resume", "munich"]).unwrap();
+    until_count(&shop.url(), 111);
+    assert_eq!(sync_status(&shop, "stranded"), 1);
     run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();
     increment(&shop.url(), 1_000);
     urls.iter().for_each(|url| until_count(url, 1_111));

@@ -247,6 +247,16 @@ fn a_cluster_that_was_away_longer_than_the_feed_gets_deletes_and_writes() {
     }
 }
 
+pub(super) fn lose_and_restore(cluster: &mut Cluster, backup: &str, options: &[&str]) {
+    let (url, data, node) = (cluster.url(0), cluster.data(0), cluster.node_port(0).to_string());
+    cluster.kill(0);
+    std::fs::remove_dir_all(&data).unwrap();
+    let places = ["--data", data.to_str().unwrap(), "--http", &url[7..], "--node-addr", &node];
+    cluster.cli(&[&["restore", "--from", backup], options, &places].concat()).unwrap();
+    cluster.start_node(0);
+    cluster.ready();
+}
+
 #[test]
 fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     let mut mesh = Mesh::start(BINARIES, 2, 2);
@@ -278,15 +288,8 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     work(100, json!(["saved", "heard", "lost"]));
     shop.synced();
 
-    let berlin = &mut mesh.cities[0];
-    berlin.kill(0);
     increment(&at_munich, 1_000);
-    let (data, node) = (berlin.data(0), berlin.node_port(0).to_string());
-    std::fs::remove_dir_all(&data).unwrap();
-    let places = ["--data", data.to_str().unwrap(), "--http", &at_berlin[7..], "--node-addr", &node];
-    berlin.cli(&[&["restore", "--from", &backup, "--at", "end"][..], &places].concat()).unwrap();
-    berlin.start_node(0);
-    berlin.ready();
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end"]);
     // Clients are served at once, but strict collections, rights and edges wait for Munich.
     assert_eq!(seats(json!({ "take": 2 })), 503);
     increment(&at_berlin, 10_000);

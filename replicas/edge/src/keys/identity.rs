@@ -90,9 +90,10 @@ impl Identity {
         self.stay_of(incarnation).map(|former| former.cluster)
     }
 
-    /// The last incarnation that the edge had in the cluster of this one. `None` if it has not moved since.
-    pub(crate) fn last_before_move(&self, incarnation: &Incarnation) -> Option<u32> {
-        self.stay_of(incarnation).map(|former| former.until)
+    /// The last incarnation with the same author as this one. `None` if the edge still has that cluster and name.
+    pub(crate) fn last_of_author(&self, incarnation: &Incarnation) -> Option<u32> {
+        let renamed = self.former.iter().find(|former| incarnation.number < former.before).map(|it| it.before - 1);
+        self.stay_of(incarnation).map(|former| former.until).into_iter().chain(renamed).min()
     }
 
     fn stay_of(&self, incarnation: &Incarnation) -> Option<&FormerCluster> {

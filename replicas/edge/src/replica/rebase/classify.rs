@@ -176,14 +176,18 @@ impl LocalChange<'_> {
     }
 
     /// The name for a reissue. `None` if the change cannot count twice: a delete, or an operation that the next one of its writer replaces.
-    pub(super) fn name(&self) -> Option<ChangeName> {
+    fn name(&self) -> Option<ChangeName> {
         let (Change { delta, epoch, sequence, .. }, incarnation) = (&self.change, &self.entry.incarnation);
         if !self.is_by_number {
             return ChangeName::of_write(delta, *epoch);
         }
-        let until =
-            self.identity.last_before_move(incarnation).filter(|_| self.entry.operation != Operation::Delete)?;
+        let until = self.identity.last_of_author(incarnation).filter(|_| self.entry.operation != Operation::Delete)?;
         Some(ChangeName::of_operation(self.identity.author_of(incarnation), (incarnation.number, *sequence), until))
+    }
+
+    /// Whether the next operation of the edge on the document would hide this one from a linked cluster that has both.
+    pub(super) fn has_present_writer(&self) -> bool {
+        self.is_by_number && self.identity.last_of_author(&self.entry.incarnation).is_none()
     }
 
     /// The originals that the change names when it is written again.

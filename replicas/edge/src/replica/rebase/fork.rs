@@ -25,6 +25,8 @@ use crate::replica::outbox::EVERYTHING;
 use crate::replica::{Error, PushOutcome, Replica};
 use crate::{keys, limits};
 
+const NAME_IN_USE: &str = "another edge uses the name of this edge";
+
 impl Replica {
     /// Handles a fork in a shard. `sent` is the incarnation of the batch that the core did not take, and `known` is the
     /// latest incarnation of this replica that the core has seen.
@@ -43,7 +45,7 @@ impl Replica {
         // After a folder was copied, each shard may fork once for changes of the old incarnation. Only a fork under the
         // present incarnation can mean that two copies are in use.
         if sent == Some(self.identity.incarnation) && self.record_fork() && self.is_only_unsent_shard(id) {
-            self.take_name(known)?;
+            self.take_name(known, NAME_IN_USE)?;
         } else {
             self.take_incarnation(known);
             tracing::warn!(
@@ -86,13 +88,13 @@ impl Replica {
     }
 
     /// Continues under a new name. The caller must then reapply all unsent changes.
-    fn take_name(&mut self, known: Option<Incarnation>) -> Result<(), Error> {
+    pub(super) fn take_name(&mut self, known: Option<Incarnation>, reason: &str) -> Result<(), Error> {
         let before = self.identity.replica.clone();
         self.take_incarnation(known);
         self.identity = self.identity.clone().into_copy(self.identity.incarnation);
         self.table.put(keys::identity::ROWS.key(()), keys::identity::ROWS.encode(&self.identity));
         let replica = self.identity.replica.clone();
-        tracing::warn!(%before, now = %replica, "another edge uses the name of this edge: continuing under a new name");
+        tracing::warn!(%before, now = %replica, "{reason}: continuing under a new name");
         self.known = Arc::new((*self.known).clone().with_replica(replica.clone()));
         self.delete_core_marks()?;
         for (id, shard) in &mut self.shards {
@@ -111,7 +113,7 @@ impl Replica {
         if self.identity.replica != *taken {
             return Ok(());
         }
-        self.take_name(None)?;
+        self.take_name(None, NAME_IN_USE)?;
         self.reapply_all_unsent()
     }
 

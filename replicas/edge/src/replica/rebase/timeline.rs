@@ -155,7 +155,8 @@ impl Replica {
         let known = core.chains.values().map(|taken| taken.confirmed.incarnation).max_by_key(|known| known.number);
         self.take_incarnation(known);
         self.known = Arc::new((*before).clone().with_home(found));
-        let touched = self.settle_restored(&core, changes)?;
+        let takes_name = self.needs_new_name(&core, &changes)?;
+        let touched = self.settle_restored(&core, changes, takes_name)?;
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
             if let Some(shard) = self.shards.get_mut(&id) {
                 let last = core.chains.get(&id).map(|taken| taken.confirmed);
@@ -187,7 +188,29 @@ impl Replica {
                 left = rest;
             }
         }
-        touched.iter().try_for_each(|place| self.rebuild(place))
+        touched.iter().try_for_each(|place| self.rebuild(place))?;
+        if takes_name {
+            self.take_name(None, "a linked cluster that is away may have operations that the restore has lost")?;
+        }
+        Ok(())
+    }
+
+    /// A state keeps only the latest incarnation of a writer. If a link brought lost operations back, they would count in some
+    /// documents and not in others, and nobody could tell in which.
+    fn needs_new_name(&self, core: &RestoredCore<'_>, changes: &[StoredChange]) -> Result<bool, Error> {
+        // Replayed operations replace the lost ones, and may need the rights of the present name.
+        let has_merge_policy = self.engines.values().any(|it| it.delta_is_everything() && it.plugin().is_some());
+        if !core.cancels_originals || (core.replay && has_merge_policy) {
+            return Ok(false);
+        }
+        for change in changes.iter().filter(|change| change.row.before_restore() == BeforeRestore::Judged) {
+            let local = self.local(change.slot, &change.entry)?;
+            let fate = classify(&local, Evidence::Restore(core, BeforeRestore::Judged));
+            if local.has_present_writer() && matches!(fate, Fate::Missing | Fate::Unknown) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The evidence of a restored core, and the changes to classify with it, in the order of writing.
@@ -241,12 +264,16 @@ impl Replica {
         &mut self,
         core: &RestoredCore<'_>,
         changes: Vec<StoredChange>,
+        takes_name: bool,
     ) -> Result<BTreeSet<DocumentId>, Error> {
         let (mut waiting, mut stranded, mut touched) = (Vec::new(), Vec::new(), BTreeSet::new());
         for StoredChange { slot, mut entry, row } in changes {
             let local = self.local(slot, &entry)?;
             let (place, fate) = (local.place(), classify(&local, Evidence::Restore(core, row.before_restore())));
-            let is_reissued = core.cancels_originals && fate != Fate::InCore && local.name().is_some();
+            let is_recognizable = !local.is_by_number
+                || self.identity.former_cluster(&entry.incarnation).is_some()
+                || (takes_name && local.has_present_writer());
+            let is_reissued = core.cancels_originals && fate != Fate::InCore && is_recognizable;
             let change = local.change;
             if is_reissued && entry.withdrawn != Some(Withdrawal::Forgotten) {
                 entry.withdrawn = Some(Withdrawal::Reissued);

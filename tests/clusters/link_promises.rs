@@ -18,7 +18,7 @@ use super::requests::{BINARIES, create, read, sync_status, write};
 use super::transactions::{Answer, ask};
 
 /// Linked clusters of two shards that all know these collections, whose home is Berlin.
-fn mesh_with<const CITIES: usize>(collections: &[(&str, &str)]) -> (Mesh, [String; CITIES]) {
+pub(super) fn mesh_with<const CITIES: usize>(collections: &[(&str, &str)]) -> (Mesh, [String; CITIES]) {
     let mesh = Mesh::start(BINARIES, CITIES, 2);
     for (name, policy) in collections {
         create(&mesh.url(0), name, policy);
@@ -34,7 +34,7 @@ pub(super) fn stranded(cluster: &Cluster) -> Vec<Value> {
 }
 
 /// Waits until one of the clusters lists something.
-fn until_stranded(mesh: &Mesh) -> (&Cluster, Value) {
+pub(super) fn until_stranded(mesh: &Mesh) -> (&Cluster, Value) {
     until("a stranded document", || mesh.cities.iter().find_map(|city| Some((city, stranded(city).pop()?))))
 }
 
@@ -243,22 +243,47 @@ fn a_city_on_an_older_folder_notices_it_and_no_write_is_lost() {
     assert_eq!(pay(&urls[1], &[]).etag, payment.etag);
 }
 
-#[test]
-fn a_sale_that_a_moved_edge_has_brought_counts_once_when_its_city_returns() {
-    let (mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
-    increment(&urls[0], 1);
+/// Munich is removed with a sale of 10 of its shop, and one of 100 of its own. The shop brings its sale to Berlin.
+pub(super) fn move_from_removed_munich(mesh: &Mesh) -> Edge {
+    increment(&mesh.url(0), 1);
     let mut shop = Edge::start(&mesh.cities[1], "shop-1");
     until_count(&shop.url(), 1);
     mesh.cut_off(&[1]);
     increment(&shop.url(), 10);
     shop.synced();
-    increment(&urls[1], 100);
+    increment(&mesh.url(1), 100);
     mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
     shop.point_at(&mesh.cities[0]);
-    until_count(&urls[0], 11);
+    until_count(&mesh.url(0), 11);
+    shop
+}
 
+pub(super) fn link_munich_again(mesh: &Mesh) {
     mesh.heal();
     mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
+}
+
+/// Hamburg brings the reissue back, but only the shop still knows its original.
+#[test]
+fn a_sale_is_listed_if_a_restore_has_lost_the_note_of_its_original() {
+    let (mut mesh, urls) = mesh_with::<3>(&[("visitors", "counter")]);
+    let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
+    mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
+    let shop = move_from_removed_munich(&mesh);
+    until_count(&urls[2], 11);
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end"]);
+    increment(&shop.url(), 1_000);
+    until_count(&urls[0], 1_011);
+    link_munich_again(&mesh);
+    let (_, listed) = until_stranded(&mesh);
+    assert_eq!((&listed["kind"], &listed["content"]), (&json!("repeated"), &json!({ "value": 1_011 })));
+}
+
+#[test]
+fn a_sale_that_a_moved_edge_has_brought_counts_once_when_its_city_returns() {
+    let (mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
+    let shop = move_from_removed_munich(&mesh);
+    link_munich_again(&mesh);
     until_count(&urls[0], 111);
     // Munich had 111 all along. Only a further sale shows that it has merged Berlin's state.
     increment(&shop.url(), 1_000);
@@ -285,8 +310,7 @@ fn an_order_that_a_move_has_stranded_counts_once_after_its_city_returns() {
     shop.point_at(&mesh.cities[0]);
     until_count(&shop.url(), 1);
 
-    mesh.heal();
-    mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
+    link_munich_again(&mesh);
     until_count(&shop.url(), 111);
     until_read(&shop.url(), "orders/17", &json!({ "rope": 10, "sail": 1 }));
     run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();

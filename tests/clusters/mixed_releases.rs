@@ -6,7 +6,9 @@ use skerry_tests::cities::Mesh;
 use skerry_tests::processes::{Binaries, Cluster, http, metric, until};
 
 use super::divergence::check_writes_are_saved;
-use super::link_promises::{check_transfers_arrive_whole, pay, stranded};
+use super::link_promises::{
+    check_transfers_arrive_whole, link_munich_again, mesh_with, move_from_removed_munich, pay, stranded, until_stranded,
+};
 use super::links::{increment, put, until_collection, until_count, until_read};
 use super::requests::{BINARIES, Load, create, read, write};
 
@@ -166,4 +168,14 @@ fn a_link_works_before_during_and_after_the_upgrade_of_its_clusters() {
             assert_eq!(metric(&city.url(0), "skerry_link_reverts_total"), 0.0);
         }
     }
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn a_sale_that_an_older_edge_has_repeated_is_listed() {
+    let (mut mesh, _) = mesh_with::<2>(&[("visitors", "counter")]);
+    mesh.cities[1].set_binaries(Binaries { edge: previous().edge, ..BINARIES });
+    let _shop = move_from_removed_munich(&mesh);
+    link_munich_again(&mesh);
+    assert_eq!(until_stranded(&mesh).1["kind"], "repeated");
 }

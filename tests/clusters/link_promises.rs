@@ -276,7 +276,7 @@ fn a_sale_is_listed_if_a_restore_has_lost_the_note_of_its_original() {
     until_count(&urls[0], 1_011);
     link_munich_again(&mesh);
     let (_, listed) = until_stranded(&mesh);
-    assert_eq!((&listed["kind"], &listed["content"]), (&json!("repeated"), &json!({ "value": 1_011 })));
+    assert_eq!((&listed["kind"], &listed["value"]), (&json!("repeated"), &json!({ "value": 1_011 })));
 }
 
 #[test]

@@ -393,6 +393,8 @@ struct Shard {
     next_sequence: u64,
     /// How many documents the present copy still has to bring, as the core counted them.
     to_copy: u64,
+    /// Whether the last answer to a push was [`PushOutcome::WentBack`].
+    went_back: bool,
 }
 
 impl Shard {
@@ -663,6 +665,7 @@ impl Replica {
             joining: None,
             next_sequence: 1,
             to_copy: 0,
+            went_back: false,
         }
     }
 

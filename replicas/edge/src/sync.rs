@@ -404,10 +404,17 @@ impl Exchange {
             self.fetch_replacements(catalog.clone()).await?;
         }
         let taking = self.owner.run(move |replica| {
+            if replica.doubts_core() {
+                return Ok(None);
+            }
             let taken = replica.pulled(timeline, catalog, &too_old)?;
-            Ok((taken, replica.missing_components()))
+            Ok(Some((taken, replica.missing_components())))
         });
-        let (is_ours, missing) = taking.await?;
+        // The documents would hide the lost changes. Only a push notices the loss once the core's log has passed the cursor.
+        let Some((is_ours, missing)) = taking.await? else {
+            sleep(limits::COPY_PAUSE).await;
+            return Ok(PullOutcome::Some);
+        };
         if !is_ours {
             return Err(Error::OtherTimeline { timeline });
         }

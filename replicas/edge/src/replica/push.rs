@@ -87,6 +87,12 @@ impl Replica {
         Some(Push { secret: self.identity.secret, ..push })
     }
 
+    /// Whether the core has lost changes of this edge, and the next push will show whether it still lacks them.
+    pub(crate) fn doubts_core(&self) -> bool {
+        self.shards.iter().any(|(id, shard)| shard.went_back && self.outbox.waiting_count(*id) > 0)
+            && self.shards.values().all(|shard| shard.may_send())
+    }
+
     /// Whether a batch of the shard is in flight.
     pub(crate) fn is_pushing(&self, id: ShardId) -> bool {
         self.shards.get(&id).is_some_and(|shard| shard.sender.is_waiting())
@@ -109,7 +115,11 @@ impl Replica {
             0 => Vec::new(),
             rows => self.outbox.unsent(&self.table, id, Limit::rows(rows))?,
         };
-        match self.step(id, Message::Answered { answer, outbox: &outbox }) {
+        let effect = self.step(id, Message::Answered { answer, outbox: &outbox });
+        if let Some((shard, effect)) = self.shards.get_mut(&id).zip(effect.as_ref()) {
+            shard.went_back = matches!(effect, Effect::WentBack);
+        }
+        match effect {
             Some(Effect::Settle { verdicts, confirmed }) => self.take_verdicts(id, verdicts, confirmed, runs.published),
             Some(Effect::Fork) => self.fork(id, sent, known, &runs),
             Some(Effect::EpochEnded) => self.follow_epoch(id, runs.published),

@@ -160,7 +160,7 @@ impl Replica {
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
             if let Some(shard) = self.shards.get_mut(&id) {
                 let last = core.chains.get(&id).map(|taken| taken.confirmed);
-                shard.sender = shard.sender.clone().to_restored(last);
+                (shard.sender, shard.went_back) = (shard.sender.clone().to_restored(last), false);
             }
             self.store_core_marks(id);
         }

@@ -266,6 +266,7 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     }
     deploy(&mesh.cities[0], BOUNDED_COUNTER.component, &[]).unwrap();
     create(&at_berlin, "seats", "plugin:shop");
+    mesh.cities[0].cli(&["collection", "create", "desks", "--policy", "plugin:shop", "--local"]).unwrap();
     let seats = |operation| http(&document(&at_berlin, "seats/opera/operations"), "POST", Some(&operation)).unwrap().0;
     assert_eq!(seats(json!({ "add": 2 })), 201);
     put(&at_berlin, "items/log", &json!({ "lines": [] }));
@@ -292,6 +293,8 @@ fn a_restored_cluster_gets_back_what_the_others_and_its_edges_have() {
     lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end"]);
     // Clients are served at once, but strict collections, rights and edges wait for Munich.
     assert_eq!(seats(json!({ "take": 2 })), 503);
+    let local = http(&document(&at_berlin, "desks/hall/operations"), "POST", Some(&json!({ "add": 2 })));
+    assert_eq!(local.unwrap().0, 201);
     increment(&at_berlin, 10_000);
     assert_eq!(write(&at_berlin, "PUT", "accounts", "ann", &json!({})), 503);
     let reading = json!({ "read": ["accounts/ann"] });

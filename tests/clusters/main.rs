@@ -49,8 +49,9 @@ mod keys;
 #[cfg(test)]
 mod lines;
 #[cfg(test)]
-mod link_frames;
+mod link_claims;
 #[cfg(test)]
+mod link_frames;
 mod link_promises;
 #[cfg(test)]
 mod links;

@@ -177,6 +177,12 @@ fn a_move_can_be_interrupted_after_any_request() {
 }
 
 #[test]
+fn duplicates_are_listed_if_their_claimant_is_lost_before_it_cancels_them() {
+    find_once(Scenario::ClaimantLost { has_cancelled: false }, Mistake::ClaimsStay);
+    pass(Scenario::ClaimantLost { has_cancelled: true }, 1);
+}
+
+#[test]
 fn an_overwritten_strict_version_is_listed() {
     find_once(Scenario::TwoHomes, Mistake::NothingStranded);
 }

@@ -253,8 +253,8 @@ fn pull_and_cancel(home: &mut City, from: &City, duplicates: &[Duplicate]) -> bo
     let before = home.document.scratch();
     home.pull(from);
     let mut cancel = || home.document.as_shared().unwrap().cancel(&*before, duplicates, &context(&home.author), Lww);
-    let [first, _] = [cancel(), cancel()];
-    first.unwrap().refusal.is_some()
+    let [first, _] = [cancel().unwrap(), cancel().unwrap()];
+    first.refusal.is_some()
 }
 
 /// Makes an operation in one city, and its reissue at home.

@@ -75,6 +75,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(transactions.clone().forget_old(Arc::clone(shard)));
         tasks.spawn(transactions.clone().watch_locks(Arc::clone(shard)));
         tasks.spawn(links.clone().index_automerge_ids(Arc::clone(shard)));
+        tasks.spawn(links.clone().list_suspects(Arc::clone(shard)));
         tasks.spawn(links.clone().purge_deleted(Arc::clone(shard), retention.rejoin_window));
         if shard.id.get() > 0 {
             tasks.spawn(node.clone().carry_catalog(Arc::clone(shard)));

@@ -125,9 +125,6 @@ impl ShardRoster {
 
 impl Roster for ShardRoster {
     fn is_removed(&self, replica: &Writer) -> Result<bool, Error> {
-        // After a restore, a linked cluster may still bring operations that have used a share.
-        let restored = self.shard().state.catalog().links.check_restored(self.node.timeline());
-        restored.map_err(|error| Error::Unavailable { reason: error.to_string() })?;
         Ok(self.is_of_this_cluster(replica) && self.was_removed(&replica.name()).map_err(unavailable)?)
     }
 

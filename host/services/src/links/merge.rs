@@ -16,7 +16,7 @@ use super::{LinkService, count};
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
-use crate::evaluate::{WorkingDocument, evaluate_linked, renew_shared, storage_problem};
+use crate::evaluate::{WorkingDocument, evaluate_linked, renew_shared};
 use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
@@ -28,7 +28,6 @@ use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::catalog::shared::Birth;
-use crate::shard::keys::reissued;
 use crate::shard::read;
 use crate::shard::record::{DocumentEffect, Documents, Effect, LinkNote};
 use crate::shard::transaction::ShardChange;
@@ -140,6 +139,7 @@ impl LinkService {
                 Ok(match stored.map(|stored| stored.named()).transpose()? {
                     None => Some(MergeOutcome::Incomplete),
                     Some(own) if (own.epoch, &own.version) != (theirs.epoch, &theirs.version) => None,
+                    Some(own) if own.claims().zip(theirs.claims()).is_some_and(|(own, it)| !own.includes(it)) => None,
                     Some(own) if ViewHash::differ(own.view, theirs.view) => Some(MergeOutcome::OtherView),
                     Some(_) => Some(MergeOutcome::Complete),
                 })
@@ -322,8 +322,7 @@ fn evaluate_part(
         };
         let context = &loader.context;
         let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-        let awaited = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
-        let evaluated = evaluate_linked(context, collection, working, (from, document), awaited);
+        let evaluated = evaluate_linked(context, collection, working, (from, document), &loader.rows);
         logged += evaluated.notes.iter().map(LinkNote::approximate_bytes).sum::<usize>();
         part.notes.extend(evaluated.notes);
         logged += evaluated.effect.as_ref().map_or(0, |effect| effect.approximate_bytes());

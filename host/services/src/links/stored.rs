@@ -8,8 +8,10 @@ use skerry_store::{Direction, Limit, OrderedStore};
 
 use crate::messages::link::{LinkedContent, LinkedDocument, LinkedFacts, ViewHash, strict_version};
 use crate::shard::catalog::{Catalog, Collection};
+use crate::shard::claims::Claims;
 use crate::shard::keys::head::Head;
 use crate::shard::keys::{change, lineage, version};
+use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, Error, VersionedView};
 
 /// A document of a shared collection, as this cluster stores it.
@@ -90,7 +92,8 @@ impl<'a> StoredDocument<'a> {
             .then(|| ViewHash::of(stored.view.as_ref(), stored.version.plugin, stored.version.conflicts));
         let epoch = if id == head.version { head.epoch } else { stored.version.epoch };
         let lineage = lineage::read(*rows, *collection, key, epoch)?;
-        let facts = Some(Box::new(LinkedFacts { epoch: lineage.id(), ..LinkedFacts::default() }));
+        let claims = if Mistake::ClaimsStay.is_made() { Claims::default() } else { stored.version.claims.clone() };
+        let facts = Some(Box::new(LinkedFacts { epoch: lineage.id(), claims, ..LinkedFacts::default() }));
         let (collection, key, view) = (self.name.clone(), key.clone(), view.flatten());
         let named = LinkedDocument { collection, key, epoch, version, view, via: None, changes: None, facts };
         Ok(StoredVersion { named, stored, whole, lineage })

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use skerry_model::Nonce;
 use skerry_model::problem::Problem;
+use skerry_model::{ClusterId, Nonce};
+use tokio::time::sleep;
 
 use super::LinkService;
-use super::limits::STRANDED_PAGE_BYTES_MAX;
+use super::limits::{LINK_POLL, STRANDED_PAGE_BYTES_MAX};
 use crate::evaluate::storage_problem;
 use crate::messages::link::LinkRequest;
 use crate::node::Shard;
 use crate::shard::keys::stranded::{self, StrandedDocument};
+use crate::shard::keys::suspect;
 use crate::shard::read;
 use crate::shard::record::LinkNote;
 
@@ -68,6 +70,35 @@ impl LinkService {
     /// When a row cannot be read.
     pub fn stranded_count(&self) -> Result<u64, read::Error> {
         self.node.shards().iter().map(|shard| stranded::tally(&shard.state.store())).sum()
+    }
+
+    /// Lists the duplicates whose claimants are removed, while this node leads the shard. Runs until the node stops.
+    pub async fn list_suspects(self, shard: Arc<Shard>) {
+        self.until_linked().await;
+        loop {
+            sleep(LINK_POLL).await;
+            let catalog = shard.state.catalog();
+            for (claimant, _) in catalog.links.members.iter().filter(|(_, member)| !member.is_linked()) {
+                if let Err(problem) = self.list_suspects_of(&shard, *claimant).await {
+                    tracing::debug!(shard = %shard.id, %problem, "duplicates were not listed; trying again");
+                }
+            }
+        }
+    }
+
+    async fn list_suspects_of(&self, shard: &Arc<Shard>, claimant: ClusterId) -> Result<(), Problem> {
+        while shard.raft.is_leader() {
+            let (rows, catalog, mut notes) = (shard.state.store(), shard.state.catalog(), Vec::new());
+            for (id, entry) in self.read_aside(move || suspect::first(&rows, claimant)).await? {
+                notes.extend(catalog.collection_by_id(id.0).map(|_| LinkNote::Strand(entry)));
+                notes.push(LinkNote::Suspect(claimant, id, None));
+            }
+            if notes.is_empty() {
+                break;
+            }
+            self.log_at_leader(shard, LinkRequest::Note(notes)).await?;
+        }
+        Ok(())
     }
 
     async fn find_stranded(&self, id: Nonce) -> Result<Option<(&Arc<Shard>, StrandedDocument)>, Problem> {

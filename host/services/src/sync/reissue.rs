@@ -60,7 +60,7 @@ pub(crate) async fn answer_here(
 }
 
 fn evaluate(loader: &mut Loader, id: DocumentId, asked: Reissued) -> Result<(Vec<bool>, Option<LinkNote>), Problem> {
-    let mut noted = reissued::read(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?.to_list;
+    let mut noted = reissued::read(&loader.rows, &id).map_err(|error| storage_problem(&error))?;
     let (contained, count) = (loader.load(&id)?.contains(&asked.changes), noted.changes.len());
     let mut known: BTreeSet<_> = noted.changes.iter().cloned().collect();
     for (change, is_contained) in asked.changes.into_iter().zip(&contained) {

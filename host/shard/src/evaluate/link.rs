@@ -14,17 +14,19 @@ use skerry_model::engine::state::arbiter;
 use skerry_model::engine::{self, Delta, MergeDocument, Version};
 use skerry_model::policy::Chooser;
 use skerry_model::problem::Problem;
+use skerry_store::OrderedStore;
 
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::working_document::NewView;
-use super::write::{note_failure, repair, settled_view};
-use super::{Context, WorkingDocument};
+use super::write::{new_view, note_failure, repair, settled_view};
+use super::{Context, WorkingDocument, storage_problem};
 use crate::evaluate::limits::{BACKLOG_AGE_MS, LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
 use crate::shard::catalog::Collection;
+use crate::shard::claims::Claims;
 use crate::shard::keys::feed::Received;
-use crate::shard::keys::reissued::AwaitedOriginals;
+use crate::shard::keys::reissued::{self, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
 use crate::shard::record::{DocumentEffect, LinkNote, VersionEffect};
 
@@ -46,12 +48,21 @@ pub fn evaluate_linked(
     collection: &Collection,
     mut working: WorkingDocument,
     (from, document): (Timeline, &LinkedDocument),
-    awaited: AwaitedOriginals,
+    rows: &dyn OrderedStore,
 ) -> LinkEvaluation {
     let held =
         |reason| LinkEvaluation { outcome: MergeOutcome::Held(reason), effect: None, working: None, notes: Vec::new() };
     let deduplication = Deduplication::new(context, collection, &working);
-    let mut merge = LinkedMerge { context, collection, from, document, awaited, deduplication, notes: Vec::new() };
+    let mut merge = LinkedMerge {
+        context,
+        collection,
+        from,
+        document,
+        rows,
+        to_list: Reissued::default(),
+        deduplication,
+        notes: Vec::new(),
+    };
     let outcome = match catch_unwind(AssertUnwindSafe(|| merge.run(&mut working))) {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(problem)) => return held(problem.detail),
@@ -61,7 +72,7 @@ pub fn evaluate_linked(
     if bytes > LINKED_VERSION_BYTES_MAX {
         return held(format!("its new version would have {bytes} bytes, the limit is {LINKED_VERSION_BYTES_MAX}"));
     }
-    merge.notes.extend(merge.deduplication.into_notes(&working));
+    merge.notes.extend(merge.deduplication.into_notes(&mut working));
     LinkEvaluation { outcome, effect: working.effect(), working: Some(working), notes: merge.notes }
 }
 
@@ -70,18 +81,53 @@ struct LinkedMerge<'a> {
     collection: &'a Collection,
     from: Timeline,
     document: &'a LinkedDocument,
-    awaited: AwaitedOriginals,
+    rows: &'a dyn OrderedStore,
+    /// The originals to list, as far as the document lacked them before the merge.
+    to_list: Reissued,
     deduplication: Deduplication<'a>,
     notes: Vec<LinkNote>,
 }
 
 impl LinkedMerge<'_> {
     fn run(&mut self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
+        let (stored, due) = (working.claims().clone(), self.deduplication.due_claimants(working));
+        let outcome = self.take_content(working)?;
+        if working.versions.is_empty() && (working.head().is_none() || !outcome.is_merged()) {
+            return Ok(outcome);
+        }
+        let mut claims = working.claims().clone();
+        if let Some(theirs) = self.document.claims() {
+            claims.merge(theirs, self.context.cluster, outcome.is_merged());
+        }
+        self.deduplication.take_claims(working, claims, &due);
+        if *working.claims() != stored {
+            self.publish_claims(working)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Makes sure that a new version takes the claims to all clusters, also back to the sender.
+    fn publish_claims(&self, working: &mut WorkingDocument) -> Result<(), Problem> {
+        let Self { context, collection, document, .. } = *self;
+        let is_copy = document.claims() == Some(working.claims());
+        if let Some(newest) = working.versions.last_mut() {
+            newest.shared.received.iter_mut().for_each(|received| received.is_copy &= is_copy);
+            return Ok(());
+        }
+        let new = new_view(context, collection, working, context.resolver(&collection.policy)?.as_ref())?;
+        let merged = merge_document(working);
+        let state = merged.as_json().is_none().then(|| merged.delta(&Version::default())).transpose()?;
+        working.push(&context.core, context.time_ms(), new, Some(Vec::from_iter(state)));
+        Ok(())
+    }
+
+    fn take_content(&mut self, working: &mut WorkingDocument) -> Result<MergeOutcome, Problem> {
         if self.document.epoch.get() > LINKED_EPOCH_MAX {
             return Err(malformed(&format!("its epoch is above the limit of {LINKED_EPOCH_MAX}")));
         }
-        let mut known = working.knows(&self.awaited.to_list.changes).into_iter();
-        self.awaited.to_list.changes.retain(|_| known.next() == Some(false));
+        self.to_list = reissued::read(self.rows, &working.place()).map_err(|error| storage_problem(&error))?;
+        let mut known = working.knows(&self.to_list.changes).into_iter();
+        self.to_list.changes.retain(|_| known.next() == Some(false));
         let id = self.document.facts.as_ref().map(|facts| facts.epoch).unwrap_or_default();
         if working.head().is_none() && id == EpochId::default() {
             working.create_in_epoch(self.context, self.collection, self.document.epoch);
@@ -147,7 +193,8 @@ impl LinkedMerge<'_> {
         deltas: &[Delta],
     ) -> Result<Option<MergeOutcome>, Problem> {
         let Self { context, collection, from, document, .. } = *self;
-        let (None, [delta], true) = (working.head(), deltas, self.awaited.is_empty()) else { return Ok(None) };
+        let awaits_nothing = self.to_list.changes.is_empty() && document.claims().is_none_or(Claims::is_empty);
+        let (None, [delta], true) = (working.head(), deltas, awaits_nothing) else { return Ok(None) };
         let first = context.engine(collection)?.and_then(|engine| engine.first_linked_version(delta));
         let Some(first) = first.filter(|first| first.seen == document.version) else { return Ok(None) };
         let plugin = context.catalog.digest(&collection.policy);
@@ -166,7 +213,8 @@ impl LinkedMerge<'_> {
         let Self { context, collection, from, document, .. } = *self;
         let before = merge_document(working).version();
         // While a copy of a json document exists, a merge must clone its whole history. Only a cancellation needs that copy.
-        let needs_copy = !self.awaited.to_cancel.is_empty() || merge_document(working).as_json().is_none();
+        let needs_copy = working.claims().open().any(|(claimant, _)| claimant == context.cluster)
+            || merge_document(working).as_json().is_none();
         let unmerged = needs_copy.then(|| merge_document(working).scratch());
         let mut taken = match merge_document(working).merge_linked(deltas) {
             Ok(Some(taken)) => vec![taken],
@@ -183,7 +231,11 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
-        taken.extend(self.deduplication.after_link((unmerged.as_deref(), working), take(&mut self.awaited))?);
+        taken.extend(self.deduplication.after_link(
+            (unmerged.as_deref(), working),
+            self.rows,
+            take(&mut self.to_list),
+        )?);
         let new = self.concluded(working, &before, &mut taken)?;
         if is_arbitrated
             && let Some((mut unmerged, state)) = unmerged.zip(deltas.last())

@@ -11,6 +11,7 @@ pub mod query;
 mod reissue;
 mod renew;
 mod review;
+mod roster;
 mod schema;
 pub mod transaction;
 mod working_document;

@@ -136,7 +136,7 @@ pub fn judge_documents(
             continue;
         }
         judged.verdicts.extend(document.judge(&mut working, &changes)?);
-        judged.notes.extend(document.deduplication.into_notes(&working));
+        judged.notes.extend(document.deduplication.into_notes(&mut working));
         renew_if_overgrown(context, collection, &mut working);
         if working.head().is_none() {
             // An edge that creates many documents rarely writes to one of them again soon. To load such a document,

@@ -15,20 +15,24 @@ use skerry_model::engine::{self, Author, Delta, MergeDocument, WriteContext};
 use skerry_model::policy::{Chooser, Policy};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
-use skerry_model::{VersionId, Writer};
+use skerry_model::{ClusterId, VersionId, Writer};
+use skerry_store::OrderedStore;
 
 use super::working_document::shared;
-use super::{Context, WorkingDocument, chooser};
+use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::shard::catalog::Collection;
-use crate::shard::keys::reissued::{AwaitedOriginals, Originals};
+use crate::shard::claims::{Claim, Claims};
+use crate::shard::keys::reissued::{self, Originals, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
 use crate::shard::mistake::Mistake;
 use crate::shard::record::LinkNote;
 
-const OTHER_EPOCH: &str = "they come from another epoch";
-const CHANGED_SINCE: &str = "their first effect had been undone meanwhile";
+const OTHER_EPOCH: &str = "the originals come from another epoch";
+const CHANGED_SINCE: &str = "the originals had been undone meanwhile";
 const MOVED_BACK: &str = "the edge has moved back";
-const NOT_NAMED: &str = "an older edge has repeated them, or another cluster has taken the repeats";
+const NOT_NAMED: &str = "the edge has an older release, or has reissued them more than once";
+const NO_ROWS: &str = "this cluster was restored after their reissue, or there are too many";
+const CLAIMANT_REMOVED: &str = "the cluster that took their reissues was removed";
 
 /// Finds and cancels the duplicates in one document.
 #[derive(Clone)]
@@ -73,23 +77,31 @@ impl<'a> Deduplication<'a> {
         let has_effects = matches!(self.collection.policy, Policy::Counter | Policy::Set);
         let mut replayed = has_effects.then(|| before.scratch());
         for (change, original) in accepted {
-            let mut changes_view = true;
-            let duplicate = match &mut replayed {
-                Some(document) => {
-                    let earlier = document.scratch();
-                    document.merge_from(&change.delta, author, self.context.time_ms())?;
-                    changes_view = document.view(Chooser::Lww)?.view != earlier.view(Chooser::Lww)?.view;
-                    original.map(|name| shared(&mut **document).duplicate(&*earlier, name)).transpose()?
-                }
-                None => original.map(Duplicate::from),
+            let original = original.map(|name| (name, found.next().expect("each name has a result")));
+            let mut step = replayed.as_mut().map(|document| (document.scratch(), document));
+            // A push may contain late edits without any effect, if it also deletes them.
+            if step
+                .as_mut()
+                .is_some_and(|(_, it)| it.merge_from(&change.delta, author, self.context.time_ms()).is_err())
+            {
+                continue;
+            }
+            let Some((name, presence)) = original else { continue };
+            let duplicate = match &mut step {
+                Some((earlier, document)) => shared(document.as_mut()).duplicate(&**earlier, name)?,
+                None => name.into(),
             };
-            let Some(duplicate) = duplicate else { continue };
-            match found.next().expect("each name has a result") {
+            match presence {
                 Presence::Absent => self.awaited.push(duplicate),
                 Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
                 // The reissue may bring back what an earlier reissue has removed, and then it must stay.
                 Presence::Present if self.collection.policy == Policy::Set || !working.exists => {
-                    self.doubt = changes_view.then(|| CHANGED_SINCE.to_owned()).or(self.doubt.take());
+                    if let Some((earlier, document)) = step
+                        && document.view(Chooser::Lww)?.view == earlier.view(Chooser::Lww)?.view
+                    {
+                        continue;
+                    }
+                    self.doubt = Some(CHANGED_SINCE.to_owned());
                 }
                 Presence::Present => {
                     let number = push.incarnation.number;
@@ -110,15 +122,23 @@ impl<'a> Deduplication<'a> {
     pub(super) fn after_link(
         &mut self,
         (before, working): (Option<&dyn MergeDocument>, &mut WorkingDocument),
-        AwaitedOriginals { mut to_list, to_cancel }: AwaitedOriginals,
+        rows: &dyn OrderedStore,
+        mut to_list: Reissued,
     ) -> Result<Vec<Delta>, Problem> {
+        let mut claims = working.claims().clone();
+        let due: Vec<_> = claims.of(self.context.cluster).filter(|it| it.is_full() || is_due(working, it)).collect();
+        let mut known = working.knows(&to_list.changes).into_iter();
+        to_list.changes.retain(|_| known.next() == Some(true));
+        if due.is_empty() && to_list.changes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let to_cancel = reissued::originals(rows, &working.place()).map_err(|error| storage_problem(&error))?;
         let names: Vec<_> = to_cancel.iter().flat_map(|push| &push.duplicates).map(|it| &it.name).collect();
         let named: BTreeSet<_> = names.iter().map(|name| &name.version).collect();
-        to_list.changes.retain(|change| !named.contains(change));
-        if working.knows(&to_list.changes).contains(&true) {
+        if to_list.changes.iter().any(|change| !named.contains(change)) {
             self.doubt = Some(NOT_NAMED.to_owned());
         }
-        let (mut found, mut arrived) = (find(working, &names).into_iter(), Vec::new());
+        let (mut found, mut arrived, mut awaited) = (find(working, &names).into_iter(), Vec::new(), Vec::new());
         for Originals { after, duplicates } in to_cancel {
             let (count, mut left) = (duplicates.len(), Vec::new());
             for (duplicate, presence) in duplicates.into_iter().zip(&mut found) {
@@ -132,31 +152,76 @@ impl<'a> Deduplication<'a> {
                     Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
                 }
             }
+            awaited.extend(left.iter().map(|it| it.name.clone()));
             if left.len() < count {
                 self.notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: left }));
             }
         }
+        due.into_iter().for_each(|claim| self.release(working, claim, &awaited));
+        working.set_claims(claims);
         before.map_or(Ok(Vec::new()), |before| self.cancel(working, before, &arrived))
     }
 
-    /// What must be stored with the new versions.
-    pub(super) fn into_notes(self, working: &WorkingDocument) -> Vec<LinkNote> {
-        let Self { context, collection, shown, awaited, doubt, mut notes } = self;
-        if !awaited.is_empty() {
-            let after = working.head().map_or(VersionId::ZERO, |head| head.version);
-            notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
+    /// Takes the originals that have arrived out of a claim of this cluster. The `awaited` ones follow them.
+    fn release(&mut self, working: &mut WorkingDocument, claim: &mut Claim, awaited: &[ChangeName]) {
+        let absent = absent(working, claim);
+        if claim.lacks_rows() && absent.len() < claim.first().len() {
+            self.doubt = Some(NO_ROWS.to_owned());
         }
-        if let Some(why) = doubt {
-            let (name, _) = context.catalog.collection_by_id(collection.id).expect("the document was loaded from it");
-            let at = Address { collection: name.clone(), key: working.key.clone() };
-            let reason = format!(
-                "changes of an edge may have arrived a second time, and cannot be taken back exactly ({why}): compare the \
-                 document with this content from before their arrival"
-            );
-            let (cause, time_ms) = (Cause::Repeated, context.time_ms());
-            notes.push(LinkNote::Strand(StrandedDocument { at, cause, reason, time_ms, content: shown }));
+        claim.reduce_to(absent.iter().chain(awaited));
+    }
+
+    /// The other clusters that have claimed an original which the document has.
+    pub(super) fn due_claimants(&self, working: &mut WorkingDocument) -> BTreeSet<ClusterId> {
+        let claims = working.claims().clone();
+        let due = claims.open().filter(|(cluster, claim)| *cluster != self.context.cluster && is_due(working, claim));
+        due.map(|(cluster, _)| cluster).collect()
+    }
+
+    /// Gives the document the `claims` after a linked merge. `before` are its [due claimants](Self::due_claimants) before that.
+    pub(super) fn take_claims(
+        &mut self,
+        working: &mut WorkingDocument,
+        mut claims: Claims,
+        before: &BTreeSet<ClusterId>,
+    ) {
+        // A lost claim can come back together with its originals, or after them.
+        claims
+            .of(self.context.cluster)
+            .filter(|it| it.lacks_rows())
+            .for_each(|claim| self.release(working, claim, &[]));
+        working.set_claims(claims);
+        for claimant in self.due_claimants(working).symmetric_difference(before) {
+            let entry = (!before.contains(claimant)).then(|| self.entry(working, CLAIMANT_REMOVED));
+            self.notes.push(LinkNote::Suspect(*claimant, working.place(), entry));
+        }
+    }
+
+    /// Claims the awaited originals. Returns what must be stored with the new versions.
+    pub(super) fn into_notes(mut self, working: &mut WorkingDocument) -> Vec<LinkNote> {
+        let entry = self.doubt.as_ref().map(|why| self.entry(working, why));
+        self.notes.extend(entry.map(LinkNote::Strand));
+        let Self { context, awaited, mut notes, .. } = self;
+        if !awaited.is_empty() {
+            let mut claims = working.claims().clone();
+            if claims.add((context.cluster, context.timeline), &Vec::from_iter(awaited.iter().map(|it| &it.name))) {
+                let after = working.head().map_or(VersionId::ZERO, |head| head.version);
+                notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
+            }
+            working.set_claims(claims);
         }
         notes
+    }
+
+    fn entry(&self, working: &WorkingDocument, why: &str) -> StrandedDocument {
+        let Self { context, collection, shown, .. } = self;
+        let (name, _) = context.catalog.collection_by_id(collection.id).expect("the document was loaded from it");
+        let at = Address { collection: name.clone(), key: working.key.clone() };
+        let reason = format!(
+            "changes of an edge may have arrived a second time, and cannot be taken back exactly ({why}): compare the \
+             document with this content from before their arrival"
+        );
+        StrandedDocument { at, cause: Cause::Repeated, reason, time_ms: context.time_ms(), content: shown.clone() }
     }
 
     fn has_copied_cluster_of(&self, writer: &Writer) -> bool {
@@ -195,4 +260,14 @@ impl<'a> Deduplication<'a> {
 fn find(working: &mut WorkingDocument, names: &[&ChangeName]) -> Vec<Presence> {
     let shared = working.merge.as_deref_mut().and_then(MergeDocument::as_shared).filter(|_| !names.is_empty());
     shared.map_or_else(|| vec![Presence::Absent; names.len()], |shared| shared.find(&working.lineage, names))
+}
+
+/// The first originals of a claim that have not arrived.
+fn absent(working: &mut WorkingDocument, claim: &Claim) -> Vec<ChangeName> {
+    let found = claim.first().iter().zip(find(working, &Vec::from_iter(claim.first())));
+    found.filter(|(_, presence)| *presence == Presence::Absent).map(|(name, _)| name.clone()).collect()
+}
+
+fn is_due(working: &mut WorkingDocument, claim: &Claim) -> bool {
+    absent(working, claim).len() < claim.first().len()
 }

@@ -15,6 +15,7 @@ use super::renew::most_writers_are_gone;
 use super::{Context, chooser, etag, storage_problem};
 use crate::shard::ancestry::Ancestry;
 use crate::shard::catalog::Collection;
+use crate::shard::claims::Claims;
 use crate::shard::format::Format;
 use crate::shard::keys::change::StoredChanges;
 use crate::shard::keys::fold::Fold;
@@ -41,6 +42,7 @@ pub struct WorkingDocument {
     pub(super) ancestry: Ancestry,
     /// The past of the epoch of a shared document.
     pub(super) lineage: Lineage,
+    claims: Claims,
     head: Option<Head>,
     plugin: Option<PluginDigest>,
     fallback: Option<String>,
@@ -95,7 +97,7 @@ impl WorkingDocument {
             Some(engine) => {
                 let (mut merge, fold) = load_merge(rows, &*engine, collection, key, head.as_ref(), live)?;
                 let has_older_nodes = context.catalog.format < Format::RESOLVERS;
-                merge.set_cluster(ClusterFacts { roster: context.resolvers.roster(), has_older_nodes });
+                merge.set_cluster(ClusterFacts { roster: context.roster(collection), has_older_nodes });
                 let stored = head.map_or_else(StoredSize::default, |head| head.state);
                 // A state that is read and encoded again has the same bytes.
                 let is_long = stored.bytes as usize > STATE_WHOLE_BYTES;
@@ -198,6 +200,7 @@ impl WorkingDocument {
             revision: head.map_or(0, |head| head.revision),
             ancestry: seen.as_ref().map(|seen| seen.version.ancestry.clone()).unwrap_or_default(),
             lineage: Lineage::default(),
+            claims: seen.as_ref().map(|seen| seen.version.claims.clone()).unwrap_or_default(),
             plugin: seen.as_ref().and_then(|seen| seen.version.plugin),
             fallback: seen.as_ref().and_then(|seen| seen.version.fallback.clone()),
             exists: head.is_some_and(|head| head.live),
@@ -356,13 +359,7 @@ impl WorkingDocument {
     pub(super) fn create(&mut self, author: &Author, time_ms: i64, plugin: Option<PluginDigest>, first: FirstVersion) {
         let FirstVersion { view, seen, delta } = first;
         let new = NewView { view: Some(view), plugin, conflicts: 0, fallback: None };
-        let merge = MergeEffect {
-            changes: StoredChanges::Deltas(vec![delta]),
-            seen,
-            state: None,
-            renewed: None,
-            lineage: None,
-        };
+        let merge = self.merge_effect(StoredChanges::Deltas(vec![delta]), seen, None);
         self.merge = None;
         self.add_version(author, time_ms, new, Some(merge));
     }
@@ -392,20 +389,28 @@ impl WorkingDocument {
     fn merged(&mut self, mut deltas: Vec<Delta>) -> MergeEffect {
         let Some(before) = &mut self.state else {
             let seen = self.merge.as_ref().expect("only a merge document has deltas").version();
-            return MergeEffect {
-                changes: StoredChanges::Deltas(deltas),
-                seen,
-                state: None,
-                renewed: None,
-                lineage: None,
-            };
+            return self.merge_effect(StoredChanges::Deltas(deltas), seen, None);
         };
         let whole = deltas.pop().expect("each version in the state engine has a delta with the whole state");
         // The evaluation of a write costs as much as the state is long, however short its patch is.
         self.bytes += whole.0.len();
         let (changes, stored) = read::state_changes(before.whole.as_ref().map(|state| (state, before.stored)), &whole);
         *before = WorkingState { whole: Some(whole), stored };
-        MergeEffect { changes, seen: engine::Version::default(), state: Some(stored), renewed: None, lineage: None }
+        self.merge_effect(changes, engine::Version::default(), Some(stored))
+    }
+
+    fn merge_effect(&self, changes: StoredChanges, seen: engine::Version, state: Option<StoredSize>) -> MergeEffect {
+        MergeEffect { changes, seen, state, renewed: None, lineage: None, claims: self.claims.clone() }
+    }
+
+    pub(super) const fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// Also for the new versions that the document has got so far.
+    pub(super) fn set_claims(&mut self, claims: Claims) {
+        self.versions.iter_mut().flat_map(|new| &mut new.merge).for_each(|merge| merge.claims.clone_from(&claims));
+        self.claims = claims;
     }
 
     /// Makes one version of all new versions, so that nobody sees the steps between them.

@@ -19,6 +19,7 @@ use skerry_model::{
 use super::transaction::Role;
 use crate::shard::ancestry::Ancestry;
 use crate::shard::catalog::shared::Birth;
+use crate::shard::claims::Claims;
 use crate::shard::keys::link::PullEffect;
 use crate::shard::keys::reissued::Reissued;
 use crate::shard::mistake::Mistake;
@@ -111,6 +112,8 @@ pub struct LinkedFacts {
     /// Set if the changes begin with the start of the epoch.
     pub lineage: Option<Lineage>,
     pub ancestry: Ancestry,
+    #[serde(default, skip_serializing_if = "Claims::is_empty")]
+    pub claims: Claims,
 }
 
 impl LinkedDocument {
@@ -129,6 +132,11 @@ impl LinkedDocument {
         self.facts.as_ref()?.lineage.as_ref()
     }
 
+    #[must_use]
+    pub fn claims(&self) -> Option<&Claims> {
+        Some(&self.facts.as_ref()?.claims)
+    }
+
     /// About how many bytes it takes in a message.
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
@@ -142,6 +150,7 @@ impl LinkedDocument {
             + self.version.0.len()
             + content
             + self.lineage().map_or(0, Lineage::bytes)
+            + self.claims().map_or(0, Claims::bytes)
     }
 }
 

@@ -130,7 +130,7 @@ fn finish_version(
         StoredView::Splice(_) => ViewKind::Splice,
         StoredView::Deleted => ViewKind::Deleted,
     };
-    let finish = |MergeEffect { changes, seen, state, renewed, lineage }| {
+    let finish = |MergeEffect { changes, seen, state, renewed, lineage, claims }| {
         let merge = FinishedMerge {
             row: change::encode(&changes),
             state: state.unwrap_or_default(),
@@ -138,9 +138,9 @@ fn finish_version(
             renewed: renewed.map(|delta| change::encode(&StoredChanges::Deltas(vec![delta]))),
             lineage: lineage.map(|it| (it.0, super::keys::encode(&it.1))),
         };
-        (merge, seen)
+        (Some(merge), Some(seen), claims)
     };
-    let ((merge, seen), has_fallback) = (merge.map(finish).unzip(), fallback.is_some());
+    let ((merge, seen, claims), has_fallback) = (merge.map(finish).unwrap_or_default(), fallback.is_some());
     let row = version::encode(&Version {
         previous,
         origin,
@@ -153,6 +153,7 @@ fn finish_version(
         epoch,
         user,
         ancestry,
+        claims,
     });
     FinishedVersion { row, view, stored, conflicts, has_fallback, merge, shared }
 }

@@ -68,6 +68,8 @@ pub const DELETION_RECEIPTS_MAX: usize = 256;
 pub const ANCESTORS_MAX: usize = 32;
 /// Changes to one document that are noted because their edges write them again.
 pub const REISSUED_CHANGES_MAX: usize = 100_000;
+/// Writers that a claim on one document names. With more, the claimant reads all its rows at each linked merge.
+pub const CLAIMED_WRITERS_MAX: usize = 256;
 /// URLs of one linked cluster.
 pub const LINK_URLS_MAX: usize = 16;
 /// Bytes of one such URL.

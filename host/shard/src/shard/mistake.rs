@@ -54,6 +54,8 @@ pub enum Mistake {
     RevertsUnnoticed,
     /// A change counts although its edge has written it again in another cluster.
     RepeatsKept,
+    /// Only the claimant knows of its claims.
+    ClaimsStay,
     /// Writes that cannot be merged are not listed.
     NothingStranded,
     /// Versions that come from intents do not update indexes.

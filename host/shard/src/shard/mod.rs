@@ -4,6 +4,7 @@
 pub mod ancestry;
 pub mod apply;
 pub mod catalog;
+pub mod claims;
 pub mod conflicts;
 pub mod effects;
 pub mod finished;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_channel::change::ChainMark;
 use skerry_channel::message::{Pushed, SequenceRuns};
@@ -24,6 +24,7 @@ use super::DocumentId;
 use super::ancestry::Ancestry;
 use super::catalog::CatalogStep;
 use super::catalog::indexes::IndexId;
+use super::claims::Claims;
 use super::finished::FinishedChanges;
 use super::format::Format;
 use super::keys::archived::ArchivedLog;
@@ -251,6 +252,8 @@ pub enum LinkNote {
     Reissue(DocumentId, Reissued),
     /// Without duplicates, it deletes their row.
     Originals(DocumentId, Originals),
+    /// Stores or deletes a [suspect](super::keys::suspect) document, under its claimant.
+    Suspect(ClusterId, DocumentId, Option<StrandedDocument>),
 }
 
 impl LinkNote {
@@ -260,7 +263,8 @@ impl LinkNote {
             Self::Piece | Self::Discard(_) => 0,
             Self::Announce(keys, _) => FRAME + keys.len() * FRAME / 8,
             Self::Key(_, answer) => answer.approximate_bytes(),
-            Self::Strand(stranded) => FRAME + stranded.approximate_bytes(),
+            Self::Suspect(.., None) => FRAME,
+            Self::Strand(stranded) | Self::Suspect(.., Some(stranded)) => FRAME + stranded.approximate_bytes(),
             Self::Originals(_, originals) => FRAME + super::keys::encode(originals).len(),
             Self::Reissue(_, reissued) => FRAME + reissued.changes.iter().map(|change| change.0.len()).sum::<usize>(),
         }
@@ -329,7 +333,7 @@ impl SharedVersion {
 }
 
 /// The changes that a merge document took, and its version after them.
-#[derive(Debug, Clone, PartialEq, Serialize_tuple, Deserialize_tuple)]
+#[derive(Debug, Clone, PartialEq, Deserialize_tuple)]
 pub struct MergeEffect {
     pub changes: StoredChanges,
     /// The document's version as the merge engine encodes it. Empty in the state engine, because thousands of replicas may
@@ -343,8 +347,23 @@ pub struct MergeEffect {
     #[serde(default)]
     pub renewed: Option<Delta>,
     /// The epoch that a shared document has from this version on, with its past. It need not be the next one. Since format 15.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub lineage: Option<Box<(Epoch, Lineage)>>,
+    /// Since format 15.
+    #[serde(default)]
+    pub claims: Claims,
+}
+
+/// Leaves out the unused fields at the end, so that the records of older formats keep their bytes.
+impl Serialize for MergeEffect {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { changes, seen, state, renewed, lineage, claims } = self;
+        if lineage.is_none() && claims.is_empty() {
+            (changes, seen, state, renewed).serialize(serializer)
+        } else {
+            (changes, seen, state, renewed, lineage, claims).serialize(serializer)
+        }
+    }
 }
 
 /// The watermark of an edge after a push. It contains the verdicts, so that a repeated push gets the same ones.
@@ -401,7 +420,8 @@ impl VersionEffect {
     pub fn approximate_bytes(&self) -> usize {
         let carried = |merge: &MergeEffect| {
             let renewed = merge.renewed.as_ref().map_or(0, |delta| delta.0.len());
-            merge.changes.carried_bytes() + renewed + merge.lineage.as_ref().map_or(0, |it| it.1.bytes()) + FRAME
+            let lineage = merge.lineage.as_ref().map_or(0, |it| it.1.bytes());
+            merge.changes.carried_bytes() + renewed + lineage + merge.claims.bytes() + FRAME
         };
         let changes = self.merge.as_ref().map_or(0, carried);
         FRAME + self.body.carried_bytes() + changes + self.fallback.as_ref().map_or(0, String::len)

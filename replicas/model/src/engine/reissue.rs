@@ -9,21 +9,21 @@ use super::state::Addition;
 use crate::ids::{Epoch, Writer};
 
 /// Identifies a change of an edge in each cluster, also after its epoch has ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChangeName {
     /// In the epoch of the change, a document that has it includes this version.
     pub version: Version,
     pub(super) by: NamedWriter,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum NamedWriter {
     Json {
         epoch: Epoch,
         actor: Bytes,
         sequence: u64,
     },
-    /// `until` is the last incarnation of the edge before it left the writer's cluster.
+    /// `until` is the last incarnation of the edge as that writer: before a move, or a change of its name.
     State {
         writer: Writer,
         until: u32,
@@ -53,7 +53,7 @@ pub enum Presence {
 }
 
 /// Why a person must look at a document although its duplicates are cancelled.
-pub(super) const REMOVED_ONCE: &str = "somebody has removed what they wrote, and it may have come back";
+pub(super) const REMOVED_ONCE: &str = "removed content may have come back";
 
 impl From<ChangeName> for Duplicate {
     fn from(name: ChangeName) -> Self {
@@ -62,6 +62,18 @@ impl From<ChangeName> for Duplicate {
 }
 
 impl ChangeName {
+    /// Whether a document that has this change must have the `other` one too.
+    #[must_use]
+    pub fn implies(&self, other: &Self) -> bool {
+        match (&self.by, &other.by) {
+            (
+                NamedWriter::Json { epoch, actor, sequence },
+                NamedWriter::Json { epoch: of, actor: by, sequence: at },
+            ) => self == other || ((epoch, actor) == (of, by) && sequence > at),
+            (own, theirs) => own == theirs && self.position() >= other.position(),
+        }
+    }
+
     /// The writer of an operation in the state engine.
     #[must_use]
     pub const fn writer(&self) -> Option<&Writer> {

@@ -78,7 +78,7 @@ impl LinkedMerge<'_> {
                 );
             }
         }
-        self.deduplication.after_link((None, working), take(&mut self.awaited))?;
+        self.deduplication.after_link((None, working), self.rows, take(&mut self.to_list))?;
         Ok(if working.epoch == document.epoch { self.outcome(working) } else { MergeOutcome::Complete })
     }
 

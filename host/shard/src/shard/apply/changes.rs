@@ -17,7 +17,7 @@ use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
 use crate::shard::keys::decision::{self, Decision};
 use crate::shard::keys::feed::Tie;
 use crate::shard::keys::intent::{self, StoredIntents};
-use crate::shard::keys::{self, reissued, stranded};
+use crate::shard::keys::{self, reissued, stranded, suspect};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
 use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, StoredHead};
@@ -164,10 +164,11 @@ impl<'a> ChangeInstaller<'a> {
             }
             LinkNote::Originals((collection, key), originals) => {
                 batch.put(reissued::originals_key(*collection, key, originals.after), keys::encode(originals));
-                if self.shard.rows.get(&reissued::key(*collection, key)).map_err(read::Error::from)?.is_none() {
-                    batch.put(reissued::key(*collection, key), keys::encode(&reissued::Reissued::default()));
-                }
             }
+            LinkNote::Suspect(claimant, id, Some(entry)) => {
+                batch.put(suspect::key(*claimant, id), suspect::encode(id, entry))
+            }
+            LinkNote::Suspect(claimant, id, None) => batch.delete(suspect::key(*claimant, id)),
             LinkNote::Reissue((collection, key), changes) => {
                 batch.put(reissued::key(*collection, key), keys::encode(changes))
             }

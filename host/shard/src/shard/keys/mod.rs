@@ -36,6 +36,7 @@ pub mod plugin;
 pub mod reapplied;
 pub mod reissued;
 pub mod stranded;
+pub mod suspect;
 pub mod token;
 pub mod tombstone;
 pub mod version;
@@ -85,6 +86,7 @@ pub(super) enum RowKind {
     Hold = 0x51,
     Stranded = 0x52,
     StrandedTally = 0x53,
+    Suspect = 0x54,
     IndexStates = 0x60,
     IndexEntry = 0x61,
 }

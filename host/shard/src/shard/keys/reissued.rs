@@ -1,6 +1,5 @@
 //! The [originals](skerry_model::engine::reissue) that must not count again if a link brings them. Their rows lie behind the
-//! changes of their document, and are deleted with it. A document with [`Originals`] also has the row of [`Reissued`], so other
-//! documents need no scan.
+//! changes of their document, and are deleted with it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,6 +9,7 @@ use skerry_model::{CollectionId, DocumentKey, Epoch, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use super::change;
+use crate::shard::DocumentId;
 use crate::shard::read::Error;
 
 /// Originals whose reissues this cluster cannot recognize. If one arrives, its document is listed.
@@ -27,20 +27,6 @@ pub struct Originals {
     pub duplicates: Vec<Duplicate>,
 }
 
-/// All originals of a document that have not arrived.
-#[derive(Debug, Default)]
-pub struct AwaitedOriginals {
-    pub to_list: Reissued,
-    pub to_cancel: Vec<Originals>,
-}
-
-impl AwaitedOriginals {
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.to_list.changes.is_empty() && self.to_cancel.is_empty()
-    }
-}
-
 #[must_use]
 pub fn key(collection: CollectionId, key: &DocumentKey) -> Bytes {
     change::key(collection, key, Epoch::new(u32::MAX), VersionId::ZERO)
@@ -53,15 +39,16 @@ pub fn originals_key(collection: CollectionId, key: &DocumentKey, after: Version
 
 /// # Errors
 /// When a row cannot be read, or decoded.
-pub fn read(
-    rows: &dyn OrderedStore,
-    collection: CollectionId,
-    document: &DocumentKey,
-) -> Result<AwaitedOriginals, Error> {
-    let Some(row) = rows.get(&key(collection, document))? else { return Ok(AwaitedOriginals::default()) };
+pub fn read(rows: &dyn OrderedStore, (collection, document): &DocumentId) -> Result<Reissued, Error> {
+    let row = rows.get(&key(*collection, document))?;
+    Ok(row.map(|row| super::decode("reissued changes", &row)).transpose()?.unwrap_or_default())
+}
+
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn originals(rows: &dyn OrderedStore, (collection, document): &DocumentId) -> Result<Vec<Originals>, Error> {
     let [newest, oldest] = [VersionId::last_of(Scn::from_bits(u64::MAX)), VersionId::ZERO]
-        .map(|after| originals_key(collection, document, after));
+        .map(|after| originals_key(*collection, document, after));
     let pushes = rows.scan(&KeyRange::new(newest..=oldest), Limit::rows(usize::MAX), Direction::Forward)?;
-    let to_cancel = pushes.iter().map(|(_, row)| super::decode("originals", row)).collect::<Result<_, _>>()?;
-    Ok(AwaitedOriginals { to_list: super::decode("reissued changes", &row)?, to_cancel })
+    pushes.iter().map(|(_, row)| Ok(super::decode("originals", row)?)).collect()
 }

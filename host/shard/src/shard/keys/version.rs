@@ -12,6 +12,7 @@ use skerry_store::{KeyRange, value};
 
 use super::{RowKind, Unreadable, compact};
 use crate::shard::ancestry::Ancestry;
+use crate::shard::claims::Claims;
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize_tuple)]
 pub struct Version {
@@ -40,14 +41,21 @@ pub struct Version {
     /// Since format 15.
     #[serde(default)]
     pub ancestry: Ancestry,
+    /// Since format 15.
+    #[serde(default)]
+    pub claims: Claims,
 }
 
 /// Leaves out the unused fields at the end, so that the rows of older formats keep their bytes.
 impl Serialize for Version {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry } = self;
+        let Self { previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry, claims } =
+            self;
         let previous = previous.map(compact::numbers);
-        if !ancestry.is_empty() {
+        if !claims.is_empty() {
+            (previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry, claims)
+                .serialize(serializer)
+        } else if !ancestry.is_empty() {
             (previous, origin, time_ms, body, plugin, conflicts, fallback, seen, epoch, user, ancestry)
                 .serialize(serializer)
         } else if user.is_some() {
@@ -211,6 +219,7 @@ mod tests {
                     epoch: Epoch::new(0),
                     user: None,
                     ancestry: Default::default(),
+                    claims: Default::default(),
                 });
                 assert_eq!(plain_view(&row).is_some(), body == whole && plugin.is_none());
                 assert_eq!(decode_body(&row).unwrap(), (body.clone(), plugin));

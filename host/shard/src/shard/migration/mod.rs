@@ -47,5 +47,12 @@ fn merge_effect(deltas: Vec<Delta>, seen: Seen) -> MergeEffect {
     let state =
         deltas.last().filter(|delta| delta.0.starts_with(&[0xa2])).map(|delta| StoredSize::whole(delta.0.len()));
     let seen = if state.is_some() { Seen::default() } else { seen };
-    MergeEffect { changes: StoredChanges::Deltas(deltas), seen, state, renewed: None, lineage: None }
+    MergeEffect {
+        changes: StoredChanges::Deltas(deltas),
+        seen,
+        state,
+        renewed: None,
+        lineage: None,
+        claims: Default::default(),
+    }
 }

@@ -183,6 +183,7 @@ impl History {
             epoch,
             user: None,
             ancestry: Default::default(),
+            claims: Default::default(),
         };
         batch.put(key, version::encode(&converted));
         Ok(())

@@ -7,24 +7,19 @@ use serde_json::{Value, json};
 use super::delta::{CausalState, Life};
 use super::late::{INDIVISIBLE, content};
 use super::seen::VersionVector;
-use super::{Addition, Set, StateDocument, counter, set};
+use super::{Addition, Counter, Set, StateDocument, counter, set};
 use crate::engine::lineage::{Copies, EpochId, SharedDocument as _, Stream, StreamEnd};
 use crate::engine::reissue::{ChangeName, Duplicate, REMOVED_ONCE};
 use crate::engine::{Delta, Error, MergeDocument as _, Write, WriteContext};
-use crate::policy::MergePolicy as _;
 
 fn unknown_effect() -> Error {
-    Error::Refused { reason: "it is not known how much they have counted".to_owned() }
+    Error::Refused { reason: "their amount is not known".to_owned() }
 }
 
 impl StateDocument {
-    fn is_set(&self) -> bool {
-        self.policy.digest().is_none() && self.policy.empty().ok() == Set.empty().ok()
-    }
-
     /// See [`SharedDocument::duplicate`](crate::engine::lineage::SharedDocument::duplicate).
     pub(super) fn effect_since(&self, before: &CausalState, name: ChangeName) -> Result<Duplicate, Error> {
-        let Some(after) = self.held.as_ref().filter(|_| self.is_counter() || self.is_set()) else {
+        let Some(after) = self.held.as_ref().filter(|_| self.has_built_in(&Counter) || self.has_built_in(&Set)) else {
             return Ok(name.into());
         };
         let writer =
@@ -34,7 +29,7 @@ impl StateDocument {
             |life: &Life| life.writers.contains(writer) && after.ended().of(writer) < before.seen.of(writer);
         let old =
             before.lives().into_iter().find(continues).map_or_else(|| self.policy.empty(), |life| Ok(life.state))?;
-        if self.is_counter() {
+        if self.has_built_in(&Counter) {
             let net = |[added, taken]: [u64; 2]| i128::from(added) - i128::from(taken);
             let [old, new] =
                 [&old, &after.state].map(|state| counter::sums(state).map(|mut all| all.remove(writer).map_or(0, net)));
@@ -62,9 +57,9 @@ impl StateDocument {
         let (named, seen, covered) =
             (duplicates.iter().try_fold(VersionVector::default(), join)?, self.seen(), self.covered());
         let stays_deleted = before.is_deleted() && seen.only(seen.replicas()).is_in(&before.seen.join(&named));
-        let mut cancelled = if self.is_counter() {
+        let mut cancelled = if self.has_built_in(&Counter) {
             Copies { deltas: self.subtract(before, duplicates)?, refusal: None }
-        } else if !self.is_set() {
+        } else if !self.has_built_in(&Set) {
             return Err(Error::Refused { reason: INDIVISIBLE.to_owned() });
         } else if seen.is_in(&covered) || stays_deleted {
             Copies::default()

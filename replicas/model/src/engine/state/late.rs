@@ -15,7 +15,7 @@ use crate::engine::lineage::{
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence};
 use crate::engine::{Author, Delta, Error, MergeDocument, Renewed, Version, WriteContext};
 use crate::ids::Writer;
-use crate::policy::{Chooser, MergePolicy as _};
+use crate::policy::{Chooser, MergePolicy};
 
 const COPY_PREFIX: &str = "late-";
 const COPY_SUFFIX: &str = "@link";
@@ -59,23 +59,21 @@ fn minus(sums: [u64; 2], less: [u64; 2]) -> Option<[u64; 2]> {
 }
 
 impl ChangeName {
-    /// The name of an operation in the state engine. `until` is the last incarnation that its edge had in the writer's cluster.
+    /// The name of an operation in the state engine. `until` is the last incarnation of its edge as that writer.
     #[must_use]
     pub fn of_operation(writer: Writer, (incarnation, sequence): (u32, u64), until: u32) -> Self {
-        let mut seen = VersionVector::default();
-        seen.add(&writer, Dot { incarnation, sequence });
-        Self { version: seen.version(), by: NamedWriter::State { writer, until } }
+        Self { version: Dot { incarnation, sequence }.version_of(&writer), by: NamedWriter::State { writer, until } }
     }
 
-    pub(super) fn position(&self) -> Option<StreamPosition> {
+    pub(in crate::engine) fn position(&self) -> Option<StreamPosition> {
         let dot = VersionVector::in_version(&self.version).ok()?.of(self.writer()?)?;
         Some((dot.incarnation, dot.sequence))
     }
 }
 
 impl StateDocument {
-    pub(super) fn is_counter(&self) -> bool {
-        self.policy.digest().is_none() && self.policy.empty().ok() == Counter.empty().ok()
+    pub(super) fn has_built_in(&self, policy: &dyn MergePolicy) -> bool {
+        self.policy.digest().is_none() && self.policy.empty().ok() == policy.empty().ok()
     }
 
     pub(super) fn merge_streams(&mut self, streams: &BTreeMap<Stream, StreamEnd>) -> Result<Vec<Delta>, Error> {
@@ -91,7 +89,7 @@ impl StateDocument {
 
 impl SharedDocument for StateDocument {
     fn content(&self, id: EpochId) -> Result<EpochContent, Error> {
-        content(self.held.as_ref().unwrap_or(&CausalState::default()), id, self.is_counter())
+        content(self.held.as_ref().unwrap_or(&CausalState::default()), id, self.has_built_in(&Counter))
     }
 
     fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool> {
@@ -111,10 +109,12 @@ impl SharedDocument for StateDocument {
     fn copy_late(&mut self, lineage: &Lineage, old: OldEpoch<'_>, _: usize, _: Chooser<'_>) -> Result<Copies, Error> {
         let ended = lineage.ended()?;
         let Some(recorded) = old.among(&ended) else { return Ok(Copies::unrelated()) };
-        let (inherited, mut late) =
-            (EpochContent::default().with(&ended), content(&held_by(old.document)?, recorded.id, self.is_counter())?);
+        let (inherited, mut late) = (
+            EpochContent::default().with(&ended),
+            content(&held_by(old.document)?, recorded.id, self.has_built_in(&Counter))?,
+        );
         late.streams.retain(|stream, end| !inherited.has(*stream, end.0));
-        if !self.is_counter() {
+        if !self.has_built_in(&Counter) {
             return Ok(if late.streams.is_empty() { Copies::default() } else { Copies::refused(INDIVISIBLE) });
         }
         let mut is_reset = late.deletes != recorded.content.deletes && !late.streams.is_empty();
@@ -136,11 +136,11 @@ impl SharedDocument for StateDocument {
     fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence> {
         let ended = lineage.ended().unwrap_or_default();
         let known = self.content(lineage.id()).unwrap_or_default().with(&ended);
+        let seen = self.seen();
         let find = |name: &ChangeName| {
             let NamedWriter::State { writer, until } = &name.by else { return None };
             let earlier = ended.iter().filter_map(|epoch| Some(known.streams.get(&stream_of(writer, epoch.id))?.0));
-            let (position, present) =
-                (name.position()?, self.seen().of(writer).map(|it| (it.incarnation, it.sequence)));
+            let (position, present) = (name.position()?, seen.of(writer).map(|it| (it.incarnation, it.sequence)));
             let (incarnation, _) = earlier.chain(present).filter(|end| *end >= position).min()?;
             Some(if incarnation <= *until { Presence::Present } else { Presence::Hidden })
         };

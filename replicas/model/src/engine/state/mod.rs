@@ -128,9 +128,7 @@ impl Engine for StateEngine {
     }
 
     fn version_with(&self, _: &Delta, writer: &Writer, (incarnation, sequence): (u32, u64)) -> Option<Version> {
-        let mut seen = VersionVector::default();
-        seen.add(writer, Dot { incarnation, sequence });
-        Some(seen.version())
+        Some(Dot { incarnation, sequence }.version_of(writer))
     }
 
     fn delta_is_everything(&self) -> bool {

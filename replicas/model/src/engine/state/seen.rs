@@ -21,6 +21,13 @@ pub(super) struct Dot {
 }
 
 impl Dot {
+    /// The version with only this operation of a writer, and its earlier ones.
+    pub(super) fn version_of(self, writer: &Writer) -> Version {
+        let mut seen = VersionVector::default();
+        seen.add(writer, self);
+        seen.version()
+    }
+
     /// Whether this operation may follow `previous`, of the same replica.
     pub(super) fn follows(self, previous: Option<Self>) -> bool {
         previous.is_none_or(|previous| self > previous)

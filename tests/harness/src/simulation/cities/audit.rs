@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use skerry_host::api::Services;
 use skerry_host::node::Node;
 use skerry_host::shard::catalog::Catalog;
-use skerry_host::shard::keys::head;
 use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
+use skerry_host::shard::keys::suspect;
 use skerry_host::shard::read;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
@@ -40,9 +40,24 @@ impl Cities {
             stranded.extend(edges.stranded_marks());
         }
         ledger.check(&shown, &listed, &stranded)?;
-        let renewed = self.world.nodes().map(|node| renewed_documents(&node)).max().unwrap_or(0);
-        (0..renewed).for_each(|_| self.world.faults.add(FaultKind::SharedEpoch));
+        let renewed =
+            self.world.shared_rows()?.remove(0).into_values().filter(|it| it.head.live && it.head.epoch.get() > 0);
+        renewed.for_each(|_| self.world.faults.add(FaultKind::SharedEpoch));
+        self.check_no_suspects()?;
         self.world.check_alerts()
+    }
+
+    /// A suspect that stayed would be listed without reason when its claimant is removed one day.
+    fn check_no_suspects(&self) -> Result<(), String> {
+        for node in self.world.cities().filter_map(|city| city.machines[city.leader()?].node()) {
+            for (shard, claimant) in node.shards().iter().flat_map(|shard| self.ids.iter().map(move |id| (shard, id))) {
+                let found = suspect::first(&shard.state.store(), *claimant).map_err(|error| error.to_string())?;
+                if let Some((_, entry)) = found.first() {
+                    return Err(format!("a duplicate in {} is neither cancelled nor listed", entry.at));
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -118,17 +133,6 @@ impl World {
         }
         Ok(())
     }
-}
-
-/// How many shared documents exist and have left their first epoch.
-fn renewed_documents(node: &Node) -> usize {
-    let catalog = node.catalog_shard().state.catalog();
-    let is_shared = |id| catalog.collection_by_id(id).is_some_and(|(_, known)| known.shared().is_some());
-    let heads = node
-        .shards()
-        .iter()
-        .flat_map(|shard| read::heads(&shard.state.store(), &head::all(), usize::MAX).unwrap_or_default());
-    heads.filter(|(id, _, head)| is_shared(*id) && head.live && head.epoch.get() > 0).count()
 }
 
 fn ledger_of(node: &Node) -> Shown {

@@ -17,10 +17,9 @@
 mod audit;
 mod customers;
 mod operator;
+mod rows;
 pub mod scenarios;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 use std::iter::once;
 use std::time::Duration;
 
@@ -30,14 +29,8 @@ use skerry_api::bodies::{NewLink, Replica, ReplicaState};
 use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
 use skerry_host::links::LinkOptions;
-use skerry_host::node::Node;
-use skerry_host::shard::keys::head::{self, Head};
-use skerry_host::shard::read;
 use skerry_model::ClusterId;
-use skerry_model::engine::{Version, state};
 use skerry_model::env::Clock as _;
-use skerry_model::policy::EngineKind;
-use skerry_model::request::Address;
 
 pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
@@ -423,81 +416,4 @@ impl World {
             async move { services.links.link(link).await.is_ok() }
         })
     }
-
-    /// Checks that the clusters have come to rest.
-    fn check_still(&mut self, time: Duration) -> Result<(), String> {
-        // A relayed change without effect may still be on its way.
-        self.pass(STILL_FOR / 2)?;
-        let mut purged = BTreeSet::new();
-        loop {
-            let before = self.shared_heads();
-            self.pass(time)?;
-            let mut changed = self.shared_heads();
-            changed.retain(|at, head| before.get(at).is_none_or(|old| old.version != head.version));
-            if changed.is_empty() {
-                return Ok(());
-            }
-            // The rejoin window of a deleted document can end just now.
-            if let Some((at, head)) = changed.into_iter().find(|(at, head)| head.live || !purged.insert(at.clone())) {
-                return Err(format!(
-                    "the clusters still make versions of {at:?}: {:?}, then {head:?}",
-                    before.get(&at)
-                ));
-            }
-        }
-    }
-
-    fn check_version_vectors(&self) -> Result<(), String> {
-        let of_leader = |city: &Self| {
-            let leader = city.leader().and_then(|at| city.machines[at].node()).ok_or("a cluster has no leader")?;
-            version_vectors(&leader).map_err(|error| error.to_string())
-        };
-        let all: Vec<_> = self.cities().filter(|city| !city.is_lost()).map(of_leader).collect::<Result<_, _>>()?;
-        let differing = all.windows(2).find_map(|pair| {
-            let at = pair[0].keys().chain(pair[1].keys()).find(|at| pair[0].get(at) != pair[1].get(at))?;
-            Some(format!(
-                "the clusters have different versions of {at}: {:?} and {:?}",
-                pair[0].get(at),
-                pair[1].get(at)
-            ))
-        });
-        differing.map_or(Ok(()), Err)
-    }
-
-    /// The heads of all shared documents, by the number of their cluster and their address.
-    fn shared_heads(&self) -> BTreeMap<(usize, Address), Head> {
-        let mut all = BTreeMap::new();
-        for (city, node) in
-            self.cities().filter_map(|city| Some((city.number(), city.machines[city.leader()?].node()?)))
-        {
-            for shard in node.shards() {
-                let catalog = shard.state.catalog();
-                for (id, key, head) in read::heads(&shard.state.store(), &head::all(), usize::MAX).unwrap_or_default() {
-                    let shared = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some());
-                    all.extend(shared.map(|(name, _)| ((city, Address { collection: name.clone(), key }), head)));
-                }
-            }
-        }
-        all
-    }
-}
-
-/// The version vector of each shared document on a node, also of each deleted one. A strict document has none.
-fn version_vectors(node: &Node) -> Result<BTreeMap<Address, Option<Version>>, Box<dyn Error>> {
-    let mut vectors = BTreeMap::new();
-    for shard in node.shards() {
-        let (catalog, rows) = (shard.state.catalog(), shard.state.store());
-        for (id, key, head) in read::heads(&rows, &head::all(), usize::MAX)? {
-            let Some((name, known)) = catalog.collection_by_id(id).filter(|(_, known)| known.shared().is_some()) else {
-                continue;
-            };
-            let vector = if catalog.engine(&known.policy) == EngineKind::State {
-                read::newest_state(&rows, id, &key, &head)?.map(|it| state::version_in(&it.state)).transpose()?
-            } else {
-                read::version(&rows, id, &key, head.version)?.version.seen
-            };
-            vectors.insert(Address { collection: name.clone(), key }, vector);
-        }
-    }
-    Ok(vectors)
 }

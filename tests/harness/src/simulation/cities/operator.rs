@@ -41,7 +41,8 @@ pub(super) enum Command {
     Revert,
     /// A cluster is lost and removed.
     Remove,
-    /// A cluster is removed while it is only cut off. One of its edges moves away. Then it is linked again.
+    /// A cluster is removed while it is only cut off. One of its edges moves to another one, which may be restored. Then it is
+    /// linked again.
     LinkAgain,
     HandOver,
     /// The home deletes a collection, and creates it again.
@@ -197,7 +198,12 @@ impl Cities {
         self.endure(BETWEEN_US_MAX / 2)?;
         self.remove(self.ids[pair[1]])?;
         self.move_edge_here();
-        self.endure(2 * BETWEEN_US_MAX)?;
+        if self.random.random_ratio(1, 4) {
+            self.restore_within(4 * BETWEEN_US_MAX)?;
+            self.endure(BETWEEN_US_MAX)?;
+        } else {
+            self.endure(2 * BETWEEN_US_MAX)?;
+        }
         self.lines.mend();
         pair.shuffle(&mut self.random);
         self.turn_to(pair[0]);

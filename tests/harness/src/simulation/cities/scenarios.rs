@@ -74,6 +74,9 @@ pub enum Scenario {
     LinkAgain,
     /// The same, but the edge loses its line after some `requests`. Its writes count once, before and after it returns.
     InterruptedMove { requests: u64, has_epochs: bool },
+    /// The old cluster of a moved edge returns, and its new one is lost. The duplicates are listed, unless that cluster
+    /// `has_cancelled` them before.
+    ClaimantLost { has_cancelled: bool },
     /// Two homes write to a strict document. The version that loses is listed.
     TwoHomes,
     /// Of a deleted collection, exactly the writes that the home had not seen are listed.
@@ -110,7 +113,12 @@ impl Scenario {
         };
         let count = if matches!(
             self,
-            Self::Minority | Self::Transfers | Self::LateWrite | Self::LateIncrements | Self::Difference
+            Self::Minority
+                | Self::Transfers
+                | Self::LateWrite
+                | Self::LateIncrements
+                | Self::Difference
+                | Self::ClaimantLost { .. }
         ) {
             3
         } else {
@@ -142,6 +150,7 @@ impl Scenario {
                 Self::OlderFolder => cities.older_folder(),
                 Self::LinkAgain => cities.sale_of_removed_cluster(),
                 Self::InterruptedMove { requests, has_epochs } => cities.interrupted_move(requests, has_epochs),
+                Self::ClaimantLost { has_cancelled } => cities.claimant_lost(has_cancelled),
                 Self::TwoHomes => cities.two_homes(),
                 Self::DeletedCollection => cities.deleted_collection(),
                 Self::ResetBeforeLink => cities.reset_before_link(),
@@ -289,7 +298,7 @@ impl Cities {
         self.lines.mend();
         let (end, mut versions) = (self.world.now() + A_WHILE, BTreeSet::new());
         while self.world.now() < end {
-            versions.insert(self.world.shared_heads().get(&(BERLIN, at.clone())).map(|head| head.version));
+            versions.insert(self.world.shared_rows()?[0].get(&at).map(|row| row.head.version));
             self.world.pass(TICK)?;
         }
         // One version is Berlin's write. The other one has Munich's write and the settlement.

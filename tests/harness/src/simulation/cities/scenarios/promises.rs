@@ -208,6 +208,36 @@ impl Cities {
         check(self.view(&text).matches(LETTER).count() == 1, "the edge's letter does not count once")
     }
 
+    pub(super) fn claimant_lost(&mut self, has_cancelled: bool) -> Result<(), String> {
+        let (at, text) = (address(COUNTING, 0), address(GROWING, 0));
+        self.patch(MUNICH, &text, json!({ "first": 1 }))?;
+        self.world.pass(A_WHILE)?;
+        self.lines.cut_off(MUNICH, u64::MAX);
+        self.world.edges.write(at.clone(), increment(1));
+        self.world.edges.write(text, insert_letter());
+        self.world.pass(A_MOMENT)?;
+        self.turn_to(BERLIN);
+        self.remove(self.ids[MUNICH])?;
+        self.move_edge_here();
+        self.world.pass(A_WHILE)?;
+        check(self.open_conflicts(&at).is_some(), "the edge has not brought its sale")?;
+        self.lines.mend();
+        if !has_cancelled {
+            self.lines.cut_off(BERLIN, u64::MAX);
+        }
+        self.turn_to(HAMBURG);
+        self.link_again(MUNICH)?;
+        self.world.pass(A_WHILE)?;
+        self.destroy_next()?;
+        self.world.pass(A_WHILE)?;
+        let listed = self.world.listed()?;
+        if has_cancelled {
+            return self.check_count(&at, 1).and(check(listed.is_empty(), "a cancelled duplicate is listed"));
+        }
+        self.allow(ListingCause::Repeated, "");
+        check(listed.len() == 4, &format!("two clusters have two duplicates each, but the list is {listed:?}"))
+    }
+
     pub(super) fn two_homes(&mut self) -> Result<(), String> {
         let at = address(STRICT, 0);
         self.lines.cut_off(BERLIN, u64::MAX);

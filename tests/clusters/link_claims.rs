@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use serde_json::{Value, json};
 use skerry_tests::cities::Mesh;
@@ -46,15 +47,52 @@ fn move_shop(mesh: &Mesh) {
     until_read(&mesh.url(HAMBURG), "orders/17", &order());
 }
 
-fn link_without_berlin(mesh: &Mesh) {
+fn link_without_berlin(mesh: &Mesh, count: i64) {
     let line = &mesh.lines[&(MUNICH, HAMBURG)];
     line.heal();
     mesh.cities[HAMBURG].cli(&["replica", "link", &line.url(), "--again"]).unwrap();
-    until_count(&mesh.url(HAMBURG), 121);
+    until_count(&mesh.url(HAMBURG), count);
 }
 
 fn remove_berlin(mesh: &Mesh) {
     mesh.cities[HAMBURG].cli(&["replica", "remove", "berlin", "--home", "hamburg"]).unwrap();
+}
+
+/// `act` gets Berlin's folder, and the place for a copy of it.
+fn while_berlin_is_down(mesh: &mut Mesh, act: fn(&Path, &Path)) {
+    let berlin = &mut mesh.cities[BERLIN];
+    berlin.kill(0);
+    act(&berlin.data(0), &berlin.folder().join("older"));
+    berlin.start_node(0);
+    berlin.ready();
+}
+
+fn revert(data: &Path, older: &Path) {
+    fs::remove_dir_all(data).unwrap();
+    fs::rename(older, data).unwrap();
+}
+
+/// Shops that have each sold 10 in the removed Munich. Berlin counts 2, and takes them without asking Hamburg.
+fn shops_about_to_move<const SHOPS: usize>(mesh: &Mesh) -> [Edge; SHOPS] {
+    let start = |number| Edge::start(&mesh.cities[MUNICH], &format!("shop-{number}"));
+    let (shops, mut idle) = (std::array::from_fn(start), start(SHOPS));
+    shops.iter().chain([&idle]).for_each(|shop| until_count(&shop.url(), 1));
+    mesh.cut_off(&[MUNICH]);
+    for shop in &shops {
+        increment(&shop.url(), 10);
+        shop.synced();
+    }
+    mesh.cities[BERLIN].cli(&["replica", "remove", "munich"]).unwrap();
+    increment(&mesh.url(BERLIN), 1);
+    idle.point_at(&mesh.cities[BERLIN]);
+    until_count(&idle.url(), 2);
+    shops
+}
+
+#[track_caller]
+fn check_count_is_listed(city: &Cluster, count: u64) {
+    let entry = until("an entry", || stranded(city).pop());
+    assert_eq!((&entry["kind"], &entry["value"]), (&json!("repeated"), &json!({ "value": count })));
 }
 
 #[track_caller]
@@ -70,7 +108,7 @@ fn duplicates_are_listed_once_when_the_city_that_should_cancel_them_is_removed()
     let (mut mesh, urls) = three_cities();
     move_shop(&mesh);
     mesh.cities[BERLIN].kill(0);
-    link_without_berlin(&mesh);
+    link_without_berlin(&mesh, 121);
     let hamburg = &mesh.cities[HAMBURG];
     assert_eq!(json!(stranded(hamburg)), json!([]), "berlin may still cancel them");
     remove_berlin(&mesh);
@@ -89,7 +127,7 @@ fn a_city_that_was_only_away_cancels_the_duplicates() {
     let (mesh, urls) = three_cities();
     move_shop(&mesh);
     mesh.cut_off(&[BERLIN]);
-    link_without_berlin(&mesh);
+    link_without_berlin(&mesh, 121);
     mesh.heal();
     increment(&urls[BERLIN], 1_000);
     urls.iter().for_each(|url| until_count(url, 1_111));
@@ -115,19 +153,63 @@ fn a_restored_city_lists_the_duplicates_that_it_has_forgotten() {
 #[test]
 fn a_city_on_an_older_folder_lists_them_too() {
     let (mut mesh, urls) = three_cities();
-    let (data, older) = (mesh.cities[BERLIN].data(0), mesh.cities[BERLIN].folder().join("older"));
-    mesh.cities[BERLIN].kill(0);
-    copy(&data, &older);
-    mesh.cities[BERLIN].start_node(0);
-    mesh.cities[BERLIN].ready();
+    while_berlin_is_down(&mut mesh, copy);
     move_shop(&mesh);
-    mesh.cities[BERLIN].kill(0);
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(&older, &data).unwrap();
-    mesh.cities[BERLIN].start_node(0);
-    mesh.cities[BERLIN].ready();
+    while_berlin_is_down(&mut mesh, revert);
     until_count(&urls[BERLIN], 11);
     until_read(&urls[BERLIN], "orders/17", &order());
     link_munich_again(&mesh);
     check_both_are_listed(&mesh.cities[BERLIN]);
+}
+
+#[test]
+fn a_claim_after_a_revert_does_not_replace_the_lost_one() {
+    let (mut mesh, urls) = three_cities();
+    let [mut early, mut late] = shops_about_to_move(&mesh);
+    while_berlin_is_down(&mut mesh, copy);
+    early.point_at(&mesh.cities[BERLIN]);
+    until_count(&urls[HAMBURG], 12);
+    drop(early);
+    mesh.cut_off(&[BERLIN]);
+    while_berlin_is_down(&mut mesh, revert);
+    late.point_at(&mesh.cities[BERLIN]);
+    until_count(&urls[BERLIN], 12);
+    mesh.lines[&(BERLIN, HAMBURG)].heal();
+    until_count(&urls[BERLIN], 22);
+    link_munich_again(&mesh);
+    check_count_is_listed(&mesh.cities[BERLIN], 22);
+}
+
+#[test]
+fn a_second_reissue_also_claims_the_first_original() {
+    let (mut mesh, urls) = three_cities();
+    let [mut shop] = shops_about_to_move(&mesh);
+    let backup = format!("file://{}", mesh.cities[BERLIN].folder().join("backup").display());
+    mesh.cities[BERLIN].cli(&["backup", "create", "--to", &backup]).unwrap();
+    mesh.cut_off(&[BERLIN]);
+    shop.point_at(&mesh.cities[BERLIN]);
+    until_count(&urls[BERLIN], 12);
+    shop.synced();
+    lose_and_restore(&mut mesh.cities[BERLIN], &backup, &["--at", "end"]);
+    mesh.lines[&(BERLIN, HAMBURG)].heal();
+    until_count(&urls[HAMBURG], 12);
+    mesh.cities[BERLIN].kill(0);
+    link_without_berlin(&mesh, 22);
+    remove_berlin(&mesh);
+    check_count_is_listed(&mesh.cities[HAMBURG], 12);
+}
+
+#[test]
+fn a_sale_counts_once_if_its_shop_has_moved_on() {
+    let (mesh, urls) = three_cities();
+    let [mut shop] = shops_about_to_move(&mesh);
+    shop.point_at(&mesh.cities[BERLIN]);
+    until_count(&urls[HAMBURG], 12);
+    shop.point_at(&mesh.cities[HAMBURG]);
+    increment(&shop.url(), 100);
+    until_count(&urls[HAMBURG], 112);
+    increment(&urls[MUNICH], 1_000);
+    link_munich_again(&mesh);
+    urls.iter().for_each(|url| until_count(url, 1_112));
+    assert_eq!(json!(Vec::from_iter(mesh.cities.iter().flat_map(stranded))), json!([]));
 }

@@ -263,7 +263,7 @@ pub(super) fn link_munich_again(mesh: &Mesh) {
     mesh.cities[1].cli(&["replica", "link", &mesh.lines[&(0, 1)].url(), "--again"]).unwrap();
 }
 
-/// Hamburg brings the reissue back, but only the shop still knows its original.
+/// Hamburg brings the reissue back, but not what Berlin needs to cancel its original.
 #[test]
 fn a_sale_is_listed_if_a_restore_has_lost_the_note_of_its_original() {
     let (mut mesh, urls) = mesh_with::<3>(&[("visitors", "counter")]);

@@ -253,10 +253,8 @@ impl Exchange {
             Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, it.ended_epochs()?))
         };
         let (changes, originals, epochs) = self.owner.run(doubts).await?;
-        let mut empty = Lookup { replica, timeline, changes: Vec::new(), ended: Vec::new(), names_originals: true };
+        let empty = Lookup { replica, timeline, changes: Vec::new(), ended: Vec::new(), names_originals: true };
         findings.contained = self.contained(&empty, &changes, &epochs).await?;
-        // The core that took a reissue may be lost, and with it the knowledge that its original must not count.
-        empty.names_originals = false;
         findings.original_contained = self.contained(&empty, &originals, &BTreeMap::new()).await?;
         Ok(())
     }

@@ -3,7 +3,6 @@
 
 mod epochs;
 
-use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use skerry_model::Timeline;
@@ -231,11 +230,7 @@ impl LinkedMerge<'_> {
         };
         let is_copy = merge_document(working).version() == document.version;
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
-        taken.extend(self.deduplication.after_link(
-            (unmerged.as_deref(), working),
-            self.rows,
-            take(&mut self.to_list),
-        )?);
+        taken.extend(self.deduplication.after_link((unmerged.as_deref(), working), self.rows, &self.to_list)?);
         let new = self.concluded(working, &before, &mut taken)?;
         if is_arbitrated
             && let Some((mut unmerged, state)) = unmerged.zip(deltas.last())

@@ -267,7 +267,7 @@ impl DocumentPush<'_> {
         changes: &[(usize, Change)],
     ) -> Result<Vec<(usize, Verdict)>, Problem> {
         if let [(at, change)] = changes
-            && self.deduplication.original(self.push, *at).is_none()
+            && self.deduplication.originals(self.push, *at).is_empty()
             && self.create(working, change)
         {
             return Ok(vec![(*at, Verdict::Accepted)]);

@@ -15,7 +15,7 @@ use skerry_model::engine::{self, Author, Delta, MergeDocument, WriteContext};
 use skerry_model::policy::{Chooser, Policy};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, VersionId, Writer};
+use skerry_model::{ClusterId, Nonce, VersionId, Writer};
 use skerry_store::OrderedStore;
 
 use super::working_document::shared;
@@ -30,8 +30,8 @@ use crate::shard::record::LinkNote;
 const OTHER_EPOCH: &str = "the originals come from another epoch";
 const CHANGED_SINCE: &str = "the originals had been undone meanwhile";
 const MOVED_BACK: &str = "the edge has moved back";
-const NOT_NAMED: &str = "the edge has an older release, or has reissued them more than once";
-const NO_ROWS: &str = "this cluster was restored after their reissue, or there are too many";
+const NOT_NAMED: &str = "the edge has an older release";
+const NO_ROWS: &str = "a cluster has lost their first reissues or its notes of them, or there are too many";
 const CLAIMANT_REMOVED: &str = "the cluster that took their reissues was removed";
 
 /// Finds and cancels the duplicates in one document.
@@ -43,6 +43,9 @@ pub(super) struct Deduplication<'a> {
     shown: Option<View>,
     /// The originals of the pushed reissues that have come first.
     awaited: Vec<Duplicate>,
+    /// The earlier originals of changes that were reissued more than once. Another cluster may cancel these too, so this one
+    /// only lists them.
+    earlier: Vec<ChangeName>,
     /// Why a change may count twice.
     doubt: Option<String>,
     notes: Vec<LinkNote>,
@@ -50,13 +53,21 @@ pub(super) struct Deduplication<'a> {
 
 impl<'a> Deduplication<'a> {
     pub(super) fn new(context: &'a Context, collection: &'a Collection, working: &WorkingDocument) -> Self {
-        Self { context, collection, shown: working.view.clone(), awaited: Vec::new(), doubt: None, notes: Vec::new() }
+        Self {
+            context,
+            collection,
+            shown: working.view.clone(),
+            awaited: Vec::new(),
+            earlier: Vec::new(),
+            doubt: None,
+            notes: Vec::new(),
+        }
     }
 
-    /// The original of the change at a position in a push. The edge has asked for earlier ones in its lookup.
-    pub(super) fn original(&self, push: &Push, at: usize) -> Option<ChangeName> {
+    /// The originals of the change at a position in a push, oldest first.
+    pub(super) fn originals(&self, push: &Push, at: usize) -> Vec<ChangeName> {
         let matters = self.context.catalog.links_transactions() && self.collection.shared().is_some();
-        matters.then(|| originals(&push.changes[at]).pop())?
+        if matters { originals(&push.changes[at]) } else { Vec::new() }
     }
 
     /// Cancels the merged reissues whose originals the document has, and notes the other originals.
@@ -68,7 +79,14 @@ impl<'a> Deduplication<'a> {
         verdicts: &[(usize, Verdict)],
     ) -> Result<Vec<Delta>, Problem> {
         let accepted = changes.iter().zip(verdicts).filter(|(_, (_, verdict))| *verdict == Verdict::Accepted);
-        let accepted: Vec<_> = accepted.map(|((at, change), _)| (change, self.original(push, *at))).collect();
+        let mut earlier = Vec::new();
+        let mut last_original = |at: usize| {
+            let mut all = self.originals(push, at);
+            all.pop().inspect(|_| earlier.extend(all))
+        };
+        let accepted: Vec<_> = accepted.map(|((at, change), _)| (change, last_original(*at))).collect();
+        let earlier = self.list_arrived(working, &earlier);
+        self.earlier.extend(earlier);
         let names: Vec<_> = accepted.iter().filter_map(|(_, original)| original.as_ref()).collect();
         if names.is_empty() {
             return Ok(Vec::new());
@@ -123,21 +141,18 @@ impl<'a> Deduplication<'a> {
         &mut self,
         (before, working): (Option<&dyn MergeDocument>, &mut WorkingDocument),
         rows: &dyn OrderedStore,
-        mut to_list: Reissued,
+        to_list: &Reissued,
     ) -> Result<Vec<Delta>, Problem> {
         let mut claims = working.claims().clone();
         let due: Vec<_> = claims.of(self.context.cluster).filter(|it| it.is_full() || is_due(working, it)).collect();
-        let mut known = working.knows(&to_list.changes).into_iter();
-        to_list.changes.retain(|_| known.next() == Some(true));
-        if due.is_empty() && to_list.changes.is_empty() {
+        if working.knows(&to_list.changes).contains(&true) {
+            self.doubt = Some(NOT_NAMED.to_owned());
+        }
+        if due.is_empty() {
             return Ok(Vec::new());
         }
         let to_cancel = reissued::originals(rows, &working.place()).map_err(|error| storage_problem(&error))?;
         let names: Vec<_> = to_cancel.iter().flat_map(|push| &push.duplicates).map(|it| &it.name).collect();
-        let named: BTreeSet<_> = names.iter().map(|name| &name.version).collect();
-        if to_list.changes.iter().any(|change| !named.contains(change)) {
-            self.doubt = Some(NOT_NAMED.to_owned());
-        }
         let (mut found, mut arrived, mut awaited) = (find(working, &names).into_iter(), Vec::new(), Vec::new());
         for Originals { after, duplicates } in to_cancel {
             let (count, mut left) = (duplicates.len(), Vec::new());
@@ -147,8 +162,7 @@ impl<'a> Deduplication<'a> {
                     Presence::Absent => left.push(duplicate),
                     Presence::Present if before.is_some() && is_in_epoch() => arrived.push(duplicate),
                     Presence::Present => self.doubt = Some(OTHER_EPOCH.to_owned()),
-                    // The copy would have brought it, so the edge had never sent it.
-                    Presence::Hidden if duplicate.name.writer().is_some_and(|it| self.has_copied_cluster_of(it)) => {}
+                    Presence::Hidden if self.was_never_sent(&duplicate.name) => {}
                     Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
                 }
             }
@@ -164,11 +178,22 @@ impl<'a> Deduplication<'a> {
 
     /// Takes the originals that have arrived out of a claim of this cluster. The `awaited` ones follow them.
     fn release(&mut self, working: &mut WorkingDocument, claim: &mut Claim, awaited: &[ChangeName]) {
-        let absent = absent(working, claim);
-        if claim.lacks_rows() && absent.len() < claim.first().len() {
-            self.doubt = Some(NO_ROWS.to_owned());
-        }
+        let absent =
+            if claim.lacks_rows() { self.list_arrived(working, claim.first()) } else { absent(working, claim) };
         claim.reduce_to(absent.iter().chain(awaited));
+    }
+
+    /// Lists the document if it has one of these originals, which cannot be cancelled. Returns those that may still arrive.
+    fn list_arrived(&mut self, working: &mut WorkingDocument, originals: &[ChangeName]) -> Vec<ChangeName> {
+        let mut absent = Vec::new();
+        for (name, presence) in originals.iter().zip(find(working, &Vec::from_iter(originals))) {
+            match presence {
+                Presence::Absent => absent.push(name.clone()),
+                Presence::Hidden if self.was_never_sent(name) => {}
+                Presence::Hidden | Presence::Present => self.doubt = Some(NO_ROWS.to_owned()),
+            }
+        }
+        absent
     }
 
     /// The other clusters that have claimed an original which the document has.
@@ -201,10 +226,11 @@ impl<'a> Deduplication<'a> {
     pub(super) fn into_notes(mut self, working: &mut WorkingDocument) -> Vec<LinkNote> {
         let entry = self.doubt.as_ref().map(|why| self.entry(working, why));
         self.notes.extend(entry.map(LinkNote::Strand));
-        let Self { context, awaited, mut notes, .. } = self;
-        if !awaited.is_empty() {
+        let Self { context, awaited, earlier, mut notes, .. } = self;
+        if !awaited.is_empty() || !earlier.is_empty() {
             let mut claims = working.claims().clone();
-            if claims.add((context.cluster, context.timeline), &Vec::from_iter(awaited.iter().map(|it| &it.name))) {
+            let claimant = (context.cluster, Nonce::from_bytes(context.core.actor));
+            if claims.add(claimant, &Vec::from_iter(awaited.iter().map(|it| &it.name)), &earlier) {
                 let after = working.head().map_or(VersionId::ZERO, |head| head.version);
                 notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
             }
@@ -224,9 +250,12 @@ impl<'a> Deduplication<'a> {
         StrandedDocument { at, cause: Cause::Repeated, reason, time_ms: context.time_ms(), content: shown.clone() }
     }
 
-    fn has_copied_cluster_of(&self, writer: &Writer) -> bool {
-        let mut links = self.context.catalog.links.others();
-        links.any(|(cluster, _, link)| !link.is_torn && Writer::edge(&writer.name(), cluster) == *writer)
+    /// For a [hidden](Presence::Hidden) original: a complete copy of its cluster would have brought it.
+    fn was_never_sent(&self, original: &ChangeName) -> bool {
+        let mut copied = self.context.catalog.links.others().filter(|(.., link)| !link.is_torn);
+        original
+            .writer()
+            .is_some_and(|writer| copied.any(|(cluster, ..)| Writer::edge(&writer.name(), cluster) == *writer))
     }
 
     fn cancel(

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::engine::reissue::ChangeName;
-use skerry_model::{ClusterId, Timeline};
+use skerry_model::{ClusterId, Nonce};
 
 use super::limits::{CLAIMED_WRITERS_MAX, REISSUED_CHANGES_MAX};
 
-/// Each timeline has its own claim, so that a restored cluster does not replace one that it has yet to get back.
+/// Each start of a node has its own claim, because it may run on older data, and must not replace a claim that it has lost.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Claims(BTreeMap<(ClusterId, Timeline), Claim>);
+pub struct Claims(BTreeMap<(ClusterId, Nonce), Claim>);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize_tuple, Deserialize_tuple)]
 pub(crate) struct Claim {
@@ -89,13 +89,19 @@ impl Claims {
         self.0.iter_mut().filter(move |((claimant, _), _)| *claimant == cluster).map(|(_, claim)| claim)
     }
 
-    /// Returns whether the originals get a row.
-    pub(crate) fn add(&mut self, claimant: (ClusterId, Timeline), originals: &[&ChangeName]) -> bool {
+    /// Claims originals `to_cancel`, and others that it can only list. Returns whether the former get a row.
+    pub(crate) fn add(
+        &mut self,
+        claimant: (ClusterId, Nonce),
+        to_cancel: &[&ChangeName],
+        to_list: &[ChangeName],
+    ) -> bool {
+        let claimed: usize = self.of(claimant.0).map(|claim| claim.count).sum();
+        let has_room = claimed + to_cancel.len() <= REISSUED_CHANGES_MAX;
         let claim = self.0.entry(claimant).or_default();
-        claim.first = first_of(claim.first.iter().chain(originals.iter().copied()));
-        (claim.count, claim.revision) = (claim.count + originals.len(), claim.revision + 1);
-        let has_room = claim.count <= REISSUED_CHANGES_MAX;
-        claim.lacks_rows |= !has_room;
+        claim.first = first_of(claim.first.iter().chain(to_list).chain(to_cancel.iter().copied()));
+        (claim.count, claim.revision) = (claim.count + to_cancel.len() + to_list.len(), claim.revision + 1);
+        claim.lacks_rows |= !has_room || !to_list.is_empty();
         has_room
     }
 
@@ -122,7 +128,7 @@ mod tests {
 
     use super::*;
 
-    const BERLIN: (ClusterId, Timeline) = (ClusterId::from_bytes([1; 16]), Timeline::from_bytes([1; 16]));
+    const BERLIN: (ClusterId, Nonce) = (ClusterId::from_bytes([1; 16]), Nonce::from_bytes([1; 16]));
     const HAMBURG: ClusterId = ClusterId::from_bytes([2; 16]);
 
     fn sale(shop: usize, number: u64) -> ChangeName {
@@ -131,7 +137,7 @@ mod tests {
 
     fn claiming(originals: &[ChangeName]) -> Claims {
         let mut claims = Claims::default();
-        claims.add(BERLIN, &Vec::from_iter(originals));
+        claims.add(BERLIN, &Vec::from_iter(originals), &[]);
         claims
     }
 
@@ -158,7 +164,7 @@ mod tests {
     fn a_restored_claimant_notices_the_rows_that_it_has_lost() {
         let backup = claiming(&[sale(1, 1)]);
         let (mut later, mut restored) = (backup.clone(), backup.clone());
-        later.add(BERLIN, &[&sale(1, 2)]);
+        later.add(BERLIN, &[&sale(1, 2)], &[]);
         restored.merge(&backup, BERLIN.0, true);
         assert!(!restored.0[&BERLIN].lacks_rows());
         restored.merge(&later, BERLIN.0, true);
@@ -168,8 +174,8 @@ mod tests {
     #[test]
     fn originals_above_the_limit_are_claimed_without_rows() {
         let mut claims = Claims::default();
-        assert!(claims.add(BERLIN, &vec![&sale(1, 1); REISSUED_CHANGES_MAX]));
-        assert!(!claims.add(BERLIN, &[&sale(2, 1)]));
+        assert!(claims.add(BERLIN, &vec![&sale(1, 1); REISSUED_CHANGES_MAX], &[]));
+        assert!(!claims.add(BERLIN, &[&sale(2, 1)], &[]));
         assert!(claims.0[&BERLIN].lacks_rows());
         assert_eq!(claims.0[&BERLIN].first(), [sale(1, 1), sale(2, 1)]);
     }

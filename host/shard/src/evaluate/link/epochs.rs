@@ -1,7 +1,7 @@
 //! Merges a document that is in another epoch in the linked cluster. The higher epoch stays, and gets copies of the other one's
 //! late changes. Both clusters do the same, so neither waits for the other. `replicas/model/src/engine/lineage.rs` has the rules.
 
-use std::mem::{swap, take};
+use std::mem::swap;
 
 use skerry_model::Epoch;
 use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch};
@@ -78,7 +78,7 @@ impl LinkedMerge<'_> {
                 );
             }
         }
-        self.deduplication.after_link((None, working), self.rows, take(&mut self.to_list))?;
+        self.deduplication.after_link((None, working), self.rows, &self.to_list)?;
         Ok(if working.epoch == document.epoch { self.outcome(working) } else { MergeOutcome::Complete })
     }
 

@@ -105,13 +105,20 @@ struct Plans {
     next: BTreeMap<Purchase, u32>,
     /// The payments with a key that were sent once, and their clusters. `None` until the clusters are linked.
     repeatable: Option<Vec<(u32, usize)>>,
+    /// Each unanswered write at a node holds a clone.
+    writing: Arc<()>,
 }
 
 impl Customers {
     pub(super) fn new(seed: u64) -> Self {
         let mut ledger = Ledger::default();
         (0..orders::ORDERS).for_each(|order| ledger.begin(&orders::label(order), orders::marks(order)));
-        let plans = Plans { random: StdRng::seed_from_u64(seed), next: BTreeMap::new(), repeatable: None };
+        let plans = Plans {
+            random: StdRng::seed_from_u64(seed),
+            next: BTreeMap::new(),
+            repeatable: None,
+            writing: Arc::default(),
+        };
         Self { ledger: Arc::new(Mutex::new(ledger)), plans: Arc::new(Mutex::new(plans)) }
     }
 
@@ -144,6 +151,18 @@ impl Customers {
         }
     }
 
+    pub(super) fn are_writing(&self) -> bool {
+        Arc::strong_count(&self.plans.lock().writing) > 1
+    }
+
+    fn spawn_write(&self, machine: &Machine, write: impl Future<Output = ()> + Send + 'static) {
+        let writing = Arc::clone(&self.plans.lock().writing);
+        machine.spawn(async move {
+            write.await;
+            drop(writing);
+        });
+    }
+
     /// Enters a write in the ledger. `None` if no number is left.
     fn begin(&self, purchase: Purchase) -> Option<u32> {
         let mut plans = self.plans.lock();
@@ -161,7 +180,7 @@ impl Customers {
             repeatable.push((number, city));
         }
         let ledger = Arc::clone(&self.ledger);
-        machine.spawn(async move {
+        self.spawn_write(machine, async move {
             if send(&services, purchase, number, has_key).await.result.is_ok() {
                 ledger.lock().acknowledge(&purchase.name(number), Witness::Cluster(city));
             }
@@ -189,7 +208,7 @@ impl Customers {
         let take = |all: &mut Vec<(u32, usize)>| all.extract_if(.., |(_, first)| *first != city).next();
         let Some((number, _)) = self.plans.lock().repeatable.as_mut().and_then(take) else { return };
         let (ledger, name) = (Arc::clone(&self.ledger), Purchase::Payment.name(number));
-        machine.spawn(async move {
+        self.spawn_write(machine, async move {
             let before = read_together(&services, &PAYMENT_DOCUMENTS).await.unwrap_or_default();
 
             ledger.lock().repeat(&name);
@@ -207,7 +226,7 @@ impl Customers {
         let Some(Services { documents, .. }) = machine.services() else { return };
         let latest = self.plans.lock().next.get(&Purchase::Visit).map_or(0, |next| next - 1);
         let (ledger, (at, _)) = (Arc::clone(&self.ledger), Purchase::Visit.marks(latest).remove(0));
-        machine.spawn(async move {
+        self.spawn_write(machine, async move {
             let Ok(read) = documents.get(address(&at), Consistency::Linearizable).await else { return };
             ledger.lock().delete(&[(at.clone(), Some((read.view.bytes().clone(), 0)))].into());
             let conditions = Conditions { if_match: Some(Match::Tags(vec![read.stamp.etag])), if_none_match: None };

@@ -191,12 +191,25 @@ impl Cities {
         // The histories of a restored cluster were checked before the loss.
         self.with_each(|Self { world, .. }| if world.versions.is_some() { world.end_transactions() } else { Ok(()) })?;
         self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;
+        self.await_answers()?;
         self.await_current_links(has_gap)?;
         self.world.await_same_ledger()?;
         self.world.rest()?;
         self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;
         self.audit()?;
         self.world.check_version_vectors()
+    }
+
+    /// A write can wait for a lost leader for seconds, and then still commit.
+    fn await_answers(&mut self) -> Result<(), String> {
+        let end = self.world.now_us + HEAL_US_MAX;
+        while self.customers.are_writing() {
+            if self.world.now_us > end {
+                return Err("a write gets no answer".to_owned());
+            }
+            self.world.pass(COMPARE_EVERY)?;
+        }
+        Ok(())
     }
 
     fn turn_to(&mut self, city: usize) {

@@ -59,7 +59,7 @@ fn remove_berlin(mesh: &Mesh) {
 }
 
 /// `act` gets Berlin's folder, and the place for a copy of it.
-fn while_berlin_is_down(mesh: &mut Mesh, act: fn(&Path, &Path)) {
+pub(super) fn while_berlin_is_down(mesh: &mut Mesh, act: fn(&Path, &Path)) {
     let berlin = &mut mesh.cities[BERLIN];
     berlin.kill(0);
     act(&berlin.data(0), &berlin.folder().join("older"));
@@ -67,7 +67,7 @@ fn while_berlin_is_down(mesh: &mut Mesh, act: fn(&Path, &Path)) {
     berlin.ready();
 }
 
-fn revert(data: &Path, older: &Path) {
+pub(super) fn revert(data: &Path, older: &Path) {
     fs::remove_dir_all(data).unwrap();
     fs::rename(older, data).unwrap();
 }

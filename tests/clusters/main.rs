@@ -50,6 +50,7 @@ mod keys;
 mod lines;
 #[cfg(test)]
 mod link_claims;
+mod link_deletions;
 #[cfg(test)]
 mod link_frames;
 mod link_promises;

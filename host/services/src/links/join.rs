@@ -15,7 +15,7 @@ use super::message::{Call, PROTOCOL, ReplyBody, Request};
 use super::wire::{Connection, Target};
 use super::{LinkService, malformed};
 use crate::shard::catalog::links::{self, Error, LinkStep, OwnCluster, Route};
-use crate::shard::catalog::shared::{Introduction, Member, Members, Sharing};
+use crate::shard::catalog::shared::{End, Introduction, Member, Members, Sharing};
 use crate::shard::catalog::{Catalog, CatalogStep};
 use crate::shard::format::Format;
 use crate::shard::limits::{AUTHORITY_BYTES_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX};
@@ -39,6 +39,9 @@ impl LinkService {
         let (theirs, (catalog, own)) = (theirs?, self.introduce().await?);
         let route = Route { urls, authority, given_ms: self.node.clock().now_ms() };
         check_new(&catalog, (&own, &theirs), &route, again)?;
+        if again {
+            check_deletions(&own, &theirs).and(check_deletions(&theirs, &own))?;
+        }
         let replaced = catalog.check_link(&own, &theirs)?;
         let mut members = own.catalog.members;
         members.retain(|_, member| member.is_linked());
@@ -208,6 +211,23 @@ fn check_new(
     let is_same = given.is_some_and(|given| (&given.urls, &given.authority) == (&route.urls, &route.authority));
     if has_key(known[0], theirs) && has_key(known[1], own) && is_same && catalog.links.connects_to(theirs.cluster) {
         return refused(format!("{name} is linked already: `skerry replica show {name}` says how it is doing"));
+    }
+    Ok(())
+}
+
+/// Checks that `other` has not deleted a collection that `keeper` has meanwhile kept under a new home.
+fn check_deletions(keeper: &Introduction, other: &Introduction) -> Result<(), Problem> {
+    for (name, known) in &keeper.catalog.collections {
+        let receipt = other.catalog.receipts.iter().rfind(|receipt| receipt.birth == known.shared.birth);
+        if other.catalog.ended.get(&known.shared.birth) == Some(&End::Deleted)
+            && receipt.is_some_and(|receipt| receipt.is_of_former_home(&known.shared))
+        {
+            let detail = format!(
+                "the link would delete collection {name}, because its former home has deleted it: at its new home, export \
+                 what you need and delete it, then link again"
+            );
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
     }
     Ok(())
 }

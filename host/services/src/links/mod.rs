@@ -130,6 +130,7 @@ pub struct LinkService {
     counts: Arc<LinkCounts>,
     /// A node takes one answer of each remote shard at a time.
     taking: Slots<RemoteShard>,
+    started_ms: u64,
 }
 
 /// What a node has done for the links since its start.
@@ -170,8 +171,9 @@ impl LinkService {
         random: Arc<dyn Random>,
         options: LinkOptions,
     ) -> Self {
+        let started_ms = documents.node().clock().now_ms();
         let (node, reports, counts) = (documents.node().clone(), Arc::default(), Arc::default());
-        Self { node, documents, plugins, random, options, reports, counts, taking: Slots::new(1) }
+        Self { node, documents, plugins, random, options, reports, counts, taking: Slots::new(1), started_ms }
     }
 
     pub fn counts(&self) -> &LinkCounts {

@@ -47,6 +47,8 @@ impl LinkService {
                 birth: shared.birth,
                 home: self.node.timeline(),
                 read,
+                started_ms: self.started_ms,
+                by: Some((shared.home, shared.revision)),
             }))
             .await?;
         }
@@ -104,7 +106,7 @@ impl LinkService {
 fn unseen(
     rows: &dyn OrderedStore,
     range: KeyRange,
-    Unsalvaged { name, seen, home }: &Unsalvaged,
+    Unsalvaged { name, seen, home, since_ms }: &Unsalvaged,
     time_ms: i64,
 ) -> Result<(Vec<LinkNote>, Option<KeyRange>), read::Error> {
     let (mut notes, mut bytes, mut last) = (Vec::new(), 0, None);
@@ -118,6 +120,8 @@ fn unseen(
         if entry
             .and_then(|entry| entry.received)
             .is_some_and(|received| received.is_copy && Some(received.from) == *home)
+            && read::version(rows, stored.collection, &stored.key, stored.head.version)?.version.time_ms
+                >= since_ms.cast_signed()
         {
             continue;
         }

@@ -11,7 +11,7 @@ use std::pin::{Pin, pin};
 use futures::stream::{self, FuturesUnordered, Peekable, Stream, StreamExt};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-use skerry_api::bodies::CollectionSpec;
+use skerry_api::bodies::{CollectionSpec, ReplicaState};
 use skerry_api::cli::{Output, patiently, plain};
 use skerry_api::client::{self, Client};
 use skerry_model::document::{self, View};
@@ -178,6 +178,9 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
     if let Some(Err(_)) = old.as_mut().peek().await {
         old.next().await.transpose()?;
     }
+    if !spec.local {
+        warn_of_absent_clusters(client, output).await;
+    }
     if is_missing && !is_preview {
         // A cluster has only one inbox.
         let inbox = old_spec.inbox.clone().filter(|_| into.is_none());
@@ -219,6 +222,19 @@ pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, ou
         ));
     }
     Ok(output.show(&report, |report| text(report, wanted))?)
+}
+
+/// A restore writes differences. Two clusters that do not see each other would both write them.
+async fn warn_of_absent_clusters(client: &Client, output: Output) {
+    for replica in client.replicas().await.into_iter().flat_map(|all| all.replicas) {
+        if replica.link.is_some() && replica.state != ReplicaState::Current {
+            output.warn(&format!(
+                "the link with {} is {}, so this restore arrives there later: restore in one cluster only, or counters and \
+                 lists change twice",
+                replica.name, replica.state
+            ));
+        }
+    }
 }
 
 /// Checks that documents of a collection can get their old values.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use skerry_model::{ClusterId, CollectionId, CollectionName, Timeline, VersionId};
 
-use super::shared::Birth;
+use super::shared::{Birth, Shared};
 use crate::shard::limits::{DELETION_RECEIPTS_MAX, LISTED_CLUSTERS_MAX};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -24,6 +24,9 @@ pub struct Unsalvaged {
     pub seen: VersionId,
     /// It has also seen the documents that came from this timeline.
     pub home: Option<Timeline>,
+    /// But only those written since this time, see [`DeletionReceipt::started_ms`].
+    #[serde(default)]
+    pub since_ms: u64,
 }
 
 /// The writes that the home had when it was about to delete a collection.
@@ -36,6 +39,21 @@ pub struct DeletionReceipt {
     pub home: Timeline,
     /// For each cluster, the version up to which the home had its writes.
     pub read: BTreeMap<ClusterId, VersionId>,
+    /// When the deleting node has started. It may lack earlier writes of its own cluster, because its folder may be an older copy.
+    #[serde(default)]
+    pub started_ms: u64,
+    /// The home, and the revision of the collection there.
+    #[serde(default)]
+    pub by: Option<(ClusterId, u64)>,
+}
+
+impl DeletionReceipt {
+    /// Whether the collection has got another home, of which the deleting cluster did not know.
+    #[must_use]
+    pub fn is_of_former_home(&self, shared: &Shared) -> bool {
+        self.birth == shared.birth
+            && self.by.is_some_and(|(home, revision)| home != shared.home && revision <= shared.revision)
+    }
 }
 
 impl Deletions {
@@ -52,13 +70,14 @@ impl Deletions {
     }
 
     /// Notes that the cluster `own` follows the deletion of a collection.
-    pub(super) fn follow(&mut self, own: ClusterId, (id, name): (CollectionId, &CollectionName), birth: Birth) {
-        let receipt = self.receipts.iter().rfind(|receipt| receipt.birth == birth);
+    pub(super) fn follow(&mut self, own: ClusterId, (id, name): (CollectionId, &CollectionName), shared: &Shared) {
+        let receipt = self.receipts.iter().rfind(|receipt| receipt.birth == shared.birth);
         // A home of an older release gives no receipt. If there is no room, the receipt may have been dropped.
         if receipt.is_some() || self.receipts.len() == DELETION_RECEIPTS_MAX {
+            let receipt = receipt.filter(|receipt| !receipt.is_of_former_home(shared));
             let seen = receipt.and_then(|receipt| receipt.read.get(&own).copied()).unwrap_or(VersionId::ZERO);
-            self.unsalvaged
-                .insert(id, Unsalvaged { name: name.clone(), seen, home: receipt.map(|receipt| receipt.home) });
+            let (home, since_ms) = receipt.map_or((None, 0), |receipt| (Some(receipt.home), receipt.started_ms));
+            self.unsalvaged.insert(id, Unsalvaged { name: name.clone(), seen, home, since_ms });
         }
     }
 }

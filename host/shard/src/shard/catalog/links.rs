@@ -763,9 +763,11 @@ impl Catalog {
                     *known = end.max(*known);
                 }
             }
-            LinkStep::Delete { name, birth } => {
-                if let Some((own, known)) = links.own.zip(self.collections.get(&name)) {
-                    links.deletions.follow(own.cluster, (known.id, &name), birth);
+            LinkStep::Delete { name, .. } => {
+                if let Some((own, known)) = links.own.zip(self.collections.get(&name))
+                    && let Some(shared) = known.shared()
+                {
+                    links.deletions.follow(own.cluster, (known.id, &name), shared);
                 }
                 self.delete_collection(&name);
             }

@@ -1,6 +1,7 @@
 //! The commands that an operator gives while faults happen. Each one tells the ledger which listings it can cause.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rand::RngExt;
@@ -48,6 +49,13 @@ pub(super) enum Command {
     /// The home deletes a collection, and creates it again.
     Recreate,
     ReplaceNode,
+}
+
+#[derive(PartialEq, Eq)]
+enum Linking {
+    Done,
+    /// Refused, because a former home has deleted a collection.
+    WouldDelete,
 }
 
 impl Command {
@@ -193,7 +201,8 @@ impl Cities {
         self.allow(ListingCause::Overwritten, STRICT);
         self.allow(ListingCause::Repeated, "");
         self.allow_rival_epochs();
-        let mut pair = [self.world.number(), self.next_number()];
+        let new_home = self.world.number();
+        let mut pair = [new_home, self.next_number()];
         self.lines.cut_off(pair[1], u64::MAX);
         self.endure(BETWEEN_US_MAX / 2)?;
         self.remove(self.ids[pair[1]])?;
@@ -207,15 +216,22 @@ impl Cities {
         self.lines.mend();
         pair.shuffle(&mut self.random);
         self.turn_to(pair[0]);
-        self.link_again(pair[1])?;
+        if self.link_with(pair[1], true)? == Linking::WouldDelete {
+            self.turn_to(new_home);
+            self.recreate_stalls_here()?;
+            self.turn_to(pair[0]);
+            self.link_again(pair[1])?;
+        }
         // The link brings back all clusters of which the other side does not know that they are lost.
         let lost = self.world.cities().find(|city| city.is_lost()).map(World::number);
         lost.map_or(Ok(()), |lost| self.remove(self.ids[lost]))
     }
 
     pub(super) fn link_again(&mut self, other: usize) -> Result<(), String> {
-        self.world.faults.add(FaultKind::LinkedAgain);
-        self.link_with(other, true)
+        match self.link_with(other, true)? {
+            Linking::Done => Ok(()),
+            Linking::WouldDelete => Err("the link would delete a collection".to_owned()),
+        }
     }
 
     /// If all nodes that a cluster knows of another one have left while the two had no contact, names the new ones.
@@ -243,22 +259,34 @@ impl Cities {
         city.voters().into_iter().map(|at| city.plan.address(city.machines[at].id).http).collect()
     }
 
-    fn link_with(&mut self, other: usize, again: bool) -> Result<(), String> {
+    fn link_with(&mut self, other: usize, again: bool) -> Result<Linking, String> {
         let end = self.world.now_us + HEAL_US_MAX;
         while self.world.now_us < end && self.urls_of_voters(other).is_empty() {
             self.pause_faults();
             self.tick()?;
         }
-        let urls = self.urls_of_voters(other);
+        let (urls, would_delete) = (self.urls_of_voters(other), Arc::new(AtomicBool::new(false)));
         self.command(if again { "linking again" } else { "naming new nodes" }, |services| {
             let link = NewLink { urls: urls.clone(), token: None, authority: None, again };
+            let would_delete = Arc::clone(&would_delete);
             async move {
                 match services.links.link(link).await {
-                    Err(problem) if !problem.detail.contains("is linked already") => Err(problem),
-                    _ => Ok(()),
+                    Err(problem) if problem.detail.contains("would delete") => {
+                        would_delete.store(true, Ordering::Relaxed)
+                    }
+                    Err(problem) if !problem.detail.contains("is linked already") => return Err(problem),
+                    _ => {}
                 }
+                Ok(())
             }
-        })
+        })?;
+        if would_delete.load(Ordering::Relaxed) {
+            return Ok(Linking::WouldDelete);
+        }
+        if again {
+            self.world.faults.add(FaultKind::LinkedAgain);
+        }
+        Ok(Linking::Done)
     }
 
     /// The home of the strict collection hands all its collections to the next cluster, as far as that is in contact.
@@ -281,6 +309,10 @@ impl Cities {
     /// The delete is tried once: it is refused while the home changes.
     pub(super) fn recreate_stalls(&mut self) -> Result<(), String> {
         self.turn_to_home(STALLS);
+        self.recreate_stalls_here()
+    }
+
+    fn recreate_stalls_here(&mut self) -> Result<(), String> {
         self.repair()?;
         let leader = self.world.await_leader()?;
         self.allow(ListingCause::CollectionDeleted, STALLS);

@@ -104,7 +104,7 @@ fn check_both_are_listed(city: &Cluster) {
 }
 
 #[test]
-fn duplicates_are_listed_once_when_the_city_that_should_cancel_them_is_removed() {
+fn duplicates_are_listed_when_their_claimant_is_removed_and_when_it_returns() {
     let (mut mesh, urls) = three_cities();
     move_shop(&mesh);
     mesh.cities[BERLIN].kill(0);
@@ -120,6 +120,15 @@ fn duplicates_are_listed_once_when_the_city_that_should_cancel_them_is_removed()
     increment(&urls[MUNICH], -10);
     until_count(&urls[HAMBURG], 111);
     assert_eq!(json!(stranded(hamburg)), json!([]));
+
+    // Berlin does not know of the correction.
+    mesh.cities[BERLIN].start_node(0);
+    mesh.cities[BERLIN].ready();
+    let hamburg = &mesh.cities[HAMBURG];
+    hamburg.cli(&["replica", "link", &urls[BERLIN], "--again"]).unwrap();
+    let entry = until("a further entry", || stranded(hamburg).into_iter().find(|entry| entry["key"] == "door"));
+    assert_eq!(entry["value"], json!({ "value": 111 }));
+    assert!(entry["detail"].as_str().unwrap().contains("undo"), "{entry}");
 }
 
 #[test]
@@ -148,6 +157,7 @@ fn a_restored_city_lists_the_duplicates_that_it_has_forgotten() {
     until_read(&urls[BERLIN], "orders/17", &order());
     link_munich_again(&mesh);
     check_both_are_listed(&mesh.cities[BERLIN]);
+    check_both_are_listed(&mesh.cities[HAMBURG]);
 }
 
 #[test]
@@ -160,6 +170,7 @@ fn a_city_on_an_older_folder_lists_them_too() {
     until_read(&urls[BERLIN], "orders/17", &order());
     link_munich_again(&mesh);
     check_both_are_listed(&mesh.cities[BERLIN]);
+    check_both_are_listed(&mesh.cities[HAMBURG]);
 }
 
 #[test]

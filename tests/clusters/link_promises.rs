@@ -348,6 +348,43 @@ fn a_sale_that_only_a_paused_link_has_after_a_restore_counts_once() {
     check_nothing_is_stranded(&mesh);
 }
 
+#[test]
+fn a_retry_does_not_repeat_a_delete_that_a_paused_link_has_brought_back() {
+    let (mut mesh, urls) = mesh_with::<2>(&[("visitors", "counter"), ("orders", "json")]);
+    let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
+    let shop = Edge::start(&mesh.cities[0], "shop-1");
+    let fill = |count: i64| {
+        increment(&shop.url(), count);
+        put(&shop.url(), "orders/17", &json!({ "rope": count }));
+        shop.synced();
+    };
+    let until_filled = |url: &str, count: i64| {
+        until_count(url, count);
+        until_read(url, "orders/17", &json!({ "rope": count }));
+    };
+    shop.synced();
+    fill(1);
+    mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
+    for (collection, key) in [("visitors", "door"), ("orders", "17")] {
+        run(BINARIES.edge, &shop.url(), &["delete", collection, key]).unwrap();
+    }
+    fill(10);
+    until_filled(&urls[1], 10);
+    mesh.cut_off(&[0]);
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end", "--edges", "strand"]);
+    mesh.cities[0].cli(&["replica", "pause", "munich"]).unwrap();
+    until_filled(&shop.url(), 1);
+
+    mesh.heal();
+    mesh.cities[0].cli(&["replica", "resume", "munich"]).unwrap();
+    until_filled(&shop.url(), 10);
+    assert_eq!(sync_status(&shop, "stranded"), 4);
+    run(BINARIES.edge, &shop.url(), &["stranded", "retry", "--all"]).unwrap();
+    shop.synced();
+    until_filled(&urls[0], 10);
+    check_nothing_is_stranded(&mesh);
+}
+
 /// Each epoch has its own Automerge URL. Munich's list would show a late write that is lost or rebased twice.
 #[test]
 fn a_shared_document_passes_through_epochs_while_both_cities_write() {

@@ -90,8 +90,10 @@ impl LinkService {
         while shard.raft.is_leader() {
             let (rows, catalog, mut notes) = (shard.state.store(), shard.state.catalog(), Vec::new());
             for (id, entry) in self.read_aside(move || suspect::first(&rows, claimant)).await? {
-                notes.extend(catalog.collection_by_id(id.0).map(|_| LinkNote::Strand(entry)));
-                notes.push(LinkNote::Suspect(claimant, id, None));
+                match catalog.collection_by_id(id.0) {
+                    Some(_) => notes.extend([LinkNote::Strand(entry), LinkNote::SuspectListed(claimant, id)]),
+                    None => notes.push(LinkNote::Suspect(claimant, id, None)),
+                }
             }
             if notes.is_empty() {
                 break;

@@ -98,7 +98,7 @@ impl LinkedMerge<'_> {
         if let Some(theirs) = self.document.claims() {
             claims.merge(theirs, self.context.cluster, outcome.is_merged());
         }
-        self.deduplication.take_claims(working, claims, &due);
+        self.deduplication.take_claims(working, claims, &due, self.rows).map_err(|error| storage_problem(&error))?;
         if *working.claims() != stored {
             self.publish_claims(working)?;
         }

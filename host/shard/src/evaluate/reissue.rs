@@ -3,7 +3,7 @@
 //! Invariant: the first of the two stays, and the second is cancelled in the version that brings it. So nothing depends on
 //! the edge finishing its sync, and no transaction loses a part. If a cancellation is impossible, the document is listed.
 
-use std::collections::BTreeSet;
+mod suspects;
 
 use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Verdict};
@@ -21,7 +21,7 @@ use skerry_store::OrderedStore;
 use super::working_document::shared;
 use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::shard::catalog::Collection;
-use crate::shard::claims::{Claim, Claims};
+use crate::shard::claims::Claim;
 use crate::shard::keys::reissued::{self, Originals, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
 use crate::shard::mistake::Mistake;
@@ -32,7 +32,6 @@ const CHANGED_SINCE: &str = "the originals had been undone meanwhile";
 const MOVED_BACK: &str = "the edge has moved back";
 const NOT_NAMED: &str = "the edge has an older release";
 const NO_ROWS: &str = "a cluster has lost their first reissues or its notes of them, or there are too many";
-const CLAIMANT_REMOVED: &str = "the cluster that took their reissues was removed";
 
 /// Finds and cancels the duplicates in one document.
 #[derive(Clone)]
@@ -196,40 +195,13 @@ impl<'a> Deduplication<'a> {
         absent
     }
 
-    /// The other clusters that have claimed an original which the document has.
-    pub(super) fn due_claimants(&self, working: &mut WorkingDocument) -> BTreeSet<ClusterId> {
-        let claims = working.claims().clone();
-        let due = claims.open().filter(|(cluster, claim)| *cluster != self.context.cluster && is_due(working, claim));
-        due.map(|(cluster, _)| cluster).collect()
-    }
-
-    /// Gives the document the `claims` after a linked merge. `before` are its [due claimants](Self::due_claimants) before that.
-    pub(super) fn take_claims(
-        &mut self,
-        working: &mut WorkingDocument,
-        mut claims: Claims,
-        before: &BTreeSet<ClusterId>,
-    ) {
-        // A lost claim can come back together with its originals, or after them.
-        claims
-            .of(self.context.cluster)
-            .filter(|it| it.lacks_rows())
-            .for_each(|claim| self.release(working, claim, &[]));
-        working.set_claims(claims);
-        for claimant in self.due_claimants(working).symmetric_difference(before) {
-            let entry = (!before.contains(claimant)).then(|| self.entry(working, CLAIMANT_REMOVED));
-            self.notes.push(LinkNote::Suspect(*claimant, working.place(), entry));
-        }
-    }
-
     /// Claims the awaited originals. Returns what must be stored with the new versions.
     pub(super) fn into_notes(mut self, working: &mut WorkingDocument) -> Vec<LinkNote> {
-        let entry = self.doubt.as_ref().map(|why| self.entry(working, why));
-        self.notes.extend(entry.map(LinkNote::Strand));
-        let Self { context, awaited, earlier, mut notes, .. } = self;
+        self.list_doubt(working);
+        let claimant = self.claimant();
+        let Self { awaited, earlier, mut notes, .. } = self;
         if !awaited.is_empty() || !earlier.is_empty() {
             let mut claims = working.claims().clone();
-            let claimant = (context.cluster, Nonce::from_bytes(context.core.actor));
             if claims.add(claimant, &Vec::from_iter(awaited.iter().map(|it| &it.name)), &earlier) {
                 let after = working.head().map_or(VersionId::ZERO, |head| head.version);
                 notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
@@ -237,6 +209,18 @@ impl<'a> Deduplication<'a> {
             working.set_claims(claims);
         }
         notes
+    }
+
+    fn claimant(&self) -> (ClusterId, Nonce) {
+        (self.context.cluster, Nonce::from_bytes(self.context.core.actor))
+    }
+
+    fn list_doubt(&mut self, working: &mut WorkingDocument) {
+        let Some(why) = self.doubt.take() else { return };
+        self.notes.push(LinkNote::Strand(self.entry(working, &why)));
+        let mut claims = working.claims().clone();
+        claims.add_listing(self.claimant());
+        working.set_claims(claims);
     }
 
     fn entry(&self, working: &WorkingDocument, why: &str) -> StrandedDocument {

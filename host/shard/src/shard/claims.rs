@@ -19,6 +19,8 @@ pub struct Claims(BTreeMap<(ClusterId, Nonce), Claim>);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize_tuple, Deserialize_tuple)]
 pub(crate) struct Claim {
+    /// How often the claimant has listed the document. The others list it too, because a list is lost with its cluster.
+    listings: u64,
     /// How many originals were ever claimed.
     count: usize,
     revision: u64,
@@ -87,6 +89,15 @@ impl Claims {
 
     pub(crate) fn of(&mut self, cluster: ClusterId) -> impl Iterator<Item = &mut Claim> {
         self.0.iter_mut().filter(move |((claimant, _), _)| *claimant == cluster).map(|(_, claim)| claim)
+    }
+
+    pub(crate) fn listings(&self) -> u64 {
+        self.0.values().map(|claim| claim.listings).sum()
+    }
+
+    pub(crate) fn add_listing(&mut self, claimant: (ClusterId, Nonce)) {
+        let claim = self.0.entry(claimant).or_default();
+        (claim.listings, claim.revision) = (claim.listings + 1, claim.revision + 1);
     }
 
     /// Claims originals `to_cancel`, and others that it can only list. Returns whether the former get a row.

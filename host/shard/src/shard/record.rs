@@ -254,6 +254,8 @@ pub enum LinkNote {
     Originals(DocumentId, Originals),
     /// Stores or deletes a [suspect](super::keys::suspect) document, under its claimant.
     Suspect(ClusterId, DocumentId, Option<StrandedDocument>),
+    /// Such a document has gone to the list.
+    SuspectListed(ClusterId, DocumentId),
 }
 
 impl LinkNote {
@@ -263,7 +265,7 @@ impl LinkNote {
             Self::Piece | Self::Discard(_) => 0,
             Self::Announce(keys, _) => FRAME + keys.len() * FRAME / 8,
             Self::Key(_, answer) => answer.approximate_bytes(),
-            Self::Suspect(.., None) => FRAME,
+            Self::Suspect(.., None) | Self::SuspectListed(..) => FRAME,
             Self::Strand(stranded) | Self::Suspect(.., Some(stranded)) => FRAME + stranded.approximate_bytes(),
             Self::Originals(_, originals) => FRAME + super::keys::encode(originals).len(),
             Self::Reissue(_, reissued) => FRAME + reissued.changes.iter().map(|change| change.0.len()).sum::<usize>(),

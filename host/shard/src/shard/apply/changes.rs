@@ -168,7 +168,14 @@ impl<'a> ChangeInstaller<'a> {
             LinkNote::Suspect(claimant, id, Some(entry)) => {
                 batch.put(suspect::key(*claimant, id), suspect::encode(id, entry))
             }
-            LinkNote::Suspect(claimant, id, None) => batch.delete(suspect::key(*claimant, id)),
+            LinkNote::Suspect(claimant, id, None) => {
+                batch.delete(suspect::key(*claimant, id));
+                batch.delete(suspect::listed_key(*claimant, id));
+            }
+            LinkNote::SuspectListed(claimant, id) => {
+                batch.delete(suspect::key(*claimant, id));
+                batch.put(suspect::listed_key(*claimant, id), keys::encode(&()));
+            }
             LinkNote::Reissue((collection, key), changes) => {
                 batch.put(reissued::key(*collection, key), keys::encode(changes))
             }

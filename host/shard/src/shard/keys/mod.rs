@@ -87,6 +87,7 @@ pub(super) enum RowKind {
     Stranded = 0x52,
     StrandedTally = 0x53,
     Suspect = 0x54,
+    ListedSuspect = 0x55,
     IndexStates = 0x60,
     IndexEntry = 0x61,
 }

@@ -208,11 +208,15 @@ impl LocalChange<'_> {
         }
         // Under the present name, a higher number may be that of a change which was written after this one was lost.
         let writer = self.identity.author_of(&self.entry.incarnation);
-        let is_open = row.refusal.kind == RESTORED && row.in_core.is_none() && writer != self.identity.author();
+        let is_open = row.refusal.kind == RESTORED && writer != self.identity.author();
+        let own = self.entry.incarnation;
+        // A link can bring the change back, together with the later ones of its former writer.
+        let until = match self.entry.withdrawn {
+            Some(Withdrawal::Reissued) => self.identity.last_of_author(&own),
+            _ => row.in_core.is_none().then_some(own.number),
+        };
         let last = document.last_operation(&writer).filter(|_| is_open);
-        last.is_some_and(|(incarnation, last)| {
-            incarnation == self.entry.incarnation.number && last >= self.change.sequence
-        })
+        last.is_some_and(|last| last >= (own.number, self.change.sequence) && Some(last.0) <= until)
     }
 }
 

@@ -8,7 +8,7 @@ use skerry_model::request::Address;
 
 use super::classify::{Evidence, Fate, classify};
 use super::strategy::{ReapplyOn, ReapplyResult};
-use crate::keys::outbox::OutboxEntry;
+use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
 use crate::keys::response::Remembered;
 use crate::keys::stranded::Stranded;
 use crate::keys::{DocumentId, OutboxSlot};
@@ -80,7 +80,24 @@ impl Replica {
         let target = self.target(&Address { collection: collection.name.clone(), key: place.key.clone() })?;
         let (_, published) = self.published(&place, target.engine.as_ref())?;
         let published = (!self.is_returning(slot.shard)).then_some(published.as_ref());
-        Ok(classify(&self.local(slot, &stranded.entry)?, Evidence::Stranded(stranded, published)) == Fate::InCore)
+        let is_in_core = |slot, row: &Stranded| {
+            self.local(slot, &row.entry)
+                .map(|local| classify(&local, Evidence::Stranded(row, published)) == Fate::InCore)
+        };
+        // The delete of a json document leaves no trace once it is written again. But a link brings changes in their order.
+        if stranded.entry.operation == Operation::Delete
+            && stranded.entry.withdrawn == Some(Withdrawal::Reissued)
+            && !target.engine.delta_is_everything()
+            && let Some(deleted) = self.version_with(&self.local(slot, &stranded.entry)?)
+            && published.is_some_and(|document| document.includes(&deleted) && document.version() != deleted)
+        {
+            for (later, row) in self.stranded_by_restore(slot.shard)? {
+                if later.position > slot.position && row.entry.place()? == place && is_in_core(later, &row)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(is_in_core(slot, stranded)?)
     }
 
     /// The new change; `None` if the operation changes nothing.

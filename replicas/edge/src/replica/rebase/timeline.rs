@@ -69,16 +69,18 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn doubtful_changes(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
-        self.doubtful(welcome, |LocalChange { entry, change, .. }| {
-            let (writer, number) =
-                (self.identity.author_of(&entry.incarnation), (entry.incarnation.number, change.sequence));
-            self.engines.get(&change.collection)?.version_with(&change.delta, &writer, number)
-        })
+        self.doubtful(welcome, |local| self.version_with(local))
     }
 
     /// The same for the originals that these changes name.
     pub(crate) fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
         self.doubtful(welcome, |local| reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
+    }
+
+    pub(super) fn version_with(&self, LocalChange { entry, change, .. }: &LocalChange<'_>) -> Option<Version> {
+        let (writer, number) =
+            (self.identity.author_of(&entry.incarnation), (entry.incarnation.number, change.sequence));
+        self.engines.get(&change.collection)?.version_with(&change.delta, &writer, number)
     }
 
     fn doubtful<V: IntoIterator<Item = Version>>(

@@ -232,6 +232,8 @@ impl SharedDocument for JsonDocument {
         for run in changes.chunk_by(|one, next| next.deps == [one.hash] && next.actor == one.actor) {
             let last = &run[run.len() - 1];
             let id = OriginalId { stream: Stream::cancelling(&last.hash.0), sequence: 1, hash: 0 };
+            // A restored cluster gets its own cancellation back.
+            others.retain(|change| OriginalId::in_actor(change.actor.to_bytes()) != Some(id));
             let [without, with] = [&run[0].deps[..], &[last.hash]].map(|more| [&heads, more].concat());
             let mut fork = self.fork(&with)?;
             if !known.contains_key(&id)

@@ -70,7 +70,8 @@ impl LinkService {
         let mut reports = self.reports.watch();
         loop {
             let (configured, having) = self.clusters_where(has_all);
-            if is_majority(&configured, &having) {
+            // The last linked cluster may have been removed since the write began.
+            if configured.len() > 1 && is_majority(&configured, &having) {
                 return Ok(());
             }
             reports.changed().await.expect("the service keeps the sender");

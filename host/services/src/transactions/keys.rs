@@ -216,9 +216,11 @@ impl TransactionService {
             Ok(rows.scan(&old, Limit::rows(ANSWERS_FORGOTTEN), Direction::Forward)?.len())
         };
         let count = old().map_err(|error: read::Error| storage_problem(&error))?;
-        if count > 0 {
-            node.propose(shard, Effect::ForgetAnswers { before }).await?;
+        // While the clocks disagree, even their median may be far ahead. A key that is kept too long does no harm.
+        if count == 0 || node.health().clock_ahead_ms.is_some() {
+            return Ok(false);
         }
+        node.propose(shard, Effect::ForgetAnswers { before }).await?;
         Ok(count == ANSWERS_FORGOTTEN)
     }
 }

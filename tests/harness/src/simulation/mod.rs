@@ -701,12 +701,18 @@ impl World {
         self.serve()?;
         self.settle()?;
         let end = self.now_us + HEAL_US_MAX;
+        let mut suspended = Vec::new();
         while !self.agrees() {
             if self.now_us > end {
                 return Err(format!("the nodes do not agree: {}", self.states()));
             }
+            // The clients of linked clusters can overrun a tiny log during each slow snapshot.
+            if suspended.is_empty() && self.now_us > end - HEAL_US_MAX * 3 / 4 {
+                suspended = self.suspend_linked_storms();
+            }
             self.pass(COMPARE_EVERY)?;
         }
+        self.linked.iter_mut().zip(suspended).for_each(|((_, storm), suspended)| *storm = suspended);
         Ok(())
     }
 

@@ -423,6 +423,15 @@ impl World {
         Ok(())
     }
 
+    /// Stops the faults and the clients of the other clusters, until their storms are put back.
+    pub(super) fn suspend_linked_storms(&mut self) -> Vec<Option<Storm>> {
+        let suspend = |(city, storm): &mut (Self, Option<Storm>)| {
+            storm.iter_mut().for_each(|storm| storm.end(city));
+            storm.take()
+        };
+        self.linked.iter_mut().map(suspend).collect()
+    }
+
     fn link(&mut self, urls: &[String]) -> Result<(), String> {
         self.ask_until_done("linking", |services| {
             let link = NewLink { urls: urls.to_vec(), token: None, authority: None, again: false };

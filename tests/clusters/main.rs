@@ -50,9 +50,11 @@ mod keys;
 mod lines;
 #[cfg(test)]
 mod link_claims;
+#[cfg(test)]
 mod link_deletions;
 #[cfg(test)]
 mod link_frames;
+#[cfg(test)]
 mod link_promises;
 #[cfg(test)]
 mod links;

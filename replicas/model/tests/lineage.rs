@@ -252,8 +252,13 @@ fn presence(city: &mut City, name: &ChangeName) -> Presence {
 fn pull_and_cancel(home: &mut City, from: &City, duplicates: &[Duplicate]) -> bool {
     let before = home.document.scratch();
     home.pull(from);
-    let mut cancel = || home.document.as_shared().unwrap().cancel(&*before, duplicates, &context(&home.author), Lww);
-    let [first, _] = [cancel().unwrap(), cancel().unwrap()];
+    let cancel =
+        |home: &mut City| home.document.as_shared().unwrap().cancel(&*before, duplicates, &context(&home.author), Lww);
+    let (first, view) = (cancel(home).unwrap(), home.view());
+    // A counter that the first call has deleted again no longer has the sums, so the second one refuses.
+    let second = cancel(home).err();
+    assert!(second.is_none() || view.is_null(), "{second:?}");
+    assert_eq!(home.view(), view);
     first.refusal.is_some()
 }
 

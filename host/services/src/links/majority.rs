@@ -71,7 +71,7 @@ impl LinkService {
         loop {
             let (configured, having) = self.clusters_where(has_all);
             // The last linked cluster may have been removed since the write began.
-            if configured.len() > 1 && is_majority(&configured, &having) {
+            if self.catalog().links.others().next().is_some() && is_majority(&configured, &having) {
                 return Ok(());
             }
             reports.changed().await.expect("the service keeps the sender");

@@ -16,7 +16,7 @@ use super::{LinkService, count};
 use crate::documents::latches::Latching;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
-use crate::evaluate::{WorkingDocument, evaluate_linked, renew_shared};
+use crate::evaluate::{WorkingDocument, evaluate_linked_with_rows, renew_shared};
 use crate::links::limits::{
     LINK_MERGES_AT_ONCE, LINK_PART_DOCUMENTS_MAX, PART_MEMORY_BYTES_MAX, RELAY_PATIENCE, RELAY_POLL_FIRST,
 };
@@ -322,7 +322,7 @@ fn evaluate_part(
         };
         let context = &loader.context;
         let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-        let evaluated = evaluate_linked(context, collection, working, (from, document), &loader.rows);
+        let evaluated = evaluate_linked_with_rows(context, collection, working, (from, document), &loader.rows);
         logged += evaluated.notes.iter().map(LinkNote::approximate_bytes).sum::<usize>();
         part.notes.extend(evaluated.notes);
         logged += evaluated.effect.as_ref().map_or(0, |effect| effect.approximate_bytes());

@@ -42,7 +42,7 @@ pub struct LinkEvaluation {
 
 /// Merges a document that came from the cluster with the timeline `from`.
 #[must_use]
-pub fn evaluate_linked(
+pub fn evaluate_linked_with_rows(
     context: &Context,
     collection: &Collection,
     mut working: WorkingDocument,

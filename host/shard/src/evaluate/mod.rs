@@ -3,6 +3,7 @@
 
 mod authors;
 mod base;
+mod deprecated;
 mod health;
 pub mod limits;
 mod link;
@@ -32,8 +33,10 @@ use skerry_model::{ClusterId, DocumentKey, Epoch, PluginDigest, Timeline, Versio
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::read;
 
+#[expect(deprecated, reason = "it keeps its released path")]
+pub use deprecated::evaluate_linked;
 pub use health::Health;
-pub use link::{LinkEvaluation, evaluate_linked};
+pub use link::{LinkEvaluation, evaluate_linked_with_rows};
 pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
 pub use renew::{RenewalRule, purge_shared, renew_shared};
 pub use review::{diverges, review};

@@ -103,6 +103,15 @@ fn check_both_are_listed(city: &Cluster) {
     assert_eq!(json!(values), json!({ "17": order(), "door": { "value": 11 } }));
 }
 
+/// Waits until Berlin has the reissues back, and links Munich again.
+fn check_forgotten_duplicates_are_listed(mesh: &Mesh, berlin: &str) {
+    until_count(berlin, 11);
+    until_read(berlin, "orders/17", &order());
+    link_munich_again(mesh);
+    check_both_are_listed(&mesh.cities[BERLIN]);
+    check_both_are_listed(&mesh.cities[HAMBURG]);
+}
+
 #[test]
 fn duplicates_are_listed_when_their_claimant_is_removed_and_when_it_returns() {
     let (mut mesh, urls) = three_cities();
@@ -153,11 +162,7 @@ fn a_restored_city_lists_the_duplicates_that_it_has_forgotten() {
     mesh.cities[BERLIN].cli(&["backup", "create", "--to", &backup]).unwrap();
     move_shop(&mesh);
     lose_and_restore(&mut mesh.cities[BERLIN], &backup, &["--at", "end"]);
-    until_count(&urls[BERLIN], 11);
-    until_read(&urls[BERLIN], "orders/17", &order());
-    link_munich_again(&mesh);
-    check_both_are_listed(&mesh.cities[BERLIN]);
-    check_both_are_listed(&mesh.cities[HAMBURG]);
+    check_forgotten_duplicates_are_listed(&mesh, &urls[BERLIN]);
 }
 
 #[test]
@@ -166,11 +171,7 @@ fn a_city_on_an_older_folder_lists_them_too() {
     while_berlin_is_down(&mut mesh, copy);
     move_shop(&mesh);
     while_berlin_is_down(&mut mesh, revert);
-    until_count(&urls[BERLIN], 11);
-    until_read(&urls[BERLIN], "orders/17", &order());
-    link_munich_again(&mesh);
-    check_both_are_listed(&mesh.cities[BERLIN]);
-    check_both_are_listed(&mesh.cities[HAMBURG]);
+    check_forgotten_duplicates_are_listed(&mesh, &urls[BERLIN]);
 }
 
 #[test]

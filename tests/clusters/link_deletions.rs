@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use serde_json::json;
+use skerry_tests::cities::Mesh;
 use skerry_tests::processes::until;
 
 use super::link_claims::{revert, while_berlin_is_down};
@@ -14,16 +15,20 @@ use super::transactions::ask;
 
 const DELETE: [&str; 4] = ["collection", "delete", "visitors", "--yes"];
 
+fn delete_at_reverted_berlin(mesh: &mut Mesh) {
+    mesh.cut_off(&[0]);
+    while_berlin_is_down(mesh, revert);
+    mesh.cities[0].cli(&DELETE).unwrap();
+    mesh.heal();
+}
+
 #[test]
 fn a_home_on_an_older_folder_does_not_delete_its_lost_writes_unseen() {
     let (mut mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
     while_berlin_is_down(&mut mesh, copy);
     increment(&urls[0], 7);
     until_count(&urls[1], 7);
-    mesh.cut_off(&[0]);
-    while_berlin_is_down(&mut mesh, revert);
-    mesh.cities[0].cli(&DELETE).unwrap();
-    mesh.heal();
+    delete_at_reverted_berlin(&mut mesh);
     assert_eq!(until_stranded(&mesh).1["value"], json!({ "value": 7 }));
 }
 
@@ -50,10 +55,7 @@ fn all_documents_are_listed_if_a_home_has_forgotten_its_hand_over() {
     while_berlin_is_down(&mut mesh, copy);
     until("the hand-over", || mesh.cities[0].cli(&["collection", "set-home", "visitors", "munich"]).ok());
     until("the new home", || mesh.cities[1].cli(&["collection", "list"]).ok().filter(|it| it.contains("munich")));
-    mesh.cut_off(&[0]);
-    while_berlin_is_down(&mut mesh, revert);
-    mesh.cities[0].cli(&DELETE).unwrap();
-    mesh.heal();
+    delete_at_reverted_berlin(&mut mesh);
     assert_eq!(until_stranded(&mesh).1["value"], json!({ "value": 5 }));
 }
 

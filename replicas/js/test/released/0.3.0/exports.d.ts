@@ -1,0 +1,2 @@
+export { SkerryError, type ErrorType } from "./error.js";
+export type * from "./types.js";

@@ -24,7 +24,7 @@ const run = async (program, ...command) => {
 };
 await cp(join(PACKAGE, "test/consumer"), project, { recursive: true });
 await writeFile(join(project, "package.json"), '{"type": "module"}');
-await run("npm", "pack", "--ignore-scripts", PACKAGE);
+await run("npm", "pack", PACKAGE);
 await run("npm", "install", "--offline", "--no-audit", `./skerry-edge-${VERSION}.tgz`);
 for (const name of ["react", "react-dom"]) {
   await symlink(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
@@ -118,6 +118,15 @@ test("the package has Skerry's version and no dependencies, and its lock file na
   const [, release] = /^version = "(.*)"$/m.exec(await readFile(join(support.REPOSITORY, "Cargo.toml"), "utf8"));
   assert.deepEqual([manifest.version, VERSION, manifest.dependencies], [release, release, undefined]);
   assert.doesNotMatch(await readFile(join(PACKAGE, "package-lock.json"), "utf8"), /"resolved": "https?:/);
+});
+
+test("the installed package is public, and has Skerry's licences and those of its crates", async () => {
+  const installed = (file) => readFile(join(project, "node_modules/@skerry/edge", file), "utf8");
+  assert.equal(JSON.parse(await installed("package.json")).publishConfig.access, "public");
+  for (const file of ["LICENSE-APACHE", "LICENSE-MIT"]) {
+    assert.equal(await installed(file), await readFile(join(support.REPOSITORY, file), "utf8"));
+  }
+  assert.match(await installed("dist/wasm/THIRD-PARTY-LICENSES"), /\bredb\b/);
 });
 
 test("versions are ordered as in Semantic Versioning", () => {

@@ -1,0 +1,88 @@
+// Runs a program of the package for this platform, and ends as that program ends.
+
+import { spawn } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+
+/**
+ * A terminal sends Ctrl-C to the whole process group, so the program then gets SIGINT twice. That is harmless: a program
+ * that stops in order ignores the second signal. To keep SIGINT back would break `kill -INT`, which looks the same here.
+ * @type {NodeJS.Signals[]}
+ */
+const FORWARDED = ["SIGINT", "SIGTERM", "SIGHUP"];
+const PARENT_POLL_MS = 250;
+
+/** @type {(program: string) => void} */
+export function launch(program) {
+  const path = find(program);
+  for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
+  const child = spawn(path, process.argv.slice(2), { stdio: "inherit" });
+  child.on("error", (error) => fail(program, `cannot run ${path}: ${error.message}`));
+  if (child.pid === undefined) return;
+  const guard = startGuard(child.pid);
+  whenNpxEnds(program, () => child.kill("SIGTERM"));
+  child.on("exit", (code, signal) => {
+    guard.kill("SIGKILL");
+    process.exitCode = code ?? 1;
+    if (signal !== null) dieOf(signal);
+  });
+}
+
+/** @type {(program: string) => string} */
+function find(program) {
+  const { version, optionalDependencies } = JSON.parse(readFileSync(`${import.meta.dirname}/package.json`, "utf8"));
+  const platform = `${process.platform}-${process.arch}`;
+  const name = `@skerry/${platform}`;
+  if (!(name in optionalDependencies)) {
+    const platforms = Object.keys(optionalDependencies).map((other) => other.replace("@skerry/", ""));
+    fail(program, `npm has this program for ${platforms.join(" and ")}, but not for ${platform}. Run it in Linux.`);
+  }
+  try {
+    return createRequire(import.meta.url).resolve(`${name}/bin/${program}`);
+  } catch {
+    const advice = `Install skerry again with --include=optional, or run: npm install ${name}@${version}`;
+    return fail(program, `the optional dependency ${name}, which contains the program, is not installed.\n${advice}`);
+  }
+}
+
+/**
+ * Starts a shell that stops the program if this process is killed: its input then ends. It has its own process group, so
+ * that it survives Ctrl-C.
+ * @type {(pid: number) => import("node:child_process").ChildProcess}
+ */
+function startGuard(pid) {
+  const guard = spawn("/bin/sh", ["-c", `read _; kill ${pid}`], {
+    detached: true,
+    stdio: ["pipe", "ignore", "ignore"],
+  });
+  // In an image without a shell, the program runs without a guard.
+  return guard.on("error", () => undefined);
+}
+
+/**
+ * npx starts this process through a shell, and forwards SIGTERM only to that shell. Debian's shell then ends alone.
+ * @type {(program: string, stop: () => void) => void}
+ */
+function whenNpxEnds(program, stop) {
+  const { npm_lifecycle_event: event, npm_lifecycle_script: script } = process.env;
+  if (event !== "npx" || script?.replace(/["']/g, "") !== program) return;
+  const parent = process.ppid;
+  const timer = setInterval(() => {
+    if (process.ppid === parent) return;
+    clearInterval(timer);
+    stop();
+  }, PARENT_POLL_MS).unref();
+}
+
+/** @type {(signal: NodeJS.Signals) => void} */
+function dieOf(signal) {
+  // Removing the last listener restores the default action, also for a signal that Node ignores or uses itself.
+  if (signal !== "SIGKILL") process.on(signal, () => undefined).removeAllListeners(signal);
+  process.kill(process.pid, signal);
+}
+
+/** @type {(program: string, message: string) => never} */
+function fail(program, message) {
+  console.error(`${program}: ${message}`);
+  process.exit(1);
+}

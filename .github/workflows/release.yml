@@ -1,0 +1,139 @@
+# Builds the packages of a tag, and drafts a release with them. Publishing to npm and crates.io cannot be undone, so it waits
+# for the environment `release`. Give that environment required reviewers and the secrets NPM_TOKEN and CARGO_REGISTRY_TOKEN.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions: {}
+
+concurrency: release-${{ github.ref }}
+
+defaults:
+  run:
+    shell: bash
+
+env:
+  RUSTUP_TOOLCHAIN: "1.95"
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { arch: x86_64, runner: ubuntu-24.04 }
+          - { arch: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    permissions:
+      contents: read
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version of the workspace
+        run: |
+          version=$(sed -n '/^\[workspace\.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version."
+            exit 1
+          fi
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Install the compilers
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends musl-tools clang llvm
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component rust-src \
+            --target "$ARCH-unknown-linux-musl" --target wasm32-unknown-unknown
+      - run: cargo xtask dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.arch }}
+          if-no-files-found: error
+          path: |
+            target/packages/*.tar.gz
+            target/packages/*.tgz
+            target/packages/*.crate
+            target/packages/SHA256SUMS
+
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+      - name: Gather the packages
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          for arch in x86_64 aarch64; do
+            (cd "$arch" && sha256sum --check SHA256SUMS)
+          done
+          # The files that do not depend on the architecture come from x86-64.
+          mkdir packages
+          cp x86_64/*.{tar.gz,tgz,crate} packages
+          cp "aarch64/skerry-$version-aarch64-linux.tar.gz" "aarch64/skerry-linux-arm64-$version.tgz" packages
+          cd packages
+          sha256sum -- *.tar.gz *.tgz *.crate > SHA256SUMS
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: packages
+          overwrite: true
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          options=(--draft --verify-tag --title "Skerry ${GITHUB_REF_NAME#v}" --notes "CHANGELOG.md lists the changes.")
+          [[ $GITHUB_REF_NAME != *-* ]] || options+=(--prerelease)
+          gh release create "$GITHUB_REF_NAME" "${options[@]}" packages/*
+
+  npm:
+    needs: draft
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: release
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Publish to npm
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          sha256sum --check SHA256SUMS
+          version=${GITHUB_REF_NAME#v}
+          if [[ $version == *-* ]]; then tag=next; else tag=latest; fi
+          registry=$(npm config get registry)
+          echo "${registry#https:}:_authToken=\${NPM_TOKEN}" > ~/.npmrc
+          # The launcher comes last, because it depends on the platform packages. A repeated job skips published packages.
+          for name in @skerry/linux-x64 @skerry/linux-arm64 @skerry/edge skerry; do
+            [ "$(npm view "$name@$version" version 2> /dev/null)" != "$version" ] || continue
+            npm publish "./${name/#@skerry\//skerry-}-$version.tgz" --access public --tag "$tag"
+          done
+
+  crates:
+    needs: draft
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    environment: release
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo publish --workspace --locked
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

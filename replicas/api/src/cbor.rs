@@ -53,9 +53,7 @@ pub enum Error {
 /// # Panics
 /// When the `Serialize` implementation of the value fails. No type of this crate does that.
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).expect("a vector takes every byte, and plain data serializes");
-    bytes
+    cbor::encode(value)
 }
 
 /// Decodes a JSON value from CBOR.

@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use skerry_model::cbor;
 
 use crate::bounded;
 use crate::limits::{CLIENT_NAME_CHARS_MAX, CLIENT_VERSIONS_MAX};
@@ -141,8 +142,7 @@ impl FromClient {
     /// # Errors
     /// [`Error`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let read = ciborium::from_reader(bytes);
-        let fields: Fields = read.map_err(|error| Error::Malformed { reason: error.to_string() })?;
+        let fields: Fields = cbor::decode(bytes).map_err(|error| Error::Malformed { reason: error.to_string() })?;
         let sender = named("senderId", fields.sender_id);
         let document = named("documentId", fields.document_id);
         let data = fields.data.map(ByteBuf::into_vec).ok_or(Error::Missing { field: "data" });
@@ -174,9 +174,7 @@ impl FromCore<'_> {
     /// Encodes the message for the WebSocket.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("encoding to memory cannot fail");
-        bytes
+        cbor::encode(self)
     }
 }
 

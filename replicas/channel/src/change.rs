@@ -5,7 +5,7 @@ use ciborium::Value;
 use serde::{Deserialize, Serialize};
 use skerry_model::engine::Delta;
 use skerry_model::ids::hash_field;
-use skerry_model::{CollectionId, DocumentKey, Epoch, Incarnation, Origin, ShardId};
+use skerry_model::{CollectionId, DocumentKey, Epoch, Incarnation, Origin, ShardId, cbor};
 
 use crate::limits;
 
@@ -132,7 +132,7 @@ impl Change {
             #[serde(default)]
             create_only: bool,
         }
-        ciborium::from_reader(frame).is_ok_and(|condition: Condition| condition.create_only)
+        cbor::decode(frame).is_ok_and(|condition: Condition| condition.create_only)
     }
 
     /// Decodes a change frame.
@@ -141,13 +141,13 @@ impl Change {
     /// [`Error`] if the frame is too large or not a change.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         check_size(bytes.len())?;
-        ciborium::from_reader(bytes).map_err(|error| Error::Decode(error.to_string()))
+        cbor::decode(bytes).map_err(|error| Error::Decode(error.to_string()))
     }
 }
 
 /// Adds a field that [`Change`] does not have.
 pub(crate) fn with_field(frame: &[u8], name: &str, value: Value) -> Result<Bytes, Error> {
-    let Ok(Value::Map(mut fields)) = ciborium::from_reader(frame) else {
+    let Ok(Value::Map(mut fields)) = cbor::decode(frame) else {
         return Err(Error::Decode("it is not a map".to_owned()));
     };
     fields.push((name.into(), value));
@@ -155,8 +155,7 @@ pub(crate) fn with_field(frame: &[u8], name: &str, value: Value) -> Result<Bytes
 }
 
 pub(crate) fn encode(frame: &impl Serialize) -> Result<Bytes, Error> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(frame, &mut bytes).expect("encoding to memory cannot fail");
+    let bytes = cbor::encode(frame);
     check_size(bytes.len())?;
     Ok(bytes.into())
 }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use ciborium::Value;
 use serde::Deserialize;
+use skerry_model::cbor;
 use skerry_model::document::View;
 
 use crate::change::{self, Error};
@@ -26,7 +27,7 @@ impl SchemaDigest {
         struct Checked {
             schema: Option<SchemaDigest>,
         }
-        ciborium::from_reader::<Checked, _>(frame).ok()?.schema
+        cbor::decode::<Checked>(frame).ok()?.schema
     }
 }
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use skerry_model::limits::NAME_CHARS_MAX;
-use skerry_model::{Origin, TokenName, ids};
+use skerry_model::{Origin, TokenName, cbor, ids};
 
 use crate::limits::{ADDRESS_BYTES_MAX, ENROLMENT_CHARS_MAX};
 use crate::token::Token;
@@ -107,8 +107,7 @@ impl EnrolmentToken {
     /// Never: writing to memory does not fail.
     #[must_use]
     pub fn reveal(&self) -> String {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("texts and numbers serialize, and memory takes every write");
+        let bytes = cbor::encode(self);
         format!("{PREFIX}{}", bs58::encode(bytes).with_check().into_string())
     }
 }
@@ -157,7 +156,7 @@ impl FromStr for EnrolmentToken {
         let encoded = text.strip_prefix(PREFIX).filter(|_| text.len() <= ENROLMENT_CHARS_MAX);
         let encoded = bs58::decode(encoded.ok_or(BadEnrolmentToken)?).with_check(None);
         let bytes = encoded.into_vec().map_err(|_| BadEnrolmentToken)?;
-        ciborium::from_reader(&*bytes).map_err(|_| BadEnrolmentToken)
+        cbor::decode(&bytes).map_err(|_| BadEnrolmentToken)
     }
 }
 

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use ciborium::Value;
 use serde::Deserialize;
+use skerry_model::cbor;
 use skerry_model::engine::reissue::ChangeName;
 
 use crate::bounded;
@@ -18,7 +19,7 @@ pub fn originals(frame: &[u8]) -> Vec<ChangeName> {
         #[serde(default, deserialize_with = "bounded::list::<ORIGINALS_MAX, _, _>")]
         reissues: Vec<ChangeName>,
     }
-    ciborium::from_reader(frame).map(|frame: Reissue| frame.reissues).unwrap_or_default()
+    cbor::decode(frame).map(|frame: Reissue| frame.reissues).unwrap_or_default()
 }
 
 /// Adds the latest originals to a new change frame.

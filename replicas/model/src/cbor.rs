@@ -1,10 +1,53 @@
-//! A limit on the number of values in CBOR from untrusted senders. A value can be one byte long and still take many
-//! bytes of memory once it is decoded, so values are counted before decoding.
+//! Encodes and decodes CBOR, and limits the number of values from untrusted senders.
+//!
+//! ciborium compiles the codec of a type again for each type of reader and writer. So all crates use these functions, or
+//! `skerry_store::value`, which has the same reader and writer.
+
+use std::io;
 
 use ciborium_ll::{Decoder, Header};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-/// Whether `bytes` contain at most this number of values. Each key, item and end of a list counts as one value. Also
-/// true for bytes that are not valid CBOR: the decoder rejects them later.
+#[doc(hidden)]
+pub type Error = ciborium::de::Error<io::Error>;
+
+/// # Panics
+/// If the `Serialize` implementation of the value fails. None of Skerry's does.
+#[doc(hidden)]
+pub fn append<T: Serialize + ?Sized>(bytes: &mut Vec<u8>, value: &T) {
+    ciborium::into_writer(value, bytes).expect("the value serializes, and memory takes every write");
+}
+
+#[doc(hidden)]
+#[must_use]
+pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    append(&mut bytes, value);
+    bytes
+}
+
+/// Decodes the first value, and removes its bytes from `rest`.
+///
+/// # Errors
+/// The bytes do not begin with a `T`.
+#[doc(hidden)]
+pub fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, Error> {
+    ciborium::from_reader(rest)
+}
+
+/// Decodes the first value, and ignores any bytes after it.
+///
+/// # Errors
+/// The bytes do not begin with a `T`.
+#[doc(hidden)]
+pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, Error> {
+    take(&mut bytes)
+}
+
+/// Whether `bytes` contain at most this number of values. A value can be one byte long and still take many bytes of
+/// memory once it is decoded. Each key, item and end of a list counts as one value. Also true for bytes that are not
+/// valid CBOR: the decoder rejects them later.
 #[must_use]
 pub fn has_at_most(values: usize, bytes: &[u8]) -> bool {
     // Each value has at least one byte.

@@ -1,4 +1,5 @@
-//! The stored form of a row's value: one byte for the format version, then CBOR.
+//! The stored form of a row's value: one byte for the format version, then CBOR. Reader and writer have the same types as in
+//! `skerry_model::cbor`, so that a type has one compiled codec.
 
 use std::io;
 

@@ -3,7 +3,7 @@
 
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, ETag, Match};
-use skerry_model::{CollectionName, Timeline};
+use skerry_model::{CollectionName, Timeline, cbor};
 
 use crate::shard::catalog::shared::Sharing;
 use crate::shard::catalog::{Catalog, Collection};
@@ -41,7 +41,7 @@ pub fn collection_etag(timeline: Timeline, catalog: &Catalog, collection: &Colle
     let home = collection.shared().map(|shared| catalog.links.name_of(shared.home));
     let settings = (timeline, id, policy, catalog.digest(policy), settle, *sharing == Sharing::Local, home);
     let mut hasher = blake3::Hasher::new();
-    ciborium::into_writer(&settings, &mut hasher).expect("a hasher takes every byte");
+    hasher.update(&cbor::encode(&settings));
     hasher.update(schema.text.as_ref().map_or(&[][..], |text| &text.bytes()[..]));
     ETag(hex::encode(&hasher.finalize().as_bytes()[..ETAG_BYTES]))
 }

@@ -1,10 +1,9 @@
 //! Receipts for edges that were enrolled. If the cluster is restored to a moment before the enrolment, it does not know the
 //! edge any more, and the edge shows its receipt.
 
-use ciborium::{from_reader, into_writer};
 use serde::{Deserialize, Serialize};
 use skerry_channel::rights::Rights;
-use skerry_model::{Nonce, Origin, PublicKey, Secret};
+use skerry_model::{Nonce, Origin, PublicKey, Secret, cbor};
 
 /// The purpose of the signature: see [`Secret::prove`].
 const PURPOSE: &str = "skerry access, receipt of an enrolled edge";
@@ -22,8 +21,7 @@ pub(super) struct Receipt {
 impl Receipt {
     /// The receipt as text.
     pub(super) fn sign(&self, secret: &Secret) -> String {
-        let mut content = Vec::new();
-        into_writer(self, &mut content).expect("texts serialize, and memory takes every write");
+        let content = cbor::encode(self);
         format!("{}.{}", hex::encode(signature(&content, secret).as_bytes()), hex::encode(content))
     }
 
@@ -34,7 +32,7 @@ impl Receipt {
         // Hashes are compared in the same time wherever they differ.
         let hash = |nonce: Nonce| blake3::hash(nonce.as_bytes());
         let is_signed = hash(signed) == hash(signature(&content, secret));
-        is_signed.then(|| from_reader(&*content).ok()).flatten()
+        is_signed.then(|| cbor::decode(&content).ok()).flatten()
     }
 }
 

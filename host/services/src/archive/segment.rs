@@ -13,7 +13,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::ids::ScnExhausted;
-use skerry_model::{ClusterId, Scn, ShardId, Timeline};
+use skerry_model::{ClusterId, Scn, ShardId, Timeline, cbor};
 
 use super::names::{Line, SegmentName};
 use crate::archive::limits::SEGMENT_CONTENT_BYTES_MAX;
@@ -122,7 +122,7 @@ impl SegmentWriter {
     #[must_use]
     pub fn new(Line { cluster, timeline }: Line, shard: ShardId, from: ArchivedLog) -> Self {
         let mut content = Vec::new();
-        append(&mut content, &Header { cluster, timeline, shard, from });
+        cbor::append(&mut content, &Header { cluster, timeline, shard, from });
         Self { from, to: from, content }
     }
 
@@ -141,7 +141,7 @@ impl SegmentWriter {
         };
         let chain = self.to.chain.after(index, scn, previous, record.as_deref());
         let term = entry.log_id.leader_id.term;
-        append(&mut self.content, &ArchivedEntry { index, term, scn, previous, record, chain });
+        cbor::append(&mut self.content, &ArchivedEntry { index, term, scn, previous, record, chain });
         self.to = ArchivedLog { index, scn, chain, ..self.to };
         Ok(())
     }
@@ -163,7 +163,7 @@ impl SegmentWriter {
     /// # Errors
     /// zstd has no memory.
     pub fn finish(mut self, effects: Option<EffectHash>) -> std::io::Result<Finished> {
-        append(&mut self.content, &effects);
+        cbor::append(&mut self.content, &effects);
         let mut encoder = zstd::Encoder::new(vec![FORMAT], COMPRESSION_LEVEL)?;
         encoder.include_checksum(true)?;
         encoder.write_all(&self.content)?;
@@ -182,10 +182,6 @@ impl SegmentWriter {
     }
 }
 
-fn append<T: serde::Serialize>(content: &mut Vec<u8>, value: &T) {
-    ciborium::into_writer(value, content).expect("memory takes every write");
-}
-
 /// Decodes a segment and checks every entry.
 ///
 /// # Errors
@@ -198,7 +194,7 @@ pub fn decode(line: Line, shard: ShardId, segment: SegmentName, object: &[u8]) -
     }
     let (content, is_whole) = decompress(compressed);
     let mut rest = &content[..];
-    let header: Header = ciborium::from_reader(&mut rest).map_err(|_| unreadable(segment.first, Scn::ZERO))?;
+    let header: Header = cbor::take(&mut rest).map_err(|_| unreadable(segment.first, Scn::ZERO))?;
     let mut last = header.from;
     let is_here = (header.cluster, header.timeline, header.shard) == (line.cluster, line.timeline, shard);
     if !is_here || last.index + 1 != segment.first || last.chain.short() != segment.before {
@@ -208,7 +204,7 @@ pub fn decode(line: Line, shard: ShardId, segment: SegmentName, object: &[u8]) -
     let mut entries = Vec::new();
     for index in segment.first..=segment.last {
         let damaged = |fault| Error::Damaged { segment, entry: index, expected: last.scn, fault };
-        let entry: ArchivedEntry = ciborium::from_reader(&mut rest).map_err(|_| damaged(Fault::Unreadable))?;
+        let entry: ArchivedEntry = cbor::take(&mut rest).map_err(|_| damaged(Fault::Unreadable))?;
         if (entry.index, entry.previous) != (index, last.scn) {
             return Err(damaged(Fault::Other { entry: entry.index, follows: entry.previous }));
         }
@@ -223,7 +219,7 @@ pub fn decode(line: Line, shard: ShardId, segment: SegmentName, object: &[u8]) -
         let fault = Fault::Changed { scn: last.scn };
         return Err(Error::Damaged { segment, entry: segment.last, expected: segment.scn, fault });
     }
-    match ciborium::from_reader(&mut rest) {
+    match cbor::take(&mut rest) {
         Ok(effects) if is_whole => Ok(Segment { entries, effects }),
         _ => Err(unreadable(segment.last, last.scn)),
     }

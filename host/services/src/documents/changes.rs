@@ -13,7 +13,7 @@ use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::{ANSWERS, Reserved};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
-use skerry_model::{CollectionName, DocumentKey, Origin, Scn, ShardId, Timeline, VersionId};
+use skerry_model::{CollectionName, DocumentKey, Origin, Scn, ShardId, Timeline, VersionId, cbor};
 use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
 
@@ -173,7 +173,7 @@ impl DocumentService {
             Problem::new(ProblemKind::Malformed, detail)
         };
         let bytes = hex::decode(cursor).map_err(|_| malformed())?;
-        let Cursor { timeline, place, deleting } = ciborium::from_reader(&*bytes).map_err(|_| malformed())?;
+        let Cursor { timeline, place, deleting } = cbor::decode(&bytes).map_err(|_| malformed())?;
         if timeline != self.node.timeline() {
             let detail = "the cluster was restored or recovered since then: begin again with since=start";
             return Err(Problem::new(ProblemKind::CursorGone, detail));
@@ -225,9 +225,7 @@ impl Changes {
             place: self.place.clone(),
             deleting: self.deleting.clone(),
         };
-        let mut bytes = Vec::new();
-        ciborium::into_writer(&cursor, &mut bytes).expect("a vector takes every byte");
-        hex::encode(bytes)
+        hex::encode(cbor::encode(&cursor))
     }
 
     /// The SCN up to which the client has everything, if it is time to say so.

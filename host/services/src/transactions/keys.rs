@@ -12,7 +12,7 @@ use serde::Serialize;
 use skerry_api::transactions::Marked;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::transaction::{IdempotencyKey, Transaction, TransactionId};
-use skerry_model::{Nonce, Scn};
+use skerry_model::{Nonce, Scn, cbor};
 use skerry_store::{Direction, Limit};
 
 use super::open::not_found;
@@ -54,7 +54,7 @@ impl Repeatable {
 
 pub(crate) fn hash(value: &impl Serialize) -> Nonce {
     let mut hasher = blake3::Hasher::new();
-    ciborium::into_writer(value, &mut hasher).expect("requests serialize, and a hasher takes every write");
+    hasher.update(&cbor::encode(value));
     let mut bytes = [0; 16];
     hasher.finalize_xof().fill(&mut bytes);
     Nonce::from_bytes(bytes)

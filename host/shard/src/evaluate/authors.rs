@@ -12,7 +12,7 @@ use skerry_channel::change::Change;
 use skerry_channel::message::Push;
 use skerry_model::engine::{Author, Delta};
 use skerry_model::policy::EngineKind;
-use skerry_model::{Origin, Writer};
+use skerry_model::{Origin, Writer, cbor};
 
 use super::Context;
 use crate::shard::catalog::Collection;
@@ -68,8 +68,8 @@ fn state_author(delta: &Delta) -> Option<String> {
     struct WholeState {
         made: Operation,
     }
-    let of_state = ciborium::from_reader(&*delta.0).map(|state: WholeState| state.made);
+    let of_state = cbor::decode(&delta.0).map(|state: WholeState| state.made);
     let of_operation =
-        |_| ciborium::from_reader(&*delta.0).map(|(made, ..): (Operation, IgnoredAny, IgnoredAny, IgnoredAny)| made);
+        |_| cbor::decode(&delta.0).map(|(made, ..): (Operation, IgnoredAny, IgnoredAny, IgnoredAny)| made);
     of_state.or_else(of_operation).ok().map(|made| made.author)
 }

@@ -17,7 +17,7 @@ use skerry_model::engine::{Delta, Version as Seen};
 use skerry_model::problem::Problem;
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, Incarnation, Nonce, Origin, PluginDigest, Scn, Secret,
-    Timeline, VersionId,
+    Timeline, VersionId, cbor,
 };
 
 use super::DocumentId;
@@ -528,7 +528,7 @@ impl Record {
     #[must_use]
     pub fn encode(&self) -> Command {
         let mut bytes = Vec::with_capacity(self.approximate_bytes());
-        ciborium::into_writer(self, &mut bytes).expect("records serialize, and memory takes every write");
+        cbor::append(&mut bytes, self);
         // The log keeps recent records in memory.
         bytes.shrink_to_fit();
         Command::new(bytes)
@@ -560,7 +560,7 @@ impl Record {
 
 fn read<T: DeserializeOwned>(command: &Command) -> Result<T, Unreadable> {
     let bytes = command.bytes();
-    ciborium::from_reader(&**bytes).map_err(|error| Unreadable { bytes: bytes.len(), reason: error.to_string() })
+    cbor::decode(bytes).map_err(|error| Unreadable { bytes: bytes.len(), reason: error.to_string() })
 }
 
 fn check_format(command: &Command, format: Format) -> Result<(), Unreadable> {

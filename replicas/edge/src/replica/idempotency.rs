@@ -4,10 +4,10 @@
 //! the keys of requests that are being repeated.
 
 use serde::Serialize;
-use skerry_model::Nonce;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::transaction::{Action, CommittedDocument, IdempotencyKey, Transaction};
+use skerry_model::{Nonce, cbor};
 use skerry_store::Limit;
 
 use super::kept::RunningTime;
@@ -139,7 +139,7 @@ fn is_temporary(problem: &Problem) -> bool {
 
 fn hash(value: &impl Serialize) -> Nonce {
     let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
-    ciborium::into_writer(value, &mut hasher).expect("requests serialize, and a hasher takes every write");
+    hasher.update(&cbor::encode(value));
     hasher.finalize_xof().fill(&mut bytes);
     Nonce::from_bytes(bytes)
 }

@@ -17,7 +17,7 @@ use skerry_model::policy::{
     ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolution, Resolver,
     Subtraction, Wants,
 };
-use skerry_model::{PluginDigest, Writer};
+use skerry_model::{PluginDigest, Writer, cbor};
 
 use crate::limits::MEMOIZED_BYTES_MAX;
 use crate::replica::{Answer, Resolvers};
@@ -68,7 +68,7 @@ impl Memoized<dyn Resolvers> {
 
 impl<P: ?Sized> Memoized<P> {
     fn key(&self, input: &impl Serialize) -> [u8; 32] {
-        blake3::hash(&encode(&(&*self.profile, input))).into()
+        blake3::hash(&cbor::encode(&(&*self.profile, input))).into()
     }
 
     fn find<T: Clone + 'static>(key: &[u8; 32]) -> Option<Result<T, PluginError>> {
@@ -89,18 +89,12 @@ impl<P: ?Sized> Memoized<P> {
             let Some(known) = known else { return };
             known.calls += 1;
             if known.bytes < MEMOIZED_BYTES_MAX {
-                known.bytes += key.len() + size_of_val(&result) + encode(&result.as_ref().ok()).len();
+                known.bytes += key.len() + size_of_val(&result) + cbor::encode(&result.as_ref().ok()).len();
                 known.results.insert(key, Box::new(result.clone()));
             }
         });
         result
     }
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).expect("it serializes, and memory takes every write");
-    bytes
 }
 
 impl Resolvers for Memoized<dyn Resolvers> {

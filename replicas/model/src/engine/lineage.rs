@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reissue::{ChangeName, Duplicate, Presence};
 use super::{Author, Delta, Error, MergeDocument, Renewed, Version, WriteContext};
+use crate::cbor;
 use crate::ids::Epoch;
 use crate::limits::{LINEAGE_EPOCHS_MAX, LINEAGE_WRITERS_MAX};
 use crate::policy::Chooser;
@@ -246,8 +247,7 @@ impl Lineage {
             writers <= LINEAGE_WRITERS_MAX
         };
         let kept = ended.iter().rev().take(LINEAGE_EPOCHS_MAX).take_while(fits).count().max(1);
-        let mut bytes = Vec::new();
-        ciborium::into_writer(&ended[ended.len() - kept..], &mut bytes).expect("memory takes every write");
+        let bytes = cbor::encode(&ended[ended.len() - kept..]);
         Ok(Self { id: EpochId(u64::from_be_bytes(hash(&[&start.0, &bytes]))), start, ended: bytes.into() })
     }
 
@@ -255,7 +255,7 @@ impl Lineage {
         if self.ended.is_empty() {
             return Ok(Vec::new());
         }
-        let ended = ciborium::from_reader(&*self.ended);
+        let ended = cbor::decode(&self.ended);
         ended.map_err(|error| Error::Malformed { what: "a lineage", reason: error.to_string() })
     }
 }

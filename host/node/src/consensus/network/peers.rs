@@ -278,7 +278,7 @@ impl Peers {
         let (sender, reply) = oneshot::channel();
         connection.waiting.replies.lock().insert(id, sender);
         let pending = PendingReply { node, reply, waiting: Arc::clone(&connection.waiting), id };
-        let frame = wire::encode(&Call { id, shard, request });
+        let frame = Call { id, shard, request }.encode();
         // Only this request fails. If it were sent, the peer would close the connection, and all other requests would
         // fail too.
         if frame.len() > NODE_FRAME_BYTES_MAX {
@@ -489,8 +489,8 @@ async fn receive(mut reader: wire::Reader, waiting: Arc<AwaitedReplies>, silence
     loop {
         tokio::select! {
             biased;
-            reply = wire::read(&mut reader) => {
-                let Reply { id, response } = reply?;
+            frame = wire::read_frame(&mut reader) => {
+                let Reply { id, response } = Reply::decode(&frame?)?;
                 heard = Instant::now();
                 waiting.answered.fetch_add(1, Ordering::Relaxed);
                 // If the caller has given up waiting, the answer is dropped.

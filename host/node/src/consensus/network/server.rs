@@ -232,7 +232,7 @@ async fn take_requests(
             }
             None => reading.await?,
         };
-        let Call { id, shard, request } = wire::decode(&frame)?;
+        let Call { id, shard, request } = Call::decode(&frame)?;
         if let Some(term) = request.term()
             && !handler.may_be_in(shard, term)
         {
@@ -278,7 +278,7 @@ async fn take_requests(
 
 /// Sends a reply. If the connection has ended, the caller knows that already, so the error is ignored.
 async fn reply(replies: &Outbox, id: u64, response: Response) {
-    let _ = replies.send(wire::encode(&Reply { id, response })).await;
+    let _ = replies.send(Reply { id, response }.encode()).await;
 }
 
 /// Passes the appends of one shard to openraft in order, several at a time. After a conflict or a higher vote openraft

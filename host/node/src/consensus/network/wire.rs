@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skerry_model::cbor;
 use skerry_model::memory::Share;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -51,13 +52,11 @@ pub(super) fn fault(error: &io::Error) -> Option<Reason> {
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(message, &mut bytes).expect("messages serialize, and memory takes every write");
-    bytes.into()
+    cbor::encode(message).into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    ciborium::from_reader(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
+    cbor::decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
 }
 
 pub(super) async fn write<T: Serialize>(writer: &mut Writer, message: &T) -> io::Result<()> {

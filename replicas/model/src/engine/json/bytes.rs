@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::{ByteArray, ByteBuf};
 
+use crate::cbor;
 use crate::engine::{self, Error};
 
 const RESERVED: u32 = 0;
@@ -182,15 +183,12 @@ fn from_times(times: Vec<(Hash, i64)>) -> Corrections {
 }
 
 fn to_bytes<T: Serialize>(form: &T) -> Bytes {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(form, &mut bytes).expect("these forms have no maps and a Vec takes all bytes");
-    bytes.into()
+    cbor::encode(form).into()
 }
 
 fn from_bytes<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     let mut rest = bytes;
-    let form =
-        ciborium::from_reader(&mut rest).map_err(|error| Error::Malformed { what, reason: error.to_string() })?;
+    let form = cbor::take(&mut rest).map_err(|error| Error::Malformed { what, reason: error.to_string() })?;
     if rest.is_empty() {
         Ok(form)
     } else {

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::{ByteArray, ByteBuf};
 
-use crate::document;
 use crate::ids::hash_field;
 use crate::policy::Candidate;
+use crate::{cbor, document};
 
 /// No document has a field with this name, see [`crate::document::is_reserved`].
 const FIELD: &str = "$serde_json::private::from";
@@ -128,8 +128,7 @@ pub(crate) fn write_hidden(
     field: &str,
     content: &impl Serialize,
 ) -> Result<usize, AutomergeError> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(content, &mut bytes).expect("a Vec takes all bytes");
+    let bytes = cbor::encode(content);
     let length = bytes.len();
     transaction.put(ROOT, field, ScalarValue::Bytes(bytes))?;
     transaction.delete(ROOT, field)?;
@@ -141,7 +140,7 @@ pub(crate) fn split_hidden<'o, T: DeserializeOwned>(operations: &'o [Op], field:
     match operations {
         [others @ .., Op { obj: ObjectId::Root, key: Key::Map(name), action, .. }, _] if name == field => {
             let OpType::Put(ScalarValue::Bytes(bytes)) = action else { return (None, others) };
-            (ciborium::from_reader(&bytes[..]).ok(), others)
+            (cbor::decode(bytes).ok(), others)
         }
         _ => (None, operations),
     }

@@ -9,6 +9,7 @@ use siphasher::sip::SipHasher;
 
 use super::offset::Offset;
 use super::seen::{Dot, VersionVector};
+use crate::cbor;
 use crate::engine::{Delta, Error};
 use crate::ids::Writer;
 use crate::limits::{INTEGER_MAX, LIVES_MAX, STATE_BYTES_MAX};
@@ -228,13 +229,11 @@ impl StateDelta {
 
 /// Encodes a state, a document or a delta.
 pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).expect("it serializes, and memory takes every write");
-    bytes.into()
+    cbor::encode(value).into()
 }
 
 /// # Errors
 /// [`Error::Malformed`] with the name `what`.
 pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &Bytes) -> Result<T, Error> {
-    ciborium::from_reader(&bytes[..]).map_err(|error| Error::Malformed { what, reason: error.to_string() })
+    cbor::decode(bytes).map_err(|error| Error::Malformed { what, reason: error.to_string() })
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::cbor;
 use crate::engine::{Error, Version};
 use crate::ids::Writer;
 use crate::limits::{ORIGIN_CHARS_MAX, WRITERS_MAX};
@@ -122,9 +123,7 @@ impl VersionVector {
         if self.0.is_empty() {
             return Version::default();
         }
-        let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("it serializes, and memory takes every write");
-        Version(Bytes::from(bytes))
+        Version(Bytes::from(cbor::encode(self)))
     }
 
     /// The inverse of [`Self::version`].

@@ -56,6 +56,7 @@ fn serve(runtime: &tokio::runtime::Runtime, folder: &std::path::Path, stop: &Can
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "release builds refuse the noisy plugin")]
 fn a_plugin_that_is_not_deterministic_raises_the_alarm() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

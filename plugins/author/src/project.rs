@@ -14,8 +14,9 @@ use skerry_toolchain::{Crate, cargo, toolchains};
 use crate::javascript;
 
 static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
-static WIT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../wit");
-static GUEST_SDK: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../guest-sdk/src");
+// Links, which `cargo package` replaces by the files.
+static WIT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/sdk/wit");
+static GUEST_SDK: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/sdk/src");
 
 /// The subfolder for the SDK and the contract. Each build writes it again, so that it fits this version of Skerry.
 const SDK: &str = ".skerry";
@@ -225,6 +226,7 @@ impl Project {
                     return Ok(());
                 }
                 copy(&GUEST_SDK, &sdk.join("guest-sdk/src"), None)?;
+                copy(&WIT, &sdk.join("guest-sdk/wit"), None)?;
                 copy(template_folder("rust-sdk"), &sdk.join("guest-sdk"), None)?;
             }
         }

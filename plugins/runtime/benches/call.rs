@@ -14,7 +14,7 @@ use wasmtime::{Config, Engine, Store};
 
 #[allow(clippy::allow_attributes_without_reason, clippy::large_futures, reason = "generated")]
 mod bare {
-    wasmtime::component::bindgen!({ path: "../wit", world: "resolver" });
+    wasmtime::component::bindgen!({ path: "wit", world: "resolver" });
 }
 
 use bare::skerry::plugin::resolving::{Candidate, Conflict};

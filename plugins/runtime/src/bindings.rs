@@ -8,23 +8,23 @@
 )]
 
 mod generated {
-    wasmtime::component::bindgen!({ path: "../wit", world: "resolver" });
+    wasmtime::component::bindgen!({ path: "wit", world: "resolver" });
 }
 
 mod generated_policy {
-    wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy" });
+    wasmtime::component::bindgen!({ path: "wit", world: "merge-policy" });
 }
 
 mod generated_delta {
-    wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy-with-delta" });
+    wasmtime::component::bindgen!({ path: "wit", world: "merge-policy-with-delta" });
 }
 
 mod generated_document {
-    wasmtime::component::bindgen!({ path: "../wit", world: "document-resolver" });
+    wasmtime::component::bindgen!({ path: "wit", world: "document-resolver" });
 }
 
 mod generated_shares {
-    wasmtime::component::bindgen!({ path: "../wit", world: "merge-policy-with-shares" });
+    wasmtime::component::bindgen!({ path: "wit", world: "merge-policy-with-shares" });
 }
 
 pub(crate) use generated::ResolverPre;

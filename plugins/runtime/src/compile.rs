@@ -72,7 +72,7 @@ fn refuse_imports(component: &Component) -> Result<(), Error> {
         match import.ty {
             ComponentItem::Type(_) => {}
             #[cfg(feature = "noise")]
-            ComponentItem::ComponentInstance(_) if name == crate::noise::INTERFACE => {}
+            ComponentItem::ComponentInstance(_) if cfg!(debug_assertions) && name == crate::noise::INTERFACE => {}
             ComponentItem::ComponentInstance(instance) => {
                 let beyond_types =
                     instance.exports(engine).find(|(_, item)| !matches!(item.ty, ComponentItem::Type(_)));

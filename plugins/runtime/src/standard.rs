@@ -13,7 +13,7 @@ macro_rules! bundled {
     ($constant:ident, $name:literal, $about:literal) => {
         #[doc = $about]
         pub const $constant: Bundled =
-            Bundled { name: $name, component: include_bytes!(concat!("../../prebuilt/", $name, ".wasm")) };
+            Bundled { name: $name, component: include_bytes!(concat!("../prebuilt/", $name, ".wasm")) };
     };
 }
 

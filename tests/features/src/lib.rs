@@ -1,2 +1,3 @@
-//! Has no code. As a dev-dependency it gives `cargo test -p CRATE` the features that the dependencies have under
-//! `cargo test --workspace`, so that Cargo compiles them once. `cargo xtask check` compares the features.
+//! Has no code. It gives dependencies the features that they have under `cargo test --workspace`, so that Cargo compiles them
+//! once: as a dev-dependency for `cargo test -p CRATE`, and as a default member for `cargo run` and `cargo build`. `cargo install`
+//! and the packages of a release do not have these features. `cargo xtask check` compares the features.

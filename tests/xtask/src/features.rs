@@ -1,28 +1,32 @@
-//! Checks that Cargo resolves the same features of shared dependencies for each program alone as for both together, and
-//! for the tests of a large crate as for those of the workspace. Otherwise it would compile most dependencies again.
+//! Checks that Cargo resolves the same features of shared dependencies for each program alone as for both together, and for
+//! `cargo run` and the tests of a large crate as for the tests of the workspace. Otherwise it would compile most dependencies again.
 
 use std::collections::BTreeSet;
 use std::io;
 
+const BUILD: &str = "normal,build";
+const TEST: &str = "normal,build,dev";
 const PROGRAMS: [&str; 2] = ["skerry-host", "skerry-edge"];
 const HOST_PARTS: [&str; 5] =
     ["skerry-host-fusion", "skerry-host-shard", "skerry-host-node", "skerry-host-services", "skerry-host-server"];
 
 /// The dependencies that a package has with other features when it is built or tested alone.
 pub(crate) fn differences() -> io::Result<Vec<String>> {
-    // The programs are the default members.
-    let mut found = compare("normal,build", &[], &PROGRAMS)?;
-    found.extend(compare("normal,build,dev", &["--workspace"], &[&PROGRAMS[..], &HOST_PARTS].concat())?);
-    Ok(found)
-}
-
-fn compare(edges: &str, all: &[&str], packages: &[&str]) -> io::Result<Vec<String>> {
-    let together = resolved(edges, all)?;
+    let installed = resolved(BUILD, &["--package", PROGRAMS[0], "--package", PROGRAMS[1]])?;
+    let tested = resolved(TEST, &["--workspace"])?;
     let mut found = Vec::new();
-    for package in packages {
-        let alone = resolved(edges, &["--package", package])?;
-        found.extend(alone.difference(&together).map(|dependency| format!("{package} alone has {dependency}")));
+    let mut compare = |command: String, alone: BTreeSet<String>, together: &BTreeSet<String>| {
+        found.extend(alone.difference(together).map(|dependency| format!("`cargo {command}` has {dependency}")));
+    };
+    for package in PROGRAMS {
+        compare(format!("install {package}"), resolved(BUILD, &["--package", package])?, &installed);
     }
+    for package in PROGRAMS.into_iter().chain(HOST_PARTS) {
+        compare(format!("test -p {package}"), resolved(TEST, &["--package", package])?, &tested);
+    }
+    let mut run = resolved(BUILD, &[])?;
+    run.retain(|dependency| !dependency.starts_with("skerry-test-features "));
+    compare("run".to_owned(), run, &tested);
     Ok(found)
 }
 

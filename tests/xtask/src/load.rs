@@ -21,11 +21,11 @@ pub(crate) struct Arguments {
     /// The profile that Skerry is built with
     #[arg(long, default_value = "dist")]
     profile: String,
-    /// Measure only this part of the table of goals: beside CouchDB, beside etcd, with many documents, queries beside
+    /// Measure only this part of the main table: beside CouchDB, beside etcd, with many documents, queries beside
     /// MongoDB and CouchDB, or puts with indexes and live queries
     #[arg(long, value_parser = ["edge", "requests", "size", "queries", "indexes"])]
     part: Option<String>,
-    /// The documents for the table of goals. `queries` also uses ten times as many, `size` a hundred times [default: 100000]
+    /// The documents for the main table. `queries` also uses ten times as many, `size` a hundred times [default: 100000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     documents: Option<u32>,
     /// Run the measurements whose names contain this: clusters, failover, fusion, goals, growth, idle, life, speed, tills,
@@ -50,7 +50,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
         let mut cargo = crate::cargo();
         cargo.args(arguments).envs(variables.iter().cloned()).status().map_err(Error::Cargo)
     };
-    if !cargo(&["build", "--profile", profile], &[])?.success() {
+    if !cargo(&["build", "--profile", profile, "--package", "skerry-host", "--package", "skerry-edge"], &[])?.success()
+    {
         return Err(Error::Build);
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate lies two folders deep");

@@ -4,6 +4,7 @@
 //! component that still contains a real path is refused.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,8 @@ use skerry_toolchain::{Crate, Toolchain, Versions, toolchains};
 /// The bundled plugins. The package of plugin NAME is `skerry-NAME` in plugins/standard/NAME.
 const NAMES: [&str; 6] =
     ["bounded-counter", "calendar-booking", "max-register", "multi-value", "ordered-list", "stock"];
+/// Copies of plugins/wit. A published crate has only its own folder, and links would fail on Windows.
+const CONTRACT_COPIES: [&str; 2] = ["guest-sdk/wit", "plugins/runtime/wit"];
 const DIGESTS: &str = "plugins/prebuilt/digests.toml";
 
 #[derive(clap::Args)]
@@ -44,6 +47,8 @@ pub(crate) enum Error {
     Sources { name: &'static str },
     #[error("a fresh build of {name} has the digest {found}, {DIGESTS} says {expected}: run `cargo xtask prebuilt`")]
     Rebuilt { name: &'static str, expected: String, found: String },
+    #[error("{copy} differs from plugins/wit: run `cargo xtask prebuilt`")]
+    Contract { copy: &'static str },
     #[error(transparent)]
     Build(#[from] skerry_toolchain::Error),
 }
@@ -71,6 +76,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
 }
 
 fn build_all(root: &Path) -> Result<String, Error> {
+    for (name, content) in contents(&root.join("plugins/wit"))? {
+        CONTRACT_COPIES.iter().try_for_each(|copy| write(&root.join(copy).join(&name), &content))?;
+    }
     let recorded = read(&root.join(DIGESTS)).ok().and_then(|bytes| toml::from_slice::<Record>(&bytes).ok());
     let mut found = toolchains()?;
     let preferred =
@@ -90,6 +98,11 @@ fn build_all(root: &Path) -> Result<String, Error> {
 }
 
 fn check(root: &Path) -> Result<String, Error> {
+    for copy in CONTRACT_COPIES {
+        if contents(&root.join(copy))? != contents(&root.join("plugins/wit"))? {
+            return Err(Error::Contract { copy });
+        }
+    }
     let record: Record = toml::from_slice(&read(&root.join(DIGESTS))?).map_err(|source| Error::Record { source })?;
     for name in NAMES {
         let plugin = record.plugins.get(name).ok_or(Error::Missing { name })?;
@@ -124,8 +137,8 @@ fn build(root: &Path, name: &'static str, toolchain: &Toolchain) -> Result<Vec<u
 
 /// BLAKE3 over the paths and contents of all files that a plugin is built from.
 fn sources(root: &Path, name: &str) -> Result<String, Error> {
-    let mut files = Vec::new();
-    for folder in ["plugins/wit", "guest-sdk", &format!("plugins/standard/{name}")] {
+    let mut files = vec![root.join("guest-sdk/Cargo.toml")];
+    for folder in ["guest-sdk/src", "guest-sdk/wit", &format!("plugins/standard/{name}")] {
         collect(&root.join(folder), &mut files)?;
     }
     files.sort();
@@ -138,6 +151,11 @@ fn sources(root: &Path, name: &str) -> Result<String, Error> {
         }
     }
     Ok(hex::encode(hasher.finalize().as_bytes()))
+}
+
+/// The files of a folder, by their names.
+fn contents(folder: &Path) -> Result<BTreeMap<OsString, Vec<u8>>, Error> {
+    entries(folder)?.iter().map(|file| Ok((file.file_name().unwrap_or_default().to_owned(), read(file)?))).collect()
 }
 
 fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Error> {

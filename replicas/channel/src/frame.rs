@@ -1,22 +1,17 @@
 //! The bytes of a message: one format byte, and then CBOR compressed with zstd. Decompression stops at a limit, so a
 //! small frame cannot fill the memory.
 
-use std::io::Read;
-
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_model::cbor;
 
-use crate::limits;
+use crate::{compression, limits};
 
 /// The `Content-Type` of a frame over HTTP.
 pub const MEDIA_TYPE: &str = "application/vnd.skerry.sync";
 
 const FORMAT: u8 = 1;
-/// The default of zstd.
-const COMPRESSION_LEVEL: i32 = 3;
-const FAST_COMPRESSION_LEVEL: i32 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -41,16 +36,12 @@ pub enum Error {
 /// # Errors
 /// [`Error::TooLarge`] if the message is larger than a receiver would decompress.
 pub fn encode<T: Serialize>(message: &T) -> Result<Bytes, Error> {
-    let mut plain = Vec::new();
-    ciborium::into_writer(message, &mut plain).expect("encoding to memory cannot fail");
+    let plain = cbor::encode(message);
     let (bytes, max) = (plain.len(), limits::FRAME_BYTES_MAX);
     if bytes > max {
         return Err(Error::TooLarge { bytes, max });
     }
-    let level = if bytes < limits::FAST_COMPRESSION_BYTES_MIN { COMPRESSION_LEVEL } else { FAST_COMPRESSION_LEVEL };
-    // In one call zstd knows the length. With a stream, both sides would prepare megabytes of memory for a few bytes.
-    let packed = zstd::bulk::compress(&plain, level).expect("memory cannot fail");
-    Ok([&[FORMAT], packed.as_slice()].concat().into())
+    Ok([&[FORMAT], compression::compress(&plain).as_slice()].concat().into())
 }
 
 /// Decodes a frame of at most [`limits::FRAME_BYTES_MAX`] bytes.
@@ -74,7 +65,7 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
     if format != FORMAT {
         return Err(Error::Format { found: format });
     }
-    let plain = inflate(packed, max + 1).map_err(Error::Inflate)?;
+    let plain = compression::decompress(packed, max + 1).map_err(Error::Inflate)?;
     if plain.len() > max {
         return Err(Error::Bomb { max });
     }
@@ -82,7 +73,7 @@ pub fn decode_within<T: DeserializeOwned>(frame: &[u8], max: usize) -> Result<T,
         return Err(Error::Values);
     }
     let mut rest = plain.as_slice();
-    let message = ciborium::from_reader(&mut rest).map_err(|error| Error::Decode(error.to_string()))?;
+    let message = cbor::take(&mut rest).map_err(|error| Error::Decode(error.to_string()))?;
     if !rest.is_empty() {
         return Err(Error::Decode(format!("{} bytes follow the message", rest.len())));
     }
@@ -95,22 +86,10 @@ pub fn digest(frame: &[u8]) -> String {
     blake3::hash(frame).to_string()
 }
 
-/// Stops after `most` bytes.
-fn inflate(packed: &[u8], most: usize) -> std::io::Result<Vec<u8>> {
-    // With a known length, zstd needs no window of its own, and no buffer grows.
-    let declared = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten();
-    if let Some(length) = declared.and_then(|length| usize::try_from(length).ok()).filter(|length| *length < most)
-        && zstd::zstd_safe::find_frame_compressed_size(packed) == Ok(packed.len())
-    {
-        return zstd::bulk::decompress(packed, length);
-    }
-    let mut plain = Vec::new();
-    zstd::stream::read::Decoder::with_buffer(packed)?.take(most as u64).read_to_end(&mut plain)?;
-    Ok(plain)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use proptest::prelude::*;
     use skerry_model::{Incarnation, Nonce, Origin, ShardId, Timeline};
 
@@ -130,7 +109,7 @@ mod tests {
     fn a_decompression_bomb_is_rejected() {
         let mut frame = vec![FORMAT];
         let zeros = std::io::repeat(0).take(limits::FRAME_BYTES_MAX as u64 + 1);
-        zstd::stream::copy_encode(zeros, &mut frame, COMPRESSION_LEVEL).unwrap();
+        zstd::stream::copy_encode(zeros, &mut frame, zstd::DEFAULT_COMPRESSION_LEVEL).unwrap();
         assert!(frame.len() < 100_000);
         assert!(matches!(decode::<Vec<u8>>(&frame), Err(Error::Bomb { .. })));
     }
@@ -142,7 +121,7 @@ mod tests {
         message.resize(limits::FRAME_BYTES_MAX - 1, 0xf6);
         message.push(0xff);
         let mut frame = vec![FORMAT];
-        zstd::stream::copy_encode(message.as_slice(), &mut frame, COMPRESSION_LEVEL).unwrap();
+        zstd::stream::copy_encode(message.as_slice(), &mut frame, zstd::DEFAULT_COMPRESSION_LEVEL).unwrap();
         assert!(frame.len() < 10_000);
         assert!(matches!(decode::<Push>(&frame), Err(Error::Values)));
     }
@@ -150,7 +129,7 @@ mod tests {
     #[test]
     fn bytes_after_the_message_are_rejected() {
         let mut frame = vec![FORMAT];
-        zstd::stream::copy_encode([0x01_u8, 0x02].as_slice(), &mut frame, COMPRESSION_LEVEL).unwrap();
+        zstd::stream::copy_encode([0x01_u8, 0x02].as_slice(), &mut frame, zstd::DEFAULT_COMPRESSION_LEVEL).unwrap();
         assert!(matches!(decode::<u8>(&frame), Err(Error::Decode(_))));
     }
 

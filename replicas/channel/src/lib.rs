@@ -9,6 +9,7 @@ pub mod change;
 pub mod checked;
 pub mod clock;
 mod compact;
+mod compression;
 pub mod echo;
 #[cfg(not(target_family = "wasm"))]
 pub mod edge_key;

@@ -1,18 +1,15 @@
 //! The difference between two states of a document, which the core logs and sends instead of the new state. It is the new
 //! state, compressed by zstd with the old one as its dictionary, as `zstd --patch-from` does it.
 
-use std::io::{self, Read, Write};
+use std::io;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use zstd::stream::read::Decoder;
-use zstd::stream::write::Encoder;
 
-const COMPRESSION_LEVEL: i32 = 3;
+use crate::compression;
+
 /// More bytes than a state and the numbers of its operations can have.
-const PATCHED_STATE_BYTES_MAX: u64 = 64 << 20;
-/// Window sizes that every build of zstd can read, as powers of 2.
-const WINDOW_LOGS: std::ops::RangeInclusive<u32> = 10..=27;
+const PATCHED_STATE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -20,24 +17,9 @@ pub struct Patch(Bytes);
 
 impl Patch {
     /// The patch that turns `old` into `new`.
-    ///
-    /// # Panics
-    /// Never: writing to memory does not fail.
     #[must_use]
     pub fn between(old: &[u8], new: &[u8]) -> Self {
-        let compressed = || {
-            let mut encoder = Encoder::with_ref_prefix(Vec::new(), COMPRESSION_LEVEL, old)?;
-            // From the end of the new state, the window must reach the start of the old one.
-            let reach = (old.len() + new.len()).next_power_of_two().ilog2();
-            encoder.window_log(reach.clamp(*WINDOW_LOGS.start(), *WINDOW_LOGS.end()))?;
-            encoder.long_distance_matching(true)?;
-            encoder.include_checksum(true)?;
-            encoder.set_pledged_src_size(Some(new.len() as u64))?;
-            encoder.write_all(new)?;
-            encoder.finish()
-        };
-        let patch: io::Result<Vec<u8>> = compressed();
-        Self(patch.expect("memory takes every write").into())
+        Self(compression::compress_after(old, new).into())
     }
 
     /// Turns the old state into the new one.
@@ -45,10 +27,7 @@ impl Patch {
     /// # Errors
     /// If the patch is damaged, or belongs to another state.
     pub fn apply(&self, old: &[u8]) -> io::Result<Bytes> {
-        let mut new = Vec::with_capacity(old.len());
-        let patched = Decoder::with_ref_prefix(&self.0[..], old)?;
-        patched.take(PATCHED_STATE_BYTES_MAX).read_to_end(&mut new)?;
-        Ok(new.into())
+        compression::decompress_after(old, &self.0, PATCHED_STATE_BYTES_MAX).map(Bytes::from)
     }
 
     /// The length of the patch.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ::fjall::{CompressionType, Database};
 
+use self::blobs::BlobFolders;
 pub use self::log::FjallLog;
 use self::options::Compression;
 pub use self::raft_log::FjallRaftLog;
@@ -20,6 +21,7 @@ pub use self::state::FjallState;
 use self::workers::Stop;
 use crate::Error;
 
+pub(crate) mod blobs;
 mod compaction;
 #[cfg(test)]
 mod crashes;
@@ -51,6 +53,7 @@ fn open_without_workers(
     cache_bytes: usize,
     files_cached: usize,
     stop: &Stop,
+    blobs: &BlobFolders,
 ) -> Result<Database, Error> {
     let mut seqno = 0;
     if std::fs::read(path.join("version")).is_ok_and(|version| version == crate::journal::MAGIC) {
@@ -58,12 +61,12 @@ fn open_without_workers(
         seqno = options::update(path, compression)
             .map_err(|source| Error::Open { path: path.to_owned(), source: Arc::new(source.into()) })?;
     }
-    let stop = stop.clone();
+    let (stop, blobs) = (stop.clone(), blobs.clone());
     let database = open_database(path, |builder| {
         builder
             .cache_size(cache_bytes as u64)
             .max_cached_files(Some(files_cached))
-            .with_compaction_filter_factories(Arc::new(move |_| Some(Arc::new(stop.clone()))))
+            .with_compaction_filter_factories(Arc::new(move |name| Some(blobs.syncing(name, Arc::new(stop.clone())))))
             .worker_threads_unchecked(0)
     })?;
     // fjall continues after the newest row, and ignores its list of keyspaces. A new keyspace with the id of a deleted one

@@ -20,6 +20,8 @@ pub fn create(path: &Path) -> io::Result<()> {
 /// # Errors
 /// The error of the operating system.
 pub fn sync(path: &Path) -> io::Result<()> {
+    #[cfg(test)]
+    crate::fjall::blobs::tests::note_sync(path);
     if cfg!(windows) { Ok(()) } else { File::open(path)?.sync_all() }
 }
 

@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use lsm_tree::AbstractTree as _;
 use parking_lot::Mutex;
 
+use super::blobs::BlobFolders;
 use super::keyspace::FjallKeyspace;
 use super::open_without_workers;
 use super::options::{self, Compression};
@@ -65,7 +66,16 @@ impl FjallLog {
         // A compaction keeps the memtable of its start in memory, so there can be two.
         let memtable_bytes_max = (memory_bytes / 5 * 2).min(limits::MEMTABLE_BYTES_MAX);
         let (cache_bytes, stop) = (memory_bytes - 2 * memtable_bytes_max, Stop::default());
-        let open = || open_without_workers(path, compression, cache_bytes, limits::EDGE_FILES_CACHED, &stop);
+        let open = || {
+            open_without_workers(
+                path,
+                compression,
+                cache_bytes,
+                limits::EDGE_FILES_CACHED,
+                &stop,
+                &BlobFolders::default(),
+            )
+        };
         if !path.join("version").exists() {
             // fjall appends only to a journal that it finds. In a new one, it would keep its position after a checkpoint.
             drop(open()?);

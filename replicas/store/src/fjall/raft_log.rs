@@ -24,6 +24,7 @@ use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, Ordered
 
 mod discarded;
 mod files;
+mod flush;
 mod migration;
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use lsm_tree::{AbstractTree as _, AnyTree, InternalValue, ValueType};
 use parking_lot::Mutex;
 
+use super::blobs::{self, BlobFolders};
 use super::keyspace::FjallKeyspace;
 use super::open_without_workers;
 use super::options::{self, Compression};
@@ -29,6 +30,7 @@ pub struct FjallState {
     path: PathBuf,
     database: Database,
     compression: Compression,
+    blobs: BlobFolders,
     pub(super) keyspaces: Arc<Mutex<BTreeMap<String, Arc<FjallKeyspace>>>>,
     workers: Arc<Workers>,
 }
@@ -53,8 +55,9 @@ impl FjallState {
         let is_new = !path.join("version").exists();
         let is_compressed = is_new || path.join(COMPRESSED).exists();
         let compression = if is_compressed { Compression::LargeLevels } else { Compression::Off };
-        let stop = Stop::default();
-        let database = open_without_workers(path, compression, memory_bytes, limits::STATE_FILES_CACHED, &stop)?;
+        let (stop, blobs) = (Stop::default(), BlobFolders::default());
+        let database =
+            open_without_workers(path, compression, memory_bytes, limits::STATE_FILES_CACHED, &stop, &blobs)?;
         let keyspaces = Arc::<Mutex<BTreeMap<String, Arc<FjallKeyspace>>>>::default();
         let of_workers = Arc::clone(&keyspaces);
         // At least two, so that a full compaction of one shard does not stop the others.
@@ -63,11 +66,12 @@ impl FjallState {
             let keyspaces: Vec<_> = of_workers.lock().values().cloned().collect();
             keyspaces.iter().try_fold(false, |has_more, keyspace| Ok(keyspace.compact(Instant::now())? || has_more))
         })?;
-        let state = Self { path: path.to_owned(), database, compression, keyspaces, workers: Arc::new(workers) };
+        let state = Self { path: path.to_owned(), database, compression, blobs, keyspaces, workers: Arc::new(workers) };
         // Earlier releases have used the journal.
         for name in state.keyspaces() {
             let keyspace = state.open_keyspace(&name)?;
             keyspace.flush().map_err(|source| keyspace.error("flush", source))?;
+            blobs::sync_names(&keyspace.handle).map_err(|source| state.sync_error(source))?;
         }
         repair::empty_journals(path).map_err(|source| state.sync_error(source))?;
         if is_new {
@@ -85,6 +89,7 @@ impl FjallState {
         let keyspace = Arc::new(FjallKeyspace::open(&self.database, name, limits::STATE_TABLE_BYTES, options)?);
         // fjall does not sync the name of a new keyspace's folder.
         folder::sync(&self.path.join("keyspaces")).map_err(|source| keyspace.error("open", source))?;
+        self.blobs.add(&keyspace.handle);
         keyspaces.insert(name.to_owned(), Arc::clone(&keyspace));
         Ok(keyspace)
     }
@@ -112,6 +117,7 @@ impl StateDb for FjallState {
         self.database.delete_keyspace(keyspace.handle.clone()).map_err(|source| keyspace.error("delete", source))?;
         keyspace.is_deleted.store(true, Ordering::Relaxed);
         keyspaces.remove(name);
+        self.blobs.remove(name);
         drop(keyspaces);
         Ok(())
     }
@@ -160,7 +166,7 @@ impl StateKeyspace {
         };
         let (tables, blobs) = files.unwrap_or_default();
         if blobs.is_some() {
-            folder::sync(&self.keyspace.handle.path().join("blobs"))?;
+            blobs::sync_names(&self.keyspace.handle)?;
         }
         tree.register_tables(&tables, blobs.as_deref(), None, &[], self.keyspace.oldest_snapshot())
     }
@@ -191,6 +197,7 @@ impl Keyspace for StateKeyspace {
         self.add_run(rows.len(), rows.iter().map(|(key, value)| key.len() + value.len()).sum(), || {
             let mut ingestion = self.keyspace.tree().ingestion()?;
             rows.into_iter().try_for_each(|(key, value)| ingestion.write(key, value))?;
+            blobs::sync_names(&self.keyspace.handle)?;
             ingestion.finish()
         })
     }

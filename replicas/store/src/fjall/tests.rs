@@ -34,7 +34,7 @@ fn key(number: u64) -> Bytes {
 }
 
 /// Bytes that cannot be compressed.
-fn noise(seed: u64, bytes: u64) -> Bytes {
+pub(super) fn noise(seed: u64, bytes: u64) -> Bytes {
     (0..bytes / 8).flat_map(|word| xxh3_64(&((seed << 32) + word).to_be_bytes()).to_be_bytes()).collect()
 }
 

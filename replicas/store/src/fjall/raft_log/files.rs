@@ -15,6 +15,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::discarded::Discarded;
+use super::flush::Flusher;
+use crate::fjall::blobs::{self, BlobFolders};
 use crate::fjall::open_database;
 use crate::journal::BEHIND_UNSYNCED;
 use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, Row, folder, limits};
@@ -22,6 +24,8 @@ use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, Row, folder, l
 const KEYSPACE: &str = "log";
 
 pub(super) struct LogFiles {
+    /// First, so that its thread ends before the database closes.
+    flusher: Mutex<Flusher>,
     database: Database,
     pub(super) keyspace: Keyspace,
     memtable_bytes: u64,
@@ -35,17 +39,25 @@ impl LogFiles {
         let (least, most) = limits::RAFT_LOG_MEMTABLE_BYTES;
         let memtable_bytes = (memory_bytes as u64 / 4).clamp(least, most);
         let filter: Arc<dyn Factory> = Arc::new(discarded.clone());
+        let blob_folders = BlobFolders::default();
+        let of_filters = blob_folders.clone();
         let database = open_database(path, |builder| {
             builder
                 .cache_size(memtable_bytes / 4)
                 .max_cached_files(Some(limits::RAFT_LOG_FILES_CACHED))
                 .worker_threads(1)
-                .with_compaction_filter_factories(Arc::new(move |_: &str| Some(Arc::clone(&filter))))
+                .with_compaction_filter_factories(Arc::new(move |name| {
+                    Some(of_filters.syncing(name, Arc::clone(&filter)))
+                }))
         })?;
         let keyspace = database.keyspace(KEYSPACE, options).map_err(cannot("open"))?;
         // fjall does not sync the name of a new keyspace's folder.
         folder::sync(&path.join("keyspaces")).map_err(cannot("open"))?;
-        Ok(Self { database, keyspace, memtable_bytes, has_unsynced: Mutex::new(false) })
+        blob_folders.add(&keyspace);
+        // The memtables of earlier journals are sealed already, and fjall's worker may have begun to write them.
+        keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0).map_err(cannot("flush"))?;
+        blobs::sync_names(&keyspace).map_err(cannot("flush"))?;
+        Ok(Self { flusher: Mutex::default(), database, keyspace, memtable_bytes, has_unsynced: Mutex::new(false) })
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -92,28 +104,16 @@ impl LogFiles {
             }
         }
         write.commit()?;
-        let tree = &self.keyspace.tree;
-        if tree.active_memtable().size() >= self.memtable_bytes {
-            // Back-pressure. fjall would collect four memtables, and then sleep for 100 ms at a time.
-            if tree.sealed_memtable_count() > 0 {
-                self.flush_sealed()?;
-            }
-            self.keyspace.rotate_memtable()?;
+        if self.keyspace.tree.active_memtable().size() >= self.memtable_bytes {
+            self.flusher.lock().begin(&self.database, &self.keyspace)?;
         }
         Ok(())
     }
 
     /// Writes all earlier commits to synced files.
     pub(super) fn flush(&self) -> Result<(), Error> {
-        self.keyspace.rotate_memtable().and_then(|_| self.flush_sealed()).map_err(cannot("flush"))
-    }
-
-    /// Does the work of fjall's worker, or waits for it.
-    fn flush_sealed(&self) -> ::fjall::Result<()> {
-        self.database.persist(PersistMode::SyncData)?;
-        let tree = &self.keyspace.tree;
-        tree.flush(&tree.get_flush_lock(), 0)?;
-        Ok(())
+        let mut flusher = self.flusher.lock();
+        flusher.begin(&self.database, &self.keyspace).and_then(|()| flusher.finish()).map_err(cannot("flush"))
     }
 
     pub(super) fn journal_bytes(&self) -> Result<u64, Error> {

@@ -25,6 +25,9 @@ mod journals;
 #[cfg(test)]
 mod links;
 #[cfg(test)]
+#[cfg(target_os = "linux")]
+mod logs;
+#[cfg(test)]
 mod machines;
 #[cfg(test)]
 mod manifests;

@@ -228,6 +228,7 @@ pub fn main() -> ExitCode {
         Command::Serve(serve) if serve.check => serve.check(&settings, remote.output()).map_err(Error::from),
         _ => run(command, &remote),
     };
+    skerry_api::cli::logs::flush();
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error, error.problem(), remote.output().is_json()),

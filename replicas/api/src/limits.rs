@@ -165,6 +165,12 @@ pub const RESUME_DELAY_MAX: Duration = Duration::from_secs(5);
 pub const LINK_RESUMES_MAX: usize = 4;
 /// How much the sender of a frame reads of a response that is no frame, such as an error, in bytes.
 pub const SHORT_BODY_BYTES_MAX: usize = 16 << 10;
+/// The log lines that may wait for the reader of standard error, in bytes. Further lines are dropped.
+#[cfg(feature = "cli")]
+pub(crate) const LOG_QUEUE_BYTES_MAX: usize = 1 << 20;
+/// How long a note, a panic or the end of the process waits for that reader.
+#[cfg(feature = "cli")]
+pub(crate) const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 const _: () = assert!(DOCUMENT_BODY_BYTES_MAX > DOCUMENT_BYTES_MAX);
 const _: () = assert!(CBOR_DEPTH_MAX > skerry_model::limits::DOCUMENT_DEPTH_MAX);

@@ -336,6 +336,7 @@ fn execute(cli: &Arguments, settings: Option<&Parsed>) -> ExitCode {
         (Command::Serve(serve), Some(settings)) if serve.check => serve.check(settings, &cli.remote),
         _ => runtime.map_err(Error::Runtime).and_then(|runtime| runtime.block_on(run_command(cli))),
     };
+    cli::logs::flush();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,11 +1,24 @@
 //! Logs of a process: tracing events on standard error, as text or as JSON.
+//!
+//! Once logging has begun, notes and the messages of panics pass through the same queue as the events. So they keep their
+//! order, and no thread of a server waits for the reader of standard error.
+
+mod queue;
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::panic::PanicHookInfo;
+use std::sync::{Arc, OnceLock};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::debug_fn;
 
+use self::queue::LogQueue;
 use super::output::plain;
+
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// Starts logging. The environment variable named `variable` holds the filter, such as `info,skerry_host::node=debug`.
 /// Without a valid filter there, `default` applies. If the process logs already, nothing changes.
@@ -17,12 +30,57 @@ pub fn begin(variable: &str, default: &str, json: bool) {
 pub fn begin_with(chosen: Option<&str>, default: &str, json: bool) {
     let chosen = chosen.and_then(|chosen| EnvFilter::try_new(filter(chosen)).ok());
     let filter = chosen.unwrap_or_else(|| EnvFilter::new(filter(default)));
-    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    let logs = logs.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));
-    // Otherwise a failed write is reported with `eprintln!`, which fails too and panics in the task that logged.
-    let logs = logs.log_internal_errors(false);
-    // It fails when the process logs already, as in tests. The earlier settings then stay.
-    let _ = if json { logs.json().try_init() } else { logs.fmt_fields(fields()).try_init() };
+    let report = |lines: u64| tracing::warn!(lines, "log lines were dropped, because standard error was full");
+    let queue = match LogQueue::start(io::stderr(), report) {
+        Ok(queue) => QUEUE.get_or_init(|| queue),
+        Err(error) => {
+            return write_note(&format!("warning: there are no logs, because their thread did not start: {error}"));
+        }
+    };
+    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(Arc::clone(queue));
+    let logs = logs.with_ansi(io::stderr().is_terminal());
+    let begun = if json { logs.json().try_init() } else { logs.fmt_fields(fields()).try_init() };
+    if begun.is_ok() {
+        std::panic::set_hook(Box::new(write_panic));
+    }
+}
+
+/// Waits a moment for the last lines. Call this before the process ends.
+#[doc(hidden)]
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.await_written();
+    }
+}
+
+/// Writes a line to standard error. Ignores errors: when standard error is closed, nobody can read the text.
+pub(super) fn write_note(text: &str) {
+    match QUEUE.get() {
+        Some(queue) => {
+            queue.push(
+                format!(
+                    "{text}
+"
+                )
+                .as_bytes(),
+            );
+            queue.await_written();
+        }
+        None => writeln!(io::stderr().lock(), "{text}").unwrap_or_default(),
+    }
+}
+
+fn write_panic(panic: &PanicHookInfo<'_>) {
+    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let calls = if backtrace.status() == BacktraceStatus::Captured {
+        format!(
+            "
+{backtrace}"
+        )
+    } else {
+        String::new()
+    };
+    write_note(&format!("thread '{}' {panic}{calls}", thread.name().unwrap_or("<unnamed>")));
 }
 
 /// Adds what is left out unless `chosen` names it. At level `info` Automerge prints the whole history of a document each
@@ -47,7 +105,6 @@ fn fields() -> impl for<'writer> FormatFields<'writer> + 'static {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::sync::Arc;
 
     use parking_lot::Mutex;
 
@@ -57,11 +114,11 @@ mod tests {
     struct Sink(Arc<Mutex<Vec<u8>>>);
 
     impl Write for Sink {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().write(bytes)
         }
 
-        fn flush(&mut self) -> std::io::Result<()> {
+        fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
     }

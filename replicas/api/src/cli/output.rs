@@ -12,6 +12,7 @@ use serde::Serialize;
 use skerry_model::PluginDigest;
 use skerry_model::problem::Problem;
 
+use super::logs::write_note;
 use crate::problem::ProblemBody;
 
 /// The time after which a command that is still waiting shows a spinner.
@@ -142,11 +143,6 @@ fn without_codes(sentence: &str) -> String {
 pub fn remark(text: &str) {
     let clear_line = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
     write_note(&format!("{clear_line}{text}"));
-}
-
-/// Ignores errors: when standard error is closed, nobody can read the text.
-fn write_note(text: &str) {
-    writeln!(io::stderr().lock(), "{text}").unwrap_or_default();
 }
 
 /// Waits for `work`. After two seconds a spinner with the text `doing` appears on standard error.

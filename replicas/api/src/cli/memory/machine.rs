@@ -1,15 +1,29 @@
-//! The memory that Linux lets this process use. See proc(5) and cgroups(7).
+//! The memory that Linux lets this process use. See proc(5), sysinfo(2) and cgroups(7).
 
 use std::path::{Path, PathBuf};
 
 /// The limits of cgroups v2, and that of v1. Without a limit, they hold `max` or a huge number.
 const LIMIT_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
+/// The machine's memory in bytes, even if systemd's `ProcSubset=pid` hides /proc/meminfo.
+#[cfg(target_os = "linux")]
+fn installed() -> Option<u64> {
+    let system = rustix::system::sysinfo();
+    Some((system.totalram as u64).saturating_mul(system.mem_unit.into()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn installed() -> Option<u64> {
+    None
+}
+
 /// The least of the machine's memory and the limits of this cgroup and its ancestors, in bytes. `None` on other systems.
 pub(super) fn limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
     let (groups, mounts) = (text("/proc/self/cgroup"), text("/proc/self/mountinfo"));
+    // LXC shows the limit of a container only in this file.
     let mut limits = Vec::from_iter(number(&text("/proc/meminfo"), "MemTotal:").map(|kibibytes| kibibytes << 10));
+    limits.extend(installed());
     for folder in mounts.lines().filter_map(|mount| folders(mount, &groups)).flatten() {
         limits.extend(LIMIT_FILES.iter().filter_map(|name| number(&read(&folder.join(name))?, "")));
         // In v1, this includes the ancestors that a container cannot see.
@@ -62,6 +76,13 @@ mod tests {
         check(V1, "5:cpu:/\n4:memory:/docker/a/b", &[("/cg/b/memory.limit_in_bytes", "300\n")], 300);
         check(V1, "4:memory:/docker/a", &[("/cg/memory.limit_in_bytes", "9223372036854771712\n")], 8_192);
         check(V1, "4:memory:/docker/a", &[("/cg/memory.stat", "rss 1\nhierarchical_memory_limit 200\n")], 200);
-        assert_eq!(limit(|_| None), None);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_memory_of_the_machine_is_known_without_its_files() {
+        let shown = number(&std::fs::read_to_string("/proc/meminfo").unwrap(), "MemTotal:").unwrap() << 10;
+        let bytes = limit(|_| None).unwrap();
+        assert!((shown..1 << 50).contains(&bytes), "{bytes} instead of {shown}");
     }
 }

@@ -1,7 +1,7 @@
 //! Streams of clients that send no headers and reconnect by themselves: `EventSource`, and automerge-repo.
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, http_client, until};
+use skerry_tests::processes::{Cluster, Edge, http_client, until};
 use skerry_tls::Trust;
 
 use super::automerge_client::{Client, installed};
@@ -59,6 +59,30 @@ fn no_long_ticket_gives_rights_that_cannot_be_revoked() {
     for (seconds, expected) in [(30, 200), (31, 401)] {
         let ticket = query(&core.send(operator.post(format!("http://localhost/v1/sync/ticket?seconds={seconds}"))));
         assert_eq!(core.ask("GET", &format!("/v1/changes{ticket}"), None).0, expected);
+    }
+}
+
+#[test]
+fn endless_responses_ask_proxies_not_to_buffer_or_compress() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "items", "--policy", "lww"]).unwrap();
+    let edge = Edge::start(&cluster, "shop");
+    edge.synced();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let live = "/v1/collections/items/query";
+    let core = cluster.url(0);
+    for (server, route) in [
+        (&core, "/v1/changes"),
+        (&core, "/v1/sync/events"),
+        (&core, live),
+        (&edge.url(), "/v1/changes"),
+        (&edge.url(), live),
+    ] {
+        let (client, url) = (http_client().build().unwrap(), format!("{server}{route}"));
+        let request = if route == live { client.post(&url).json(&json!({})) } else { client.get(&url) };
+        let answer = runtime.block_on(async { request.header("accept", "text/event-stream").send().await }).unwrap();
+        assert_eq!(answer.headers()["cache-control"], "no-cache, no-transform", "{url}");
+        assert_eq!(answer.headers()["x-accel-buffering"], "no", "{url}");
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::{Body, HttpBody};
-use axum::http::header::EXPECT;
+use axum::http::header::{CACHE_CONTROL, EXPECT};
 use axum::http::{HeaderValue, StatusCode, Version};
 use axum::response::Response;
 use hyper::body::Incoming;
@@ -309,6 +309,8 @@ async fn answer(busy: Busy, request: hyper::Request<Incoming>) -> Result<Respons
     if is_endless {
         // Without this header, nginx collects events until its buffer is full.
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+        // So does a proxy that compresses.
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
     }
     if let Some(tcp) = &connection.tcp {
         if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {

@@ -2,6 +2,7 @@
 //! [`Problem`], never with a text of axum.
 
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use http_body_util::Limited;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, IndexName, document};
@@ -199,12 +201,16 @@ pub(crate) struct Parsed<T = Value> {
 /// Limits how many large bodies are parsed at the same time.
 pub(crate) static PARSING: Semaphore = Semaphore::const_new(PARSERS);
 
+/// A body may be longer than its document, because of spaces and escapes.
+static DOCUMENT_REQUEST: LazyLock<String> =
+    LazyLock::new(|| format!("a request with one document; the document itself may have {DOCUMENT_BYTES_MAX} bytes"));
+
 impl Body {
     pub(crate) fn of_document(
         headers: &HeaderMap,
         body: axum::body::Body,
     ) -> impl Future<Output = Result<Self, Problem>> {
-        Self::read(headers, body, DOCUMENT_BODY_BYTES_MAX, "a document")
+        Self::read(headers, body, DOCUMENT_BODY_BYTES_MAX, &DOCUMENT_REQUEST)
     }
 
     /// Reads a body of at most `bytes_max`. The error for a longer body names that as the limit for `subject`.

@@ -189,6 +189,7 @@ async fn bodies_have_limits() {
     for method in ["PUT", "PATCH"] {
         let past = send(&memory, &format!("{method} /a"), &[], spaced(DOCUMENT_BODY_BYTES_MAX + 1)).await;
         check_problem(&past, ProblemKind::TooLarge, "the body is longer than 2097152 bytes");
+        check_problem(&past, ProblemKind::TooLarge, "the document itself may have 1048576 bytes");
     }
     let endless = futures::stream::repeat_with(|| Ok::<_, std::io::Error>(vec![b' '; 1 << 16]));
     check_problem(&send(&memory, "PUT /a", &[], Body::from_stream(endless)).await, ProblemKind::TooLarge, "2097152");

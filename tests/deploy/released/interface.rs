@@ -122,6 +122,13 @@ fn released_commands_routes_and_metrics_exist() {
     let released: String = lists.map(|list| fs::read_to_string(list.unwrap().path()).unwrap()).collect();
     let broken: Vec<_> = released.lines().filter(|line| !present.has(line)).collect();
     assert!(!released.is_empty() && broken.is_empty(), "missing, or lacking a part: {broken:#?}");
+
+    // Prometheus's names ask for seconds. Only a released name has another unit, and it has a successor.
+    for name in present.0.keys() {
+        let Some(stem) = name.strip_suffix("_micros").or_else(|| name.strip_suffix("_millis")) else { continue };
+        let successor = format!(" {}_seconds", stem.rsplit(' ').next().unwrap());
+        assert!(released.contains(name) && present.0.keys().any(|name| name.ends_with(&successor)), "{name}");
+    }
 }
 
 #[test]

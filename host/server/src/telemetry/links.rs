@@ -16,7 +16,8 @@ pub(super) struct LinkMetrics {
     in_contact: Family<ClusterLabels, Gauge>,
     behind: Family<ClusterLabels, Gauge>,
     held: Family<ClusterLabels, Gauge>,
-    clock: Family<ClusterLabels, Gauge>,
+    clock_seconds: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
+    clock_ms: Family<ClusterLabels, Gauge>,
     documents: Family<[(&'static str, &'static str); 1], Counter>,
     writes: Family<[(&'static str, &'static str); 1], Counter>,
     other_views: Counter,
@@ -42,7 +43,9 @@ impl LinkMetrics {
         let held = "Documents and collections of the linked cluster that cannot be merged here";
         registry.register("link_held_documents", held, metrics.held.clone());
         let clock = "How far the clock of the linked cluster is ahead of this cluster's, at least";
-        registry.register("link_clock_ahead_millis", clock, metrics.clock.clone());
+        registry.register("link_clock_ahead_seconds", clock, metrics.clock_seconds.clone());
+        let deprecated = "Deprecated: use skerry_link_clock_ahead_seconds";
+        registry.register("link_clock_ahead_millis", deprecated, metrics.clock_ms.clone());
         let documents =
             "Documents in this node's answers to linked clusters: sent with their changes, named, or asked for";
         registry.register("link_documents", documents, metrics.documents.clone());
@@ -93,6 +96,11 @@ impl LinkMetrics {
         set(&self.in_contact, &|it| Some(i64::from(!matches!(it.state, ReplicaState::Silent | ReplicaState::Paused))));
         set(&self.behind, &|it| it.lag_changes.map(signed));
         set(&self.held, &|it| it.link.as_ref().map(|link| signed(link.held)));
-        set(&self.clock, &|it| it.link.as_ref()?.clock_ahead_ms);
+        let ahead_ms = |it: &Replica| it.link.as_ref()?.clock_ahead_ms;
+        set(&self.clock_ms, &ahead_ms);
+        self.clock_seconds.clear();
+        for (cluster, ms) in clusters.iter().filter_map(|cluster| Some((cluster, ahead_ms(cluster)?))) {
+            self.clock_seconds.get_or_create(&ClusterLabels { replica: cluster.name.to_string() }).set(ms as f64 / 1e3);
+        }
     }
 }

@@ -99,7 +99,8 @@ struct ArchiveGauges {
 #[derive(Default)]
 struct ReadCounters {
     reads: Family<ReadLabels, Counter>,
-    waited: Counter,
+    waited_seconds: Counter<f64, AtomicU64>,
+    waited_micros: Counter,
     revoked: Counter,
     silent: Counter,
     closed: Gauge,
@@ -229,7 +230,7 @@ impl Metrics {
         let how = "Linearizable reads that this node answered alone (grant), or after it had asked the leader (quorum)";
         registry.register("reads", how, reads.reads.clone());
         let waited = "Time that writes waited until other nodes no longer read their documents alone";
-        registry.register("read_grant_wait_micros", waited, reads.waited.clone());
+        registry.register("read_grant_wait_seconds", waited, reads.waited_seconds.clone());
         let revoked = "Writes that waited until other nodes no longer read their documents alone";
         registry.register("read_grant_revoked", revoked, reads.revoked.clone());
         let silent = "Writes that waited for the end of a grant, because its node did not answer";
@@ -298,6 +299,8 @@ impl Metrics {
         registry.register("effect_divergences", deprecated("differing_nodes"), shard.differing.clone());
         registry.register("log_syncs", deprecated("log_sync_seconds_count"), log.syncs.clone());
         registry.register("log_sync_micros", deprecated("log_sync_seconds_sum"), log.sync_micros.clone());
+        let successor = deprecated("read_grant_wait_seconds_total");
+        registry.register("read_grant_wait_micros", successor, reads.waited_micros.clone());
         registry.register("replica_lag_seconds", deprecated("replica_behind_seconds"), edges.lag.clone());
         let links = LinkMetrics::new(&mut registry);
         let census = Census::new(&mut registry);
@@ -525,7 +528,9 @@ impl ReadCounters {
         let sum = |count: fn(&GrantCounts) -> &AtomicU64| total(node, |shard| count(shard.grants.counts()));
         up_to(&self.reads.get_or_create(&ReadLabels { how: "grant" }), sum(|counts| &counts.own_rows));
         up_to(&self.reads.get_or_create(&ReadLabels { how: "quorum" }), sum(|counts| &counts.read_index));
-        up_to(&self.waited, sum(|counts| &counts.waited_micros));
+        let waited_micros = sum(|counts| &counts.waited_micros);
+        self.waited_seconds.inc_by(waited_micros.saturating_sub(self.waited_micros.get()) as f64 / 1e6);
+        up_to(&self.waited_micros, waited_micros);
         up_to(&self.revoked, sum(|counts| &counts.revoked));
         up_to(&self.silent, sum(|counts| &counts.silent));
         let closed: usize = node.shards().iter().map(|shard| shard.grants.closed_slots()).sum();

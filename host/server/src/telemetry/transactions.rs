@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
@@ -46,6 +47,15 @@ impl TransactionMetrics {
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let sum = |count: &dyn Fn(&Shard) -> u64| self.documents.node().shards().iter().map(|shard| count(shard)).sum();
         let lock_waits = |shard: &Shard| &self.documents.locks(shard.id).waits;
+        let intent_micros = sum(&|shard| load(&shard.intent_waits.micros));
+        let lock_micros = sum(&|shard| load(&lock_waits(shard).micros));
+        for (name, help, micros) in [
+            ("intent_wait_seconds", "Time that requests waited for intents.", intent_micros),
+            ("lock_wait_seconds", "Time that transactions and writes waited for locks.", lock_micros),
+        ] {
+            let seconds = Duration::from_micros(micros).as_secs_f64();
+            ConstCounter::new(seconds).encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
+        }
         let counters: [(_, _, u64); 7] = [
             (
                 "transaction_restarts",
@@ -53,13 +63,9 @@ impl TransactionMetrics {
                 load(&counts.restarts),
             ),
             ("intent_waits", "Requests that waited for intents.", sum(&|shard| load(&shard.intent_waits.waits))),
-            (
-                "intent_wait_micros",
-                "Time that requests waited for intents.",
-                sum(&|shard| load(&shard.intent_waits.micros)),
-            ),
+            ("intent_wait_micros", "Deprecated: use skerry_intent_wait_seconds_total", intent_micros),
             ("lock_waits", "Locks that were given after a wait.", sum(&|shard| load(&lock_waits(shard).waits))),
-            ("lock_wait_micros", "Time that their owners waited.", sum(&|shard| load(&lock_waits(shard).micros))),
+            ("lock_wait_micros", "Deprecated: use skerry_lock_wait_seconds_total", lock_micros),
             (
                 "deadlocks",
                 "Circles of waits that this node has found as the leader of shard 0.",
@@ -81,6 +87,16 @@ impl TransactionMetrics {
         let help = "Transactions of several requests that are open at this node.";
         let open = encoder.encode_descriptor("transactions_open", help, None, MetricType::Gauge)?;
         ConstGauge::new(self.transactions.open_count() as u64).encode(open)?;
+        let intent_age_ms = |shard: &Shard| {
+            let oldest = shard.state.intents().standing().keys().next().copied();
+            oldest.map_or(0, |oldest| node.clock().now_ms().saturating_sub(oldest.scn.millis()))
+        };
+        let help = "Age of the oldest standing intent.";
+        let mut ages = encoder.encode_descriptor("intent_age_seconds", help, None, MetricType::Gauge)?;
+        for shard in node.shards() {
+            let seconds = Duration::from_millis(intent_age_ms(shard)).as_secs_f64();
+            ConstGauge::new(seconds).encode(ages.encode_family(&[("shard", shard.id.to_string())])?)?;
+        }
         let mut by_shard = |name, help, value: &dyn Fn(&Shard) -> u64| {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             node.shards().iter().try_for_each(|shard| {
@@ -90,10 +106,7 @@ impl TransactionMetrics {
         by_shard("intents", "Documents with a standing intent of a transaction.", &|shard| {
             shard.state.intents().standing().values().map(|standing| standing.documents.len() as u64).sum()
         })?;
-        by_shard("intent_age_millis", "Age of the oldest standing intent.", &|shard| {
-            let oldest = shard.state.intents().standing().keys().next().copied();
-            oldest.map_or(0, |oldest| node.clock().now_ms().saturating_sub(oldest.scn.millis()))
-        })?;
+        by_shard("intent_age_millis", "Deprecated: use skerry_intent_age_seconds", &intent_age_ms)?;
         by_shard("lock_queue", "Transactions and writes that wait for a lock, at the shard's leader.", &|shard| {
             self.documents.locks(shard.id).table.lock().waiting() as u64
         })?;

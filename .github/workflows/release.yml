@@ -47,7 +47,7 @@ jobs:
       - name: Install the compilers
         run: |
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends musl-tools clang llvm
+          sudo apt-get install --yes --no-install-recommends musl-tools
           rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component rust-src \
             --target "$ARCH-unknown-linux-musl" --target wasm32-unknown-unknown
       - run: cargo xtask dist

@@ -1,11 +1,11 @@
-//! `cargo xtask check`: checks formatting, lints, documentation, the bundled plugins, and the tidiness of files. It
-//! changes no file.
+//! `cargo xtask check`: checks formatting, lints, documentation, the public interface, the bundled plugins, and the tidiness of
+//! files. It changes no file.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use crate::{features, prebuilt, rooms};
+use crate::{api, features, prebuilt, rooms};
 
 /// Words that mark unfinished work. They are composed here, so that this file does not contain them.
 const MARKERS: [&str; 4] = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X:"), concat!("todo", "!(")];
@@ -18,6 +18,8 @@ pub(crate) enum Error {
     Run { program: &'static str, source: io::Error },
     #[error("{what} failed")]
     Failed { what: &'static str },
+    #[error(transparent)]
+    Api(#[from] api::Error),
     #[error(transparent)]
     Prebuilt(#[from] prebuilt::Error),
     #[error("cannot read {}", path.display())]
@@ -43,23 +45,18 @@ pub(crate) fn run() -> Result<String, Error> {
         return Err(Error::CompiledTwice(differences));
     }
     prebuilt::run(&prebuilt::Arguments { check: true })?;
-    cargo("formatting (run `cargo fmt`)", &["fmt", "--check"], None)?;
+    cargo("formatting (run `cargo fmt`)", &["fmt", "--check"])?;
     let clippy = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-    cargo("clippy", &clippy, None)?;
+    cargo("clippy", &clippy)?;
     // `--all-targets` leaves out the test programs with `test = false`.
     let clippy = ["clippy", "--workspace", "--test", "*", "--quiet", "--", "-D", "warnings"];
-    cargo("clippy on all test programs", &clippy, None)?;
-    let doc = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
-    cargo("rustdoc", &doc, Some(("RUSTDOCFLAGS", "-D warnings")))?;
+    cargo("clippy on all test programs", &clippy)?;
+    api::run(&api::Arguments { record: false })?;
     Ok("all checks pass".to_owned())
 }
 
-fn cargo(what: &'static str, arguments: &[&str], variable: Option<(&str, &str)>) -> Result<(), Error> {
-    let status = crate::cargo()
-        .args(arguments)
-        .envs(variable)
-        .status()
-        .map_err(|source| Error::Run { program: "cargo", source })?;
+fn cargo(what: &'static str, arguments: &[&str]) -> Result<(), Error> {
+    let status = crate::cargo().args(arguments).status().map_err(|source| Error::Run { program: "cargo", source })?;
     if status.success() { Ok(()) } else { Err(Error::Failed { what }) }
 }
 

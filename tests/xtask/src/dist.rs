@@ -1,9 +1,10 @@
-//! `cargo xtask dist`: an archive for Linux with both programs, their manual pages, completions, systemd units and
-//! licences. The programs are linked statically. Two runs with the same sources and the same compiler give the same bytes.
+//! `cargo xtask dist`: builds all packages of a release. The archive for Linux has both programs, their manual pages, completions,
+//! systemd units and licences. The programs are linked statically. Two runs with the same sources and the same compiler give
+//! the same archive.
 //!
 //! The C library is musl. A static glibc would still load modules of the system to resolve host names, and can crash in them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::env::consts::ARCH;
 use std::fs::{self, File};
 use std::io;
@@ -11,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use flate2::{Compression, GzBuilder};
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
+use skerry_toolchain::program::{self, execute};
 use tar::{Builder, HeaderMode};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -23,13 +24,12 @@ const SHELLS: [(&str, &str); 3] = [
     ("zsh", "zsh/site-functions/_PROGRAM"),
     ("fish", "fish/vendor_completions.d/PROGRAM.fish"),
 ];
-/// Files of the repository and of Debian's package musl, and where they go in the archive.
-const FILES: [(&str, &str); 17] = [
+/// Files of the repository, and where they go in the archive.
+const FILES: [(&str, &str); 16] = [
     ("README.md", "share/doc/skerry/README.md"),
     ("CHANGELOG.md", "share/doc/skerry/CHANGELOG.md"),
     ("LICENSE-APACHE", "share/doc/skerry/LICENSE-APACHE"),
     ("LICENSE-MIT", "share/doc/skerry/LICENSE-MIT"),
-    ("/usr/share/doc/musl/copyright", "share/doc/skerry/LICENSE-musl"),
     ("deploy/skerry.toml", "share/doc/skerry/skerry.toml"),
     ("deploy/edge.toml", "share/doc/skerry/edge.toml"),
     ("deploy/alerts.yml", "share/doc/skerry/alerts.yml"),
@@ -44,31 +44,125 @@ const FILES: [(&str, &str); 17] = [
     ("deploy/skerry-edge.service", "lib/systemd/system/skerry-edge.service"),
 ];
 
+/// The packages with `publish = false`, which `cargo package` would pack too.
+const UNPUBLISHED: [&str; 8] = [
+    "xtask",
+    "skerry-test*",
+    "skerry-bounded-counter",
+    "skerry-calendar-booking",
+    "skerry-max-register",
+    "skerry-multi-value",
+    "skerry-ordered-list",
+    "skerry-stock",
+];
+/// The endings of the files that a release publishes.
+const ENDINGS: [&str; 3] = [".tar.gz", ".tgz", ".crate"];
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Build only these packages
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "programs,edge,crates")]
+    only: Vec<Part>,
+    /// Pack the programs in this folder, instead of building them with musl
+    #[arg(long, value_name = "FOLDER")]
+    programs: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Part {
+    /// The archive, and the npm packages with the programs
+    Programs,
+    /// The npm package @skerry/edge
+    Edge,
+    Crates,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("cannot run {program}")]
     Run { program: String, source: io::Error },
     #[error("{program} failed: {output}")]
     Failed { program: String, output: String },
+    #[error(transparent)]
+    Program(#[from] program::Error),
     #[error("cannot read or write {}", path.display())]
     File { path: PathBuf, source: io::Error },
-    #[error("cannot parse the output of `cargo metadata`")]
-    Metadata(#[from] serde_json::Error),
 }
 
-/// Builds the archive in `target/packages`. Cargo uses `target/dist` for the profile of that name.
+/// Builds the packages in `target/packages`, and deletes older ones. Cargo uses `target/dist` for the profile of that name.
 ///
 /// # Errors
-/// [`Error`] if a program cannot be built, or a file not be written.
-pub(crate) fn run() -> Result<String, Error> {
+/// [`Error`] if a package cannot be built, or a file not be written.
+pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
+    let dist = std::path::absolute("target/packages").map_err(at(Path::new(".")))?;
+    if dist.exists() {
+        fs::remove_dir_all(&dist).map_err(at(&dist))?;
+    }
+    fs::create_dir_all(&dist).map_err(at(&dist))?;
+    for part in &arguments.only {
+        match part {
+            Part::Programs => pack_programs(&dist, arguments.programs.as_deref())?,
+            Part::Edge => pack_edge(&dist)?,
+            Part::Crates => pack_crates(&dist)?,
+        }
+    }
+    let (mut sums, mut report) = (String::new(), format!("in {}:", dist.display()));
+    for file in files_in(&dist)? {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        if ENDINGS.iter().any(|ending| name.ends_with(ending)) {
+            let bytes = fs::read(&file).map_err(at(&file))?;
+            sums += &format!(
+                "{}  {name}
+",
+                hex::encode(Sha256::digest(&bytes))
+            );
+            report += &format!(
+                "
+  {name}: {:.1} MiB",
+                bytes.len() as f64 / f64::from(1 << 20)
+            );
+        }
+    }
+    write(&dist.join("SHA256SUMS"), sums.as_bytes())?;
+    Ok(report)
+}
+
+fn pack_edge(dist: &Path) -> Result<(), Error> {
+    let npm = |arguments: &[&str]| execute(Command::new("npm").args(arguments).current_dir("replicas/js"));
+    npm(&["ci", "--no-audit", "--no-fund"])?;
+    npm(&["run", "build:wasm", "--", "--small"])?;
+    npm(&["run", "build"])?;
+    Ok(npm(&["pack", "--pack-destination", &dist.to_string_lossy()])?)
+}
+
+/// Cargo verifies each crate: it builds the packed files alone.
+fn pack_crates(dist: &Path) -> Result<(), Error> {
+    let built = dist.with_file_name("crates");
+    let packed = built.join("package");
+    if packed.exists() {
+        fs::remove_dir_all(&packed).map_err(at(&packed))?;
+    }
+    let mut cargo = crate::cargo();
+    cargo.args(["package", "--workspace", "--locked", "--target-dir"]).arg(&built);
+    cargo.args(UNPUBLISHED.iter().flat_map(|package| ["--exclude", package]));
+    execute(cargo.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0"))?;
+    let mut crates =
+        files_in(&packed)?.into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "crate"));
+    crates.try_for_each(|file| copy(&file, &dist.join(file.file_name().unwrap_or_default())))
+}
+
+fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
     let target = format!("{ARCH}-unknown-linux-musl");
-    let built = build(&target)?;
-    let dist = PathBuf::from("target/packages");
     // The Containerfile takes the programs from here.
     let folder = dist.join("skerry");
-    if folder.exists() {
-        fs::remove_dir_all(&folder).map_err(at(&folder))?;
-    }
+    let built = match given {
+        Some(given) => given.to_owned(),
+        None => {
+            let built = build(&target)?;
+            copy(Path::new("/usr/share/doc/musl/copyright"), &folder.join("share/doc/skerry/LICENSE-musl"))?;
+            built
+        }
+    };
     for program in PROGRAMS {
         check_no_test_switches(&built.join(program))?;
         copy(&built.join(program), &folder.join("bin").join(program))?;
@@ -85,18 +179,16 @@ pub(crate) fn run() -> Result<String, Error> {
     for (from, to) in FILES {
         copy(Path::new(from), &folder.join(to))?;
     }
-    write(&folder.join("share/doc/skerry/THIRD-PARTY-LICENSES"), licences(&target)?.as_bytes())?;
+    let licences =
+        output(Command::new("node").args(["deploy/npm/licences.js", &target, "skerry-host", "skerry-edge"]))?;
+    write(&folder.join("share/doc/skerry/THIRD-PARTY-LICENSES"), licences.as_bytes())?;
     let toolchain = PathBuf::from(output(Command::new("rustc").args(["--print", "sysroot"]))?.trim_end());
     let licence = toolchain.join("share/doc/rust/COPYRIGHT-library.html");
     copy(&licence, &folder.join("share/doc/skerry/LICENSE-rust-std.html"))?;
 
     let name = format!("skerry-{VERSION}-{ARCH}-linux");
-    let archive = dist.join(format!("{name}.tar.gz"));
-    pack(&folder, &name, &archive)?;
-    let bytes = fs::read(&archive).map_err(at(&archive))?;
-    let sum = hex::encode(Sha256::digest(&bytes));
-    write(&dist.join("SHA256SUMS"), format!("{sum}  {name}.tar.gz\n").as_bytes())?;
-    Ok(format!("{}: {:.1} MiB, SHA-256 {sum}", archive.display(), bytes.len() as f64 / f64::from(1 << 20)))
+    pack(&folder, &name, &dist.join(format!("{name}.tar.gz")))?;
+    Ok(execute(Command::new("node").arg("deploy/npm/pack.js").arg(&folder).arg(VERSION).arg(dist))?)
 }
 
 /// Builds both programs, and returns the folder that contains them.
@@ -144,8 +236,7 @@ fn pack(folder: &Path, name: &str, archive: &Path) -> Result<(), Error> {
     let mut files = BTreeSet::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(next) = folders.pop() {
-        for entry in fs::read_dir(&next).map_err(at(&next))? {
-            let path = entry.map_err(at(&next))?.path();
+        for path in files_in(&next)? {
             if path.is_dir() { folders.push(path) } else { _ = files.insert(path) }
         }
     }
@@ -157,58 +248,9 @@ fn pack(folder: &Path, name: &str, archive: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    version: String,
-    license: Option<String>,
-    manifest_path: PathBuf,
-    source: Option<String>,
-}
-
-/// The licences of all crates in the programs. Each text appears once, below the names of its crates.
-fn licences(target: &str) -> Result<String, Error> {
-    let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p}", "--target", target];
-    let tree = output(crate::cargo().args(tree).args(["--package", "skerry-host", "--package", "skerry-edge"]))?;
-    let name_and_version = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
-    let used: BTreeSet<_> = tree.lines().map(name_and_version).collect();
-    let metadata = output(crate::cargo().args(["metadata", "--locked", "--format-version", "1"]))?;
-    let Metadata { packages } = serde_json::from_str(&metadata)?;
-    let mut texts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for Package { name, version, license, manifest_path, source } in packages {
-        // Crates of Skerry have no source.
-        if source.is_none() || !used.contains(&format!("{name} v{version}")) {
-            continue;
-        }
-        let license = license.unwrap_or_else(|| "see its licence file".to_owned());
-        let package = format!("{name} {version} ({license})");
-        let folder = manifest_path.parent().unwrap_or(Path::new("."));
-        let mut found = false;
-        for entry in fs::read_dir(folder).map_err(at(folder))? {
-            let path = entry.map_err(at(folder))?.path();
-            let file = path.file_name().unwrap_or_default().to_string_lossy().to_uppercase();
-            let is_licence =
-                ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"].iter().any(|one| file.starts_with(one));
-            if is_licence && path.is_file() {
-                let text = String::from_utf8_lossy(&fs::read(&path).map_err(at(&path))?).trim().replace("\r\n", "\n");
-                texts.entry(text).or_default().insert(package.clone());
-                found = true;
-            }
-        }
-        if !found {
-            texts.entry("The crate contains no text of its licence.".to_owned()).or_default().insert(package);
-        }
-    }
-    let parts = texts.into_iter().map(|(text, packages)| {
-        let packages: Vec<_> = packages.into_iter().collect();
-        format!("{}\n\n{text}\n", packages.join("\n"))
-    });
-    Ok(parts.collect::<Vec<_>>().join(&format!("\n{}\n\n", "-".repeat(80))))
+fn files_in(folder: &Path) -> Result<BTreeSet<PathBuf>, Error> {
+    let entries = fs::read_dir(folder).map_err(at(folder))?;
+    entries.map(|entry| entry.map(|entry| entry.path()).map_err(at(folder))).collect()
 }
 
 fn output(command: &mut Command) -> Result<String, Error> {

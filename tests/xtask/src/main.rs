@@ -4,6 +4,7 @@ use std::process::{Command as Process, ExitCode};
 
 use clap::{Parser, Subcommand};
 
+mod api;
 mod check;
 mod dist;
 mod features;
@@ -24,10 +25,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Check formatting, lints, documentation, bundled plugins and tidiness; changes nothing
+    /// Compare the public interface of the libraries with that of the releases
+    Api(api::Arguments),
+    /// Check formatting, lints, documentation, the public interface, bundled plugins and tidiness; changes nothing
     Check,
-    /// Build an archive for Linux with both programs, their manual pages, completions, systemd units and licences
-    Dist,
+    /// Build all packages of a release: an archive for Linux, the npm packages and the crates
+    Dist(dist::Arguments),
     /// Build the bundled plugins into plugins/prebuilt and write down their digests
     Prebuilt(prebuilt::Arguments),
     /// List fifteen known flaws of databases, and the tests which show that Skerry does not have them
@@ -41,8 +44,9 @@ enum Command {
 #[expect(clippy::print_stdout, clippy::print_stderr, reason = "the program's own output")]
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
+        Command::Api(arguments) => api::run(&arguments).map_err(|error| sentence(&error)),
         Command::Check => check::run().map_err(|error| sentence(&error)),
-        Command::Dist => dist::run().map_err(|error| sentence(&error)),
+        Command::Dist(arguments) => dist::run(&arguments).map_err(|error| sentence(&error)),
         Command::Prebuilt(arguments) => prebuilt::run(&arguments).map_err(|error| sentence(&error)),
         Command::Flaws => flaws::run().map_err(|error| sentence(&error)),
         Command::Load(arguments) => load::run(&arguments).map_err(|error| sentence(&error)),

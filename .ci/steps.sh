@@ -4,11 +4,12 @@ SECONDS=0
 if [ -d ../shared/data ]; then
     export SKERRY_DATA="$PWD/../shared/data"
 fi
-# Incremental builds help where code changes. Here they would only take time and space.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# Incremental builds help where code changes. Here they would only take time and space, as would several codegen units.
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
 
 failed=()
 left_out=()
+times=()
 # Measurements need an idle machine, and long-lived documents a release build. The last two add files.
 skipped=(--skip measure --skip long_lived --skip make_folders --skip make_first_release)
 [ -n "${SKERRY_PREVIOUS:-}" ] || skipped+=(--skip mixed_releases)
@@ -23,7 +24,8 @@ essential() {
         ((SECONDS < LAST_MINUTE * 60)) || name+=" (out of time)"
         failed+=("$name")
     fi
-    echo "--- $name: $((SECONDS - began)) s"
+    times+=("$(printf '%6d s  %s' $((SECONDS - began)) "$name")")
+    echo "--- ${times[-1]}"
 }
 
 # further NAME COMMAND…: the same, but leaves the step out if LAST_START_MINUTE has passed.
@@ -35,33 +37,25 @@ further() {
     fi
 }
 
-# tool TOOL NAME COMMAND…: like `further`, if the tool could be installed.
-tool() {
-    if command -v "$1" > /dev/null; then
-        further "${@:2}"
-    else
-        left_out+=("$2 (no $1)")
-    fi
-}
-
-# debian PACKAGE…: installs those of the packages that are available.
+# debian PACKAGE…: installs packages of Debian.
 debian() {
-    apt-get update -qq || true
-    for package in "$@"; do
-        apt-get install -y -qq --no-install-recommends "$package" || true
-    done
+    apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@"
 }
 
 # pypi PACKAGE…: the same for PyPI.
 pypi() {
-    for package in "$@"; do
-        pip install --quiet --break-system-packages "$package" || true
-    done
+    pip install --quiet --break-system-packages "$@"
 }
 
-# report: repeats the failed tests, because a viewer may keep only the end of a long output. Fails if a step has failed.
+# conda PROGRAM [PACKAGE]: installs a program from conda-forge into /opt/PROGRAM/bin, unless it is on the PATH.
+conda() {
+    command -v "$1" || micromamba create --yes --quiet --prefix "/opt/$1" --channel conda-forge "${2:-$1}"
+}
+
+# report: repeats the failed tests and the times, because a viewer may keep only the end of a long output. Fails if a step has failed.
 report() {
     sed -n '/^failures:$/,/^test result/p' "$output" | cut -c1-400 | tail -n 120
+    printf '%s\n' "${times[@]}" "$(printf '%6d s  in all' "$SECONDS")"
     echo "skipped tests: ${skipped[*]}"
     printf 'left out: %s\n' "${left_out[@]:-nothing}"
     printf 'failed: %s\n' "${failed[@]:-nothing}"

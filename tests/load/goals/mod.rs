@@ -1,4 +1,4 @@
-//! The table of goals in docs/reference/performance.md. Skerry and its peer take turns, and each figure is the median
+//! The comparisons with peers in docs/reference/performance.md. Skerry and its peer take turns, and each figure is the median
 //! of three rounds.
 //!
 //! SKERRY_PART names the only part to run: `edge`, `requests`, `size`, `queries` or `indexes`.

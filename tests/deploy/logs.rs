@@ -34,7 +34,7 @@ fn a_node_and_an_edge_serve_and_stop_while_their_log_pipe_is_full() {
         Server(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(pipe.try_clone().unwrap()).spawn().unwrap())
     };
     let servers = [
-        start(BINARIES.skerry, "core", &["--http", &core, "--node-addr", &node]),
+        start(BINARIES.skerry, "core", &["--bootstrap", "--http", &core, "--node-addr", &node]),
         start(BINARIES.edge, "edge", &["--replica", "shop", "--http", &edge, "--core", &format!("http://{core}")]),
     ];
     let send = |method, url: String, body: Option<_>| {

@@ -1,6 +1,8 @@
 //! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
+mod claims;
 mod first_release;
+mod issuer;
 mod shops;
 mod till;
 
@@ -132,6 +134,8 @@ fn make_folders() {
     let format = std::env::var("SKERRY_FORMAT").unwrap_or_else(|_| shops::make(binaries, &stock));
     make(binaries, &format);
     till::make(binaries, &format);
+    issuer::make(binaries, &format);
+    claims::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

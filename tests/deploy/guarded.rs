@@ -42,14 +42,19 @@ impl Guarded {
     }
 
     pub(crate) fn of(cluster: Cluster, trust: Trust<'_>) -> Self {
+        let guarded = Self::as_it_is(cluster, trust);
+        guarded.operator(&["collection", "create", "items", "--policy", "lww"]).unwrap();
+        guarded.operator(&["collection", "create", "orders", "--policy", "lww"]).unwrap();
+        guarded
+    }
+
+    /// Creates no collections.
+    pub(crate) fn as_it_is(cluster: Cluster, trust: Trust<'_>) -> Self {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         // Without a pool, because tests restart the servers.
         let client =
             http_client().tls_backend_preconfigured(skerry_tls::client(trust).unwrap()).pool_max_idle_per_host(0);
-        let guarded = Self { cluster, runtime, client: client.build().unwrap() };
-        guarded.operator(&["collection", "create", "items", "--policy", "lww"]).unwrap();
-        guarded.operator(&["collection", "create", "orders", "--policy", "lww"]).unwrap();
-        guarded
+        Self { cluster, runtime, client: client.build().unwrap() }
     }
 
     /// Runs a command as the operator of the machine, through the admin socket.

@@ -1,6 +1,8 @@
-//! The plugins that `skerry plugin new` wrote in releases 0.1.0 and 0.2.0 still compile, and keep the laws. Never adapt
+//! The plugins that `skerry plugin new` wrote in earlier releases still compile, and keep the laws. Never adapt
 //! them to a change of the SDK.
 
+#[cfg(test)]
+mod document_resolver;
 #[cfg(test)]
 mod merge_policy;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Users who sign in at an identity provider.
 
 mod edges;
-mod provider;
+pub(crate) mod provider;
 
 use std::io::Read;
 use std::path::Path;

@@ -19,8 +19,8 @@ pub(super) struct Published {
     pub(super) fetches: u64,
 }
 
-pub(super) struct Provider {
-    pub(super) url: String,
+pub(crate) struct Provider {
+    pub(crate) url: String,
     pub(super) published: Arc<Mutex<Published>>,
     _runtime: Runtime,
 }
@@ -45,7 +45,7 @@ pub(super) fn in_seconds(seconds: u64) -> u64 {
 
 impl Provider {
     /// Publishes key 1.
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -61,12 +61,12 @@ impl Provider {
     }
 
     /// A token of `ann`, unless `claims` say otherwise.
-    pub(super) fn token(&self, claims: Value) -> String {
+    pub(crate) fn token(&self, claims: Value) -> String {
         self.sign(1, json!({}), claims)
     }
 
     /// `header` and `claims` replace fields of a valid token.
-    pub(super) fn sign(&self, key: u8, header: Value, claims: Value) -> String {
+    pub(crate) fn sign(&self, key: u8, header: Value, claims: Value) -> String {
         let part = |mut valid: Value, mut changed: Value| {
             valid.as_object_mut().unwrap().append(changed.as_object_mut().unwrap());
             BASE64_URL_SAFE_NO_PAD.encode(valid.to_string())

@@ -6,6 +6,7 @@
 mod blocking_0_1;
 mod blocking_0_2;
 mod embedded_0_1;
+mod embedded_0_3;
 
 use std::process::ExitCode;
 
@@ -37,6 +38,16 @@ fn released_examples_write_to_the_core() {
     check(|arguments| blocking_0_1::run(arguments).unwrap(), "loaded_by", "vehicle-1");
     check(|arguments| embedded_0_1::run(arguments).unwrap(), "sold_at", "till-1");
     check(|arguments| blocking_0_2::run(arguments).unwrap(), "loaded_by", "vehicle-1");
+}
+
+#[test]
+fn the_released_till_sells_offline_and_sees_its_live_query() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "goods", "--policy", "lww"]).unwrap();
+    cluster.cli(&["put", "goods", "lantern", r#"{"remaining": 5}"#]).unwrap();
+    embedded_0_3::run([cluster.url(0), cluster.folder().join("till").display().to_string()].into_iter()).unwrap();
+    let lantern = http(&format!("{}/v1/collections/goods/documents/lantern", cluster.url(0)), "GET", None).unwrap();
+    assert_eq!(lantern.1, json!({ "remaining": 2 }));
 }
 
 #[test]

@@ -1,0 +1,48 @@
+//! The folder of a guarded node with an issuer, whose provider is gone, and with a document that a user has written.
+
+use serde_json::{Value, json};
+use skerry_tests::processes::{Binaries, Cluster, until};
+use skerry_tls::Trust;
+
+use super::{KEEP_EVERYTHING, document, pack, unpacked};
+use crate::guarded::{BINARIES, Guarded};
+use crate::issuers::provider::Provider;
+
+/// The first format that has issuers.
+const FORMAT_MIN: u16 = 14;
+
+fn put(core: &Guarded, key: &str, token: &str) -> Value {
+    core.send(core.request("PUT", &document("", "items", key), Some(token)).json(&json!({ "done": true })))
+}
+
+#[test]
+fn users_sign_in_with_the_stored_keys_and_rights() {
+    for folder in unpacked(&["issuer-"]) {
+        let options = [&KEEP_EVERYTHING[..], &["--http-plain"]].concat();
+        let core = Guarded::as_it_is(Cluster::start_in(folder, BINARIES, 1, 2, &options), Trust::Nobody);
+        let listed: Value = core.operator(&["issuer", "list", "--json"]).unwrap().parse().unwrap();
+        let (signer, claims) = (Provider::start(), json!({ "iss": listed["issuers"][0]["spec"]["issuer"] }));
+        let token = signer.token(claims.clone());
+        let stored = core.send(core.request("GET", &document("", "items", "ann%2Fold"), Some(&token)));
+        assert_eq!(stored, json!({ "done": true }));
+        assert!(put(&core, "ann%2Fnew", &token)["etag"].is_string());
+        assert_eq!(put(&core, "bob%2Fnew", &token)["status"], 403);
+        assert_eq!(put(&core, "ann%2Fnew", &signer.sign(2, json!({ "kid": "1" }), claims))["status"], 401);
+        let version: Value = core.operator(&["history", "items", "ann/old", "--json"]).unwrap().parse().unwrap();
+        assert_eq!(version["user"], "app:ann");
+    }
+}
+
+pub(super) fn make(binaries: Binaries, format: &str) {
+    if format.parse::<u16>().unwrap() < FORMAT_MIN {
+        return;
+    }
+    let mut core = Guarded::of(Cluster::start_with(binaries, 1, 2, &["--http-plain"]), Trust::Nobody);
+    let provider = Provider::start();
+    let add =
+        ["issuer", "add", "app", "--issuer", &provider.url, "--audience", "skerry", "--may", "write:items/{sub}/"];
+    core.operator(&add).unwrap();
+    until("the user's write", || put(&core, "ann%2Fold", &provider.token(json!({})))["etag"].as_str().map(drop));
+    assert!(core.cluster.node(0).stop());
+    pack(core.cluster.folder(), &format!("issuer-{format}"));
+}

@@ -178,9 +178,7 @@ mod tests {
     /// The example in docs/reference/sync-protocol.md.
     #[test]
     fn golden() {
-        let documented =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/sync-protocol.md"))
-                .unwrap();
+        let documented = std::fs::read_to_string("../../docs/reference/sync-protocol.md").unwrap();
         assert!(documented.contains(&jwt()), "{}", jwt());
         assert!(documented.contains(&key().public().to_string()), "{}", key().public());
     }

@@ -1,6 +1,6 @@
 // store-format.js [VERSION]: writes test/formats/VERSION.redb.gz with the built package, by default for its own version.
 // Run it for each release that changes the format.
-// Existing files never change: node.test.js shows that this release still opens all of them.
+// Existing files never change: formats.test.js shows that this release still opens all of them.
 
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +13,7 @@ use axum::body::{Body, HttpBody};
 use axum::http::header::{CACHE_CONTROL, EXPECT};
 use axum::http::{HeaderValue, StatusCode, Version};
 use axum::response::Response;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -28,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use self::bodies::{RequestBody, ResponseBody, discard};
 use crate::dispatch::Dispatcher;
 use crate::limits::{ACCEPT_PAUSE, CONNECTIONS_MAX, HEAD_BYTES_MAX, OPEN_FILES_RESERVED, SILENCE_MAX};
-use crate::listen::{Accepted, Listener};
+use crate::listen::{Accepted, Connected, Listener};
 use crate::open_files;
 use crate::tcp::SharedTcp;
 
@@ -115,7 +116,7 @@ impl Server {
 
     /// Serves a connection until it ends.
     pub fn converse<S: AsyncRead + AsyncWrite + Send + 'static>(&self, stream: S) -> impl Future<Output = ()> + use<S> {
-        converse(stream, (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open())
+        converse(Box::pin(stream), (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open())
     }
 }
 
@@ -211,12 +212,17 @@ impl Drop for Opened {
     }
 }
 
-/// Answers the requests of one connection.
-async fn converse(
-    stream: impl AsyncRead + AsyncWrite + Send + 'static,
+/// Answers the requests of one connection. The box makes this crate compile hyper's server, once and for speed.
+#[inline(never)]
+fn converse(
+    stream: Pin<Box<dyn Connected>>,
     (dispatcher, address): (Arc<Dispatcher>, Arc<str>),
     opened: Opened,
-) {
+) -> BoxFuture<'static, ()> {
+    Box::pin(answer_all(stream, dispatcher, address, opened))
+}
+
+async fn answer_all(stream: Pin<Box<dyn Connected>>, dispatcher: Arc<Dispatcher>, address: Arc<str>, opened: Opened) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(SILENCE_MAX));
     let connection = opened.connection.clone();

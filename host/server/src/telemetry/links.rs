@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{Atomic, Gauge};
 use prometheus_client::registry::Registry;
 use skerry_api::bodies::{Replica, ReplicaState};
 
@@ -87,20 +87,24 @@ impl LinkMetrics {
         if let Ok(count) = links.stranded_count() {
             self.stranded.set(signed(count));
         }
-        let set = |gauges: &Family<ClusterLabels, Gauge>, value: &dyn Fn(&Replica) -> Option<i64>| {
-            gauges.clear();
-            for (cluster, value) in clusters.iter().filter_map(|cluster| Some((cluster, value(cluster)?))) {
-                gauges.get_or_create(&ClusterLabels { replica: cluster.name.to_string() }).set(value);
-            }
-        };
-        set(&self.in_contact, &|it| Some(i64::from(!matches!(it.state, ReplicaState::Silent | ReplicaState::Paused))));
-        set(&self.behind, &|it| it.lag_changes.map(signed));
-        set(&self.held, &|it| it.link.as_ref().map(|link| signed(link.held)));
+        let is_in_contact = |it: &Replica| !matches!(it.state, ReplicaState::Silent | ReplicaState::Paused);
+        set(&self.in_contact, clusters, |it| Some(i64::from(is_in_contact(it))));
+        set(&self.behind, clusters, |it| it.lag_changes.map(signed));
+        set(&self.held, clusters, |it| it.link.as_ref().map(|link| signed(link.held)));
         let ahead_ms = |it: &Replica| it.link.as_ref()?.clock_ahead_ms;
-        set(&self.clock_ms, &ahead_ms);
-        self.clock_seconds.clear();
-        for (cluster, ms) in clusters.iter().filter_map(|cluster| Some((cluster, ahead_ms(cluster)?))) {
-            self.clock_seconds.get_or_create(&ClusterLabels { replica: cluster.name.to_string() }).set(ms as f64 / 1e3);
-        }
+        set(&self.clock_ms, clusters, ahead_ms);
+        set(&self.clock_seconds, clusters, |it| ahead_ms(it).map(|ms| ms as f64 / 1e3));
+    }
+}
+
+/// Replaces the gauges by one for each cluster that has a value.
+fn set<N, A: Atomic<N> + Default>(
+    gauges: &Family<ClusterLabels, Gauge<N, A>>,
+    clusters: &[Replica],
+    value: impl Fn(&Replica) -> Option<N>,
+) {
+    gauges.clear();
+    for (cluster, value) in clusters.iter().filter_map(|cluster| Some((cluster, value(cluster)?))) {
+        gauges.get_or_create(&ClusterLabels { replica: cluster.name.to_string() }).set(value);
     }
 }

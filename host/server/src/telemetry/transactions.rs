@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -91,28 +91,37 @@ impl TransactionMetrics {
             let oldest = shard.state.intents().standing().keys().next().copied();
             oldest.map_or(0, |oldest| node.clock().now_ms().saturating_sub(oldest.scn.millis()))
         };
-        let help = "Age of the oldest standing intent.";
-        let mut ages = encoder.encode_descriptor("intent_age_seconds", help, None, MetricType::Gauge)?;
-        for shard in node.shards() {
-            let seconds = Duration::from_millis(intent_age_ms(shard)).as_secs_f64();
-            ConstGauge::new(seconds).encode(ages.encode_family(&[("shard", shard.id.to_string())])?)?;
-        }
-        let mut by_shard = |name, help, value: &dyn Fn(&Shard) -> u64| {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            node.shards().iter().try_for_each(|shard| {
-                ConstGauge::new(value(shard)).encode(family.encode_family(&[("shard", shard.id.to_string())])?)
-            })
-        };
-        by_shard("intents", "Documents with a standing intent of a transaction.", &|shard| {
-            shard.state.intents().standing().values().map(|standing| standing.documents.len() as u64).sum()
-        })?;
-        by_shard("intent_age_millis", "Deprecated: use skerry_intent_age_seconds", &intent_age_ms)?;
-        by_shard("lock_queue", "Transactions and writes that wait for a lock, at the shard's leader.", &|shard| {
-            self.documents.locks(shard.id).table.lock().waiting() as u64
-        })?;
+        let shards = node.shards();
+        let ages_ms: Vec<_> = shards.iter().map(|shard| intent_age_ms(shard)).collect();
+        let seconds = ages_ms.iter().map(|ms| Duration::from_millis(*ms).as_secs_f64());
+        by_shard(encoder, "intent_age_seconds", "Age of the oldest standing intent.", seconds)?;
+        by_shard(encoder, "intent_age_millis", "Deprecated: use skerry_intent_age_seconds", ages_ms.into_iter())?;
+        let intents = shards.iter().map(|shard| {
+            shard.state.intents().standing().values().map(|standing| standing.documents.len()).sum::<usize>()
+        });
+        by_shard(encoder, "intents", "Documents with a standing intent of a transaction.", intents)?;
+        let waiting = shards.iter().map(|shard| self.documents.locks(shard.id).table.lock().waiting());
+        by_shard(
+            encoder,
+            "lock_queue",
+            "Transactions and writes that wait for a lock, at the shard's leader.",
+            waiting,
+        )?;
         // A failed read is logged where it happens.
-        by_shard("idempotency_keys", "Stored keys of the last 24 hours.", &|shard| {
-            stored_keys(shard).unwrap_or_default()
-        })
+        let keys = shards.iter().map(|shard| stored_keys(shard).unwrap_or_default());
+        by_shard(encoder, "idempotency_keys", "Stored keys of the last 24 hours.", keys)
     }
+}
+
+/// Encodes a gauge that has one value for each shard, in the order of their numbers.
+fn by_shard(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    values: impl Iterator<Item: EncodeGaugeValue>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    values.enumerate().try_for_each(|(shard, value)| {
+        ConstGauge::new(value).encode(family.encode_family(&[("shard", shard.to_string())])?)
+    })
 }

@@ -111,16 +111,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         if ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             let bytes = fs::read(&file).map_err(at(&file))?;
-            sums += &format!(
-                "{}  {name}
-",
-                hex::encode(Sha256::digest(&bytes))
-            );
-            report += &format!(
-                "
-  {name}: {:.1} MiB",
-                bytes.len() as f64 / f64::from(1 << 20)
-            );
+            sums += &format!("{}  {name}\n", hex::encode(Sha256::digest(&bytes)));
+            report += &format!("\n  {name}: {:.1} MiB", bytes.len() as f64 / f64::from(1 << 20));
         }
     }
     write(&dist.join("SHA256SUMS"), sums.as_bytes())?;

@@ -1,7 +1,7 @@
 //! Logs of a process: tracing events on standard error, as text or as JSON.
 //!
 //! Once logging has begun, notes and the messages of panics pass through the same queue as the events. So they keep their
-//! order, and no thread of a server waits for the reader of standard error.
+//! order. An event never waits for the reader of standard error; a note or a panic waits up to a second.
 
 mod queue;
 
@@ -57,13 +57,7 @@ pub fn flush() {
 pub(super) fn write_note(text: &str) {
     match QUEUE.get() {
         Some(queue) => {
-            queue.push(
-                format!(
-                    "{text}
-"
-                )
-                .as_bytes(),
-            );
+            queue.push(format!("{text}\n").as_bytes());
             queue.await_written();
         }
         None => writeln!(io::stderr().lock(), "{text}").unwrap_or_default(),
@@ -72,14 +66,7 @@ pub(super) fn write_note(text: &str) {
 
 fn write_panic(panic: &PanicHookInfo<'_>) {
     let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
-    let calls = if backtrace.status() == BacktraceStatus::Captured {
-        format!(
-            "
-{backtrace}"
-        )
-    } else {
-        String::new()
-    };
+    let calls = if backtrace.status() == BacktraceStatus::Captured { format!("\n{backtrace}") } else { String::new() };
     write_note(&format!("thread '{}' {panic}{calls}", thread.name().unwrap_or("<unnamed>")));
 }
 

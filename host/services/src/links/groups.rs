@@ -6,9 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Scn, ShardId};
 use tokio::time::sleep;
 
@@ -26,14 +25,11 @@ use crate::node::refused::Refused;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::mistake::Mistake;
 use crate::shard::record::{Documents, LinkNote};
-use crate::shard::transaction::{Attempt, Commit, Part, Participants, ShardChange, later};
-use crate::sync::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
+use crate::shard::transaction::Part;
+use crate::sync::limits::JOINT_ROUNDS_MAX;
 use crate::sync::link_requests::{changing, unexpected};
-use crate::transactions::attempts::{attempt_id, drop_intents};
-use crate::transactions::limits::{ATTEMPT_DEADLINE, ATTEMPT_PAUSE};
-
-/// The records of an attempt come after this SCN, and within this time.
-type Window = (Scn, Duration);
+use crate::transactions::attempts::{self, AttemptFate, Logged, PartLog, PartVisit, VisitReply, Window, has_intents};
+use crate::transactions::limits::ATTEMPT_PAUSE;
 
 enum Attempted {
     /// The outcomes of all documents, by their positions.
@@ -57,7 +53,7 @@ impl LinkService {
         for (at, (_, document)) in documents.iter().enumerate().filter(|_| !Mistake::TransactionsTorn.is_made()) {
             document.group().into_iter().for_each(|group| groups.entry(group).or_default().push(at));
         }
-        let (mut at_once, mut window, mut late) = (groups.len(), (Scn::ZERO, ATTEMPT_DEADLINE), 0);
+        let (mut at_once, mut window, mut late) = (groups.len(), Window::FIRST, 0);
         loop {
             groups.retain(|_, members| keep_open(members, outcomes));
             if groups.is_empty() {
@@ -67,7 +63,7 @@ impl LinkService {
             let addresses: BTreeSet<_> = chosen.iter().map(|at| documents[*at].1.address()).collect();
             let belongs = |key: &LinkedKey| key.written().any(|at| addresses.contains(at));
             let own: Vec<_> = keys.iter().filter(|key| belongs(key)).collect();
-            window.0 = self.node.shards().iter().map(|shard| shard.state.progress().scn).fold(window.0, Scn::max);
+            window = window.behind(self.node.shards().iter().map(|shard| shard.state.progress().scn));
             let found = match self.attempt(*arrival, (documents, &chosen), &own, window).await {
                 Ok(Attempted::Committed(found)) => {
                     keys.retain(|key| !belongs(key));
@@ -76,8 +72,7 @@ impl LinkService {
                 Ok(Attempted::Failed(found)) => found,
                 Ok(Attempted::Late(_)) if late == JOINT_ROUNDS_MAX => return Err(changing()),
                 Ok(Attempted::Late(reached)) => {
-                    (at_once, window, late) =
-                        (at_once.div_ceil(2), (reached, JOINT_DEADLINE_MAX.min(window.1 * 3)), late + 1);
+                    (at_once, window, late) = (at_once.div_ceil(2), window.longer(reached), late + 1);
                     continue;
                 }
                 Err(problem) if problem.kind == ProblemKind::Locked && late < JOINT_ROUNDS_MAX => {
@@ -107,57 +102,45 @@ impl LinkService {
         Arrival { cluster, from, is_piece }: Arrival,
         (documents, chosen): (&[BornDocument], &[usize]),
         keys: &[&LinkedKey],
-        (mut after, time): Window,
+        window: Window,
     ) -> Result<Attempted, Problem> {
         let mut parts: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         for &at in chosen {
             parts.entry(self.node.shard_of(&documents[at].1.collection, &documents[at].1.key).id).or_default().push(at);
         }
-        let coordinator = *parts.keys().next_back().expect("a group has a document");
-        let (mut prepared, mut merged) = (None::<Participants>, Vec::new());
-        for (shard, positions) in parts {
-            let (role, keys) = match &prepared {
-                _ if shard == coordinator => (Role::Coordinator { participants: prepared.clone(), key: None }, keys),
-                None => (Role::First { attempt: attempt_id(&self.documents), coordinator }, &[][..]),
-                Some(participants) => (Role::Middle(participants.attempt), &[][..]),
-            };
-            let (documents, notes) = (
-                positions.iter().map(|at| documents[*at].clone()).collect(),
-                keys.iter().map(|key| key.note()).chain(is_piece.then_some(LinkNote::Piece)).collect(),
-            );
-            let request = LinkRequest::MergePart {
-                part: Arc::new(LinkedPart { cluster, from, documents, notes }),
-                role,
-                after,
-                time,
-            };
-            let aborted = match self.ask_leader(self.own_shard(shard)?, request).await {
-                Ok(LinkReply::Prepared(attempt, scn, outcomes)) => {
-                    let first = || Participants { attempt, intents: Vec::new(), outcomes: Vec::new() };
-                    prepared.get_or_insert_with(first).intents.push((shard, scn));
-                    after = scn;
-                    merged.extend(positions.into_iter().zip(outcomes));
-                    continue;
-                }
-                Ok(LinkReply::Merged(outcomes)) if outcomes.iter().all(MergeOutcome::is_merged) => {
-                    merged.extend(positions.into_iter().zip(outcomes));
-                    continue;
-                }
-                Ok(LinkReply::Merged(outcomes)) => Ok(Attempted::Failed(
-                    positions.into_iter().zip(outcomes).filter(|(_, it)| !it.is_merged()).collect(),
-                )),
-                Ok(LinkReply::Late(reached)) => Ok(Attempted::Late(reached)),
-                Ok(_) => return Err(unexpected()),
-                // The coordinator may have committed, so the intents must stay.
-                Err(problem) if problem.outcome == Some(Outcome::Unknown) && shard == coordinator => {
-                    return Err(problem);
-                }
-                Err(problem) => Err(problem),
-            };
-            drop_intents(&self.node, prepared);
-            return aborted;
+        let (shards, coordinator) = (Vec::from_iter(parts.keys().copied()), parts.len() - 1);
+        let mut visited = Vec::with_capacity(parts.len());
+        for (at, (shard, positions)) in parts.iter().enumerate() {
+            let keys = if at == coordinator { keys } else { &[] };
+            let notes = keys.iter().map(|key| key.note()).chain(is_piece.then_some(LinkNote::Piece)).collect();
+            let documents = positions.iter().map(|at| documents[*at].clone()).collect();
+            visited
+                .push((Arc::clone(self.own_shard(*shard)?), Arc::new(LinkedPart { cluster, from, documents, notes })));
         }
-        Ok(Attempted::Committed(merged))
+        let service = self.clone();
+        let visit = move |PartVisit { part, role, window: Window { after, time }, .. }| {
+            let (service, (shard, part)) = (service.clone(), visited[part].clone());
+            async move { service.ask_leader(&shard, LinkRequest::MergePart { part, role, after, time }).await }
+        };
+        let attempts::Attempted { earlier, last, fate } =
+            attempts::commit(&self.documents, shards, window, visit).await;
+        let mut found = Vec::new();
+        for (reply, positions) in earlier.into_iter().chain([last?]).zip(parts.into_values()) {
+            match reply {
+                LinkReply::Prepared(.., outcomes) | LinkReply::Merged(outcomes) => {
+                    found.extend(positions.into_iter().zip(outcomes));
+                }
+                LinkReply::Late(reached) => return Ok(Attempted::Late(reached)),
+                _ => return Err(unexpected()),
+            }
+        }
+        match fate {
+            AttemptFate::Committed => Ok(Attempted::Committed(found)),
+            AttemptFate::Aborted => {
+                Ok(Attempted::Failed(found.into_iter().filter(|(_, it)| !it.is_merged()).collect()))
+            }
+            AttemptFate::InDoubt(_) => Err(unexpected()),
+        }
     }
 
     /// Merges one part as the leader of its shard. It logs nothing unless all documents are merged.
@@ -166,14 +149,16 @@ impl LinkService {
         shard: &Shard,
         part: &LinkedPart,
         role: &Role,
-        (after, time): Window,
+        Window { after, time }: Window,
     ) -> Result<LinkReply, Refused> {
         self.node.ensure_leads(shard).await?;
-        let (catalog, late) = (shard.state.catalog(), || LinkReply::Late(self.node.next_scn(shard)));
+        let catalog = shard.state.catalog();
         let ids = ids_in(&catalog, Some(part.cluster), &part.documents)?;
-        let has_intents = matches!(role, Role::Middle(_) | Role::Coordinator { participants: Some(_), .. });
-        let latching =
-            if has_intents { Latching::Transaction { owner: None, latches_reads: false } } else { Latching::Plain };
+        let latching = if has_intents(role) {
+            Latching::Transaction { owner: None, latches_reads: false }
+        } else {
+            Latching::Plain
+        };
         let footprint = Footprint::writing(ids.iter().cloned());
         let write = self.documents.begin_write(shard, &footprint, latching).await?;
         let attempt = write.attempt().await?;
@@ -190,36 +175,38 @@ impl LinkService {
             return Ok(LinkReply::Merged(outcomes));
         }
         shard.propose_after(after);
-        let (is_empty, part) =
-            (writes.documents.is_empty() && writes.notes.is_empty(), |writes| Part { writes, reads: Vec::new() });
-        let prepared = match role {
-            Role::Coordinator { participants, .. } => {
-                let (participants, key) = (participants.clone(), None);
-                let commit = |writes| {
-                    ShardChange::Commit(Box::new(Commit {
-                        part: part(writes),
-                        participants,
-                        key,
-                        outcomes: Vec::new(),
-                    }))
-                };
-                let proposed = match is_empty && has_intents {
-                    true => self.node.propose_change(shard, commit(writes)).await?,
-                    false => attempt.propose_as(writes, working, commit).await?,
-                };
-                return Ok(if let Proposed::Installed(_) = proposed { LinkReply::Merged(outcomes) } else { late() });
+        let log = PartLog::of(role, self.node.next_scn(shard), time);
+        let logged = match (log, writes.documents.is_empty() && writes.notes.is_empty()) {
+            (PartLog::Prepare(_), true) => {
+                return attempt.propose(writes, working).await.map(|_| LinkReply::Merged(outcomes));
             }
-            _ if is_empty => return attempt.propose(writes, working).await.map(|_| LinkReply::Merged(outcomes)),
-            Role::First { attempt, coordinator } => {
-                Attempt { id: *attempt, coordinator: *coordinator, deadline: later(self.node.next_scn(shard), time) }
+            // The intents of the participants need a decision.
+            (PartLog::Commit(Some(_), _), true) => {
+                match self.node.propose_change(shard, log.change(Part { writes, reads: Vec::new() }, &[])).await? {
+                    Proposed::Installed(_) => Logged::Committed,
+                    Proposed::Stale => Logged::Refused,
+                }
             }
-            Role::Middle(attempt) => *attempt,
+            _ => log.propose(&attempt, writes, working).await?,
         };
-        // The merge documents are not kept in memory, because the attempt may still be aborted.
-        Ok(match attempt.propose_as(writes, [], |writes| ShardChange::Prepare(prepared, part(writes))).await? {
-            Proposed::Installed(first) => LinkReply::Prepared(prepared, first.scn, outcomes),
-            Proposed::Stale => late(),
+        Ok(match logged {
+            Logged::Prepared(attempt, scn, _) => LinkReply::Prepared(attempt, scn, outcomes),
+            Logged::Committed => LinkReply::Merged(outcomes),
+            _ => LinkReply::Late(self.node.next_scn(shard)),
         })
+    }
+}
+
+impl VisitReply for LinkReply {
+    fn logged(&mut self, is_coordinator: bool) -> Logged {
+        match self {
+            Self::Prepared(attempt, scn, _) => Logged::Prepared(*attempt, *scn, Vec::new()),
+            Self::Merged(outcomes) if !outcomes.iter().all(MergeOutcome::is_merged) => Logged::Refused,
+            Self::Merged(_) if is_coordinator => Logged::Committed,
+            Self::Merged(_) => Logged::Empty,
+            Self::Late(_) => Logged::Refused,
+            _ => Logged::Unknown,
+        }
     }
 }
 

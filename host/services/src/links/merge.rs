@@ -33,6 +33,7 @@ use crate::shard::record::{DocumentEffect, Documents, Effect, LinkNote};
 use crate::shard::transaction::ShardChange;
 use crate::sync::link_requests::{ask_leader, changing, unexpected};
 use crate::sync::reissue;
+use crate::transactions::attempts::Window;
 
 /// A document, and the collection to which it belongs in its cluster.
 pub(super) type BornDocument = (Birth, LinkedDocument);
@@ -200,7 +201,7 @@ impl LinkService {
                 return self.merge_here(shard, (cluster, from), documents, is_piece).await.map(LinkReply::Merged);
             }
             LinkRequest::MergePart { part, role, after, time } => {
-                return self.merge_part_here(shard, &part, &role, (after, time)).await;
+                return self.merge_part_here(shard, &part, &role, Window { after, time }).await;
             }
             LinkRequest::Reissue(at, asked) => return reissue::answer_here(&self.documents, shard, &at, asked).await,
             LinkRequest::Renew(at, epoch) => {

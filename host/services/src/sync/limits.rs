@@ -25,7 +25,7 @@ pub const PUSH_OPERATIONS_MAX: usize = 1 << 21;
 /// Plans that a node tries for one joint push. Ten of them can halve it down to one transaction.
 pub const JOINT_ROUNDS_MAX: usize = 16;
 /// After each late attempt of a joint push, the time until the deadline triples up to this.
-pub const JOINT_DEADLINE_MAX: Duration = Duration::from_secs(27);
+pub const JOINT_DEADLINE_MAX: Duration = crate::transactions::limits::ATTEMPT_DEADLINE_MAX;
 /// How long a batch that was sent ahead waits for the previous one.
 pub const PUSH_AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// While a node works on more chains than this, it allows no batches ahead. It is busy enough, and they take memory.

@@ -1,26 +1,24 @@
-//! Commits a transaction, on the node that runs it: visits its shards, and begins again until the outcome is certain.
+//! Commits a transaction of a client, on the node that runs it: begins new attempts until the outcome is certain.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use skerry_api::transactions::Marked;
+use skerry_model::Scn;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{Nonce, Scn};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::attempts::drop_intents;
+use super::attempts::{self, AttemptFate, Logged, PartVisit, VisitReply, Window};
 use super::keys::{self, MarkedAnswer, Repeatable};
 use super::locks::HeldLocks;
 use super::plan::{PartPlan, Plan};
 use super::{TransactionService, unexpected_reply};
 use crate::documents::limits::TRANSACTION_PATIENCE;
 use crate::messages::transaction::{LockOwner, Role, TransactionReply, TransactionRequest, Verdict, Visit, Visited};
-use crate::node::Shard;
-use crate::node::refused::unknown_outcome;
 use crate::shard::keys::answer::StoredAnswer;
-use crate::shard::transaction::{Answer, Attempt, DocumentOutcome, Participants, RequestKey};
-use crate::transactions::limits::{ATTEMPT_BYTES_MIN, ATTEMPT_DEADLINE, ATTEMPT_PAUSE};
+use crate::shard::transaction::{Answer, Attempt, RequestKey};
+use crate::transactions::limits::{ATTEMPT_BYTES_MIN, ATTEMPT_PAUSE};
 
 /// How one attempt has ended.
 enum Attempted {
@@ -45,8 +43,7 @@ enum AbortReason {
 struct AttemptOptions {
     key: Option<RequestKey>,
     locks: Option<LockOwner>,
-    /// All records of the attempt get a higher SCN than this.
-    after: Scn,
+    window: Window,
 }
 
 impl TransactionService {
@@ -59,12 +56,11 @@ impl TransactionService {
     ) -> MarkedAnswer {
         let give_up = Instant::now() + TRANSACTION_PATIENCE;
         let key = repeatable.map(|repeatable| repeatable.key);
-        // The deadline must also be ahead of the shard with the highest SCN.
-        let mut after = plan.parts().iter().map(|part| part.shard.state.progress().scn).fold(Scn::ZERO, Scn::max);
+        let mut window = Window::FIRST.behind(plan.parts().iter().map(|part| part.shard.state.progress().scn));
         // Set while an earlier attempt may have committed, or may still commit.
         let mut doubt = None;
         let problem = loop {
-            let options = AttemptOptions { key, locks: locks.as_ref().map(HeldLocks::owner), after };
+            let options = AttemptOptions { key, locks: locks.as_ref().map(HeldLocks::owner), window };
             match (self.attempt(plan, options).await, key) {
                 (Attempted::Committed(answer), _) => return Marked::first(Ok(answer)),
                 (Attempted::Unknown(problem), None) => return Marked::first(Err(problem)),
@@ -74,7 +70,7 @@ impl TransactionService {
                 }
                 (Attempted::Aborted(AbortReason::Answered(_)), None) => break unexpected_reply(),
                 (Attempted::Aborted(AbortReason::Failed(problem)), _) => break problem,
-                (Attempted::Aborted(AbortReason::Late(reached)), _) => after = after.max(reached),
+                (Attempted::Aborted(AbortReason::Late(reached)), _) => window = window.behind([reached]),
                 (Attempted::Aborted(AbortReason::Locked), _) => {
                     // Locks that a leader has lost must be taken again in their order.
                     drop(locks.take());
@@ -94,128 +90,69 @@ impl TransactionService {
         };
         drop(locks);
         match repeatable {
-            Some(repeatable) => self.refuse(&plan.coordinator_and_others().0.shard, repeatable, problem, doubt).await,
+            Some(repeatable) => self.refuse(plan.coordinator(), repeatable, problem, doubt).await,
             None => Marked::first(Err(problem)),
         }
     }
 
-    async fn attempt(&self, plan: &Plan, options: AttemptOptions) -> Attempted {
-        if plan.parts().len() == 1 {
-            return self.visit_all(plan, options).await;
-        }
+    async fn attempt(&self, plan: &Plan, AttemptOptions { key, locks, window }: AttemptOptions) -> Attempted {
         let bytes = u32::try_from(plan.bytes().clamp(ATTEMPT_BYTES_MIN, 2 * TRANSACTION_BYTES_MAX));
-        let Ok(room) = Arc::clone(&self.0.attempts).try_acquire_many_owned(bytes.expect("limits.rs keeps it small"))
-        else {
+        let reserve = || Arc::clone(&self.0.attempts).try_acquire_many_owned(bytes.expect("limits.rs keeps it small"));
+        let Ok(room) = (plan.parts().len() > 1).then(reserve).transpose() else {
             let problem = Problem::new(ProblemKind::Overloaded, "this node runs too many transactions: try again");
             return Attempted::Aborted(AbortReason::Failed(problem));
         };
-        // In a task of its own: if the client goes away, the intents must not stand until their deadline.
-        let (service, plan) = (self.clone(), plan.clone());
-        let attempt = tokio::spawn(async move {
-            let _room = room;
-            service.visit_all(&plan, options).await
-        });
-        attempt.await.unwrap_or_else(|_stopped| Attempted::Unknown(unknown_outcome()))
-    }
-
-    async fn visit_all(&self, plan: &Plan, options: AttemptOptions) -> Attempted {
-        let (coordinator, others) = plan.coordinator_and_others();
-        let mut progress = AttemptProgress { options, prepared: None };
-        let mut attempted = None;
-        for part in others {
-            if let Err(reason) = self.prepare(part, &coordinator.shard, &mut progress).await {
-                attempted = Some(Attempted::Aborted(reason));
-                break;
+        let (service, parts) = (self.clone(), plan.clone());
+        let visit = move |PartVisit { part, mut role, window, read_bytes }| {
+            let _until_the_last_visit = &room;
+            if let Role::Coordinator { key: stored_under, .. } = &mut role {
+                *stored_under = key;
             }
-        }
-        let attempted = match attempted {
-            Some(aborted) => aborted,
-            None => self.decide(coordinator, &progress).await,
-        };
-        if let (Attempted::Aborted(_), Some((participants, _))) = (&attempted, progress.prepared) {
-            drop_intents(&self.0.node, Some(participants));
-        }
-        attempted
-    }
-
-    async fn prepare(
-        &self,
-        part: &PartPlan,
-        coordinator: &Shard,
-        progress: &mut AttemptProgress,
-    ) -> Result<(), AbortReason> {
-        let role = match &progress.prepared {
-            None => Role::First { attempt: Nonce::from_bytes(self.0.random.id()), coordinator: coordinator.id },
-            Some((participants, _)) => Role::Middle(participants.attempt),
-        };
-        match self.visit(part, role, progress).await {
-            Ok(Visited::Prepared { attempt, scn, outcomes }) => {
-                progress.add(attempt, (&part.shard, scn), outcomes);
-                Ok(())
+            let (service, PartPlan { shard, documents }) = (service.clone(), parts.parts()[part].clone());
+            let read_bytes_left = TRANSACTION_BYTES_MAX.saturating_sub(read_bytes);
+            let visit = Arc::new(Visit { documents, role, after: window.after, locks, read_bytes_left });
+            async move {
+                match service.ask(&shard, TransactionRequest::Visit(visit)).await? {
+                    TransactionReply::Visited(visited) => Ok(visited),
+                    _ => Err(unexpected_reply()),
+                }
             }
-            Ok(visited) => Err(abort_reason(visited)),
-            // The participant may have left intents. No decision will name them, so they are dropped at their deadline.
-            Err(problem) if problem.outcome == Some(Outcome::Unknown) => Err(AbortReason::Late(Scn::ZERO)),
-            Err(problem) => Err(AbortReason::Failed(problem)),
-        }
+        };
+        let shards = plan.parts().iter().map(|part| part.shard.id).collect();
+        let attempted = attempts::commit(&self.0.documents, shards, window, visit).await;
+        Attempted::Aborted(match (attempted.fate, attempted.last) {
+            (AttemptFate::Committed, Ok(Visited::Committed(answer))) => return Attempted::Committed(answer),
+            (AttemptFate::InDoubt(intents), last) => {
+                return self.resolve(plan, intents, last.err().unwrap_or_else(unexpected_reply)).await;
+            }
+            (_, Ok(Visited::Answered(stored))) => AbortReason::Answered(stored),
+            (_, Ok(Visited::Locked)) => AbortReason::Locked,
+            (_, Ok(Visited::Late(reached))) => AbortReason::Late(reached),
+            (_, Ok(Visited::Prepared { .. } | Visited::Committed(_))) => AbortReason::Failed(unexpected_reply()),
+            (_, Err(problem)) if problem.outcome == Some(Outcome::Unknown) => AbortReason::Late(Scn::ZERO),
+            (_, Err(problem)) => AbortReason::Failed(problem),
+        })
     }
 
-    async fn decide(&self, coordinator: &PartPlan, progress: &AttemptProgress) -> Attempted {
-        let participants = progress.prepared.as_ref().map(|(participants, _)| participants.clone());
-        let role = Role::Coordinator { participants, key: progress.options.key };
-        let doubt = match self.visit(coordinator, role, progress).await {
-            Ok(Visited::Committed(answer)) => return Attempted::Committed(answer),
-            Ok(visited) => return Attempted::Aborted(abort_reason(visited)),
-            Err(problem) if problem.outcome == Some(Outcome::Unknown) => problem,
-            Err(problem) => return Attempted::Aborted(AbortReason::Failed(problem)),
-        };
-        let Some((participants, deadline)) = &progress.prepared else { return Attempted::Unknown(doubt) };
+    /// Asks the coordinator for the outcome of an attempt in doubt. If it was aborted, the leaders drop its overdue intents.
+    async fn resolve(&self, plan: &Plan, intents: Option<(Attempt, Instant)>, doubt: Problem) -> Attempted {
+        let Some((attempt, deadline)) = intents else { return Attempted::Unknown(doubt) };
         // An earlier question would push the coordinator's SCN ahead of the time.
-        sleep_until(*deadline).await;
-        match self.ask(&coordinator.shard, TransactionRequest::Decide(participants.attempt)).await {
+        sleep_until(deadline).await;
+        match self.ask(plan.coordinator(), TransactionRequest::Decide(attempt)).await {
             Ok(TransactionReply::Decided(Verdict::Committed(decision))) => Attempted::Committed(decision.answer),
-            Ok(TransactionReply::Decided(Verdict::Aborted)) => {
-                Attempted::Aborted(AbortReason::Late(participants.attempt.deadline))
-            }
+            Ok(TransactionReply::Decided(Verdict::Aborted)) => Attempted::Aborted(AbortReason::Late(attempt.deadline)),
             _ => Attempted::Unknown(doubt),
         }
     }
+}
 
-    async fn visit(&self, part: &PartPlan, role: Role, progress: &AttemptProgress) -> Result<Visited, Problem> {
-        let AttemptOptions { locks, after, .. } = progress.options;
-        let read = progress.prepared.iter().flat_map(|(participants, _)| &participants.outcomes);
-        let read_bytes_left = TRANSACTION_BYTES_MAX.saturating_sub(read.map(DocumentOutcome::read_bytes).sum());
-        let visit = Visit { documents: Arc::clone(&part.documents), role, after, locks, read_bytes_left };
-        match self.ask(&part.shard, TransactionRequest::Visit(Arc::new(visit))).await? {
-            TransactionReply::Visited(visited) => Ok(visited),
-            _ => Err(unexpected_reply()),
+impl VisitReply for Visited {
+    fn logged(&mut self, _: bool) -> Logged {
+        match self {
+            Self::Prepared { attempt, scn, outcomes } => Logged::Prepared(*attempt, *scn, std::mem::take(outcomes)),
+            Self::Committed(_) => Logged::Committed,
+            Self::Answered(_) | Self::Locked | Self::Late(_) => Logged::Refused,
         }
-    }
-}
-
-struct AttemptProgress {
-    options: AttemptOptions,
-    /// The participants that have left intents, and when the deadline has passed. `None` before the first one.
-    prepared: Option<(Participants, Instant)>,
-}
-
-impl AttemptProgress {
-    fn add(&mut self, attempt: Attempt, (shard, scn): (&Shard, Scn), outcomes: Vec<DocumentOutcome>) {
-        let first =
-            || (Participants { attempt, intents: Vec::new(), outcomes: Vec::new() }, Instant::now() + ATTEMPT_DEADLINE);
-        let (participants, _) = self.prepared.get_or_insert_with(first);
-        participants.intents.push((shard.id, scn));
-        participants.outcomes.extend(outcomes);
-        self.options.after = scn;
-    }
-}
-
-/// Why a leader has logged nothing.
-fn abort_reason(visited: Visited) -> AbortReason {
-    match visited {
-        Visited::Answered(stored) => AbortReason::Answered(stored),
-        Visited::Locked => AbortReason::Locked,
-        Visited::Late(reached) => AbortReason::Late(reached),
-        Visited::Prepared { .. } | Visited::Committed(_) => AbortReason::Failed(unexpected_reply()),
     }
 }

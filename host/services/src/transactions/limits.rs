@@ -7,6 +7,8 @@ use crate::node::limits::PROPOSAL_TIMEOUT;
 
 /// How long after its first intent an attempt of a transaction can still commit.
 pub const ATTEMPT_DEADLINE: Duration = Duration::from_secs(3);
+/// After each late attempt of an edge or a link, that time triples up to this.
+pub(crate) const ATTEMPT_DEADLINE_MAX: Duration = Duration::from_secs(27);
 /// Decisions that one record deletes.
 pub const DECISIONS_FORGOTTEN: usize = 1_024;
 /// How long a leader lets a transaction wait for its documents. After that the transaction begins a new attempt.

@@ -13,7 +13,7 @@
 //!
 //! # The commit
 //!
-//! The node that got the request visits the leaders of the participants, lowest number first (`commit.rs`). Each leader
+//! The node that got the request visits the leaders of the participants, lowest number first (`attempts`). Each leader
 //! waits for the turn and the intents of the documents, and evaluates the writes like any others (`visit.rs`).
 //!
 //! 1. **Prepare**, on all participants but the coordinator: one record with the new versions, and the versions that they
@@ -39,9 +39,9 @@
 //!
 //! # The other files
 //!
-//! `snapshot.rs` answers transactions that only read. `open.rs` keeps transactions of several requests. `locks.rs` takes
-//! locks on their leaders. `keys.rs` makes requests repeatable. The transactions of edges use the same records
-//! (`sync/joint/mod.rs`).
+//! `commit.rs` repeats the attempts of a client. `snapshot.rs` answers transactions that only read. `open.rs` keeps transactions of
+//! several requests. `locks.rs` takes locks on their leaders. `keys.rs` makes requests repeatable. Edges
+//! (`sync/joint/mod.rs`) and links (`links/groups.rs`) use the same attempts.
 
 pub(crate) mod attempts;
 mod commit;

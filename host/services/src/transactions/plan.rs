@@ -59,9 +59,8 @@ impl Plan {
         &self.0
     }
 
-    /// The last part, and the parts before it.
-    pub(super) fn coordinator_and_others(&self) -> (&PartPlan, &[PartPlan]) {
-        self.0.split_last().expect("a transaction that commits has a write")
+    pub(super) fn coordinator(&self) -> &Shard {
+        &self.0.last().expect("a transaction that commits has a write").shard
     }
 
     pub(super) fn has_writes(&self) -> bool {

@@ -157,7 +157,7 @@ impl TransactionService {
             return Marked::first(self.read_only(plan).await);
         }
         if let Some(Repeatable { key, .. }) = &repeatable {
-            match self.answer_or_claim(&plan.coordinator_and_others().0.shard, key).await {
+            match self.answer_or_claim(plan.coordinator(), key).await {
                 Ok(None) => {}
                 Ok(Some(stored)) => return repeat(key, stored, false),
                 Err(problem) => return Marked::first(Err(problem)),

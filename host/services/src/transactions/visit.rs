@@ -5,11 +5,11 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{Scn, VersionId};
 use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
 
 use super::TransactionService;
+use super::attempts::{PartLog, is_late};
 use super::plan::written_bytes;
 use crate::documents::latches::Latching;
 use crate::documents::limits::EVALUATED_INLINE_BYTES_MAX;
@@ -20,8 +20,7 @@ use crate::messages::transaction::{DocumentPlan, Role, Visit, Visited};
 use crate::node::Shard;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
-use crate::shard::mistake::Mistake;
-use crate::shard::transaction::{Answer, Attempt, Commit, ShardChange, later};
+use crate::shard::transaction::Answer;
 use crate::shard::{DocumentId, read};
 use crate::transactions::limits::{ATTEMPT_DEADLINE, DOCUMENT_WEIGHT_MIN, UNQUEUED_READS_MAX, VISIT_PATIENCE};
 
@@ -37,9 +36,7 @@ impl TransactionService {
             {
                 return Ok(Visited::Answered(stored));
             }
-            if deadline(&visit.role).is_some_and(|deadline| deadline <= node.next_scn(shard))
-                || Instant::now() >= give_up
-            {
+            if is_late(&visit.role, node.next_scn(shard)) || Instant::now() >= give_up {
                 break;
             }
             let catalog = shard.state.catalog().version;
@@ -90,38 +87,23 @@ impl TransactionService {
     async fn log(&self, shard: &Shard, role: &Role, evaluation: PartEvaluation) -> Result<Option<Visited>, Refused> {
         let PartEvaluation { part, outcomes, live, .. } = evaluation;
         let (node, documents) = (&self.0.node, &self.0.documents);
-        let attempt = match role {
-            Role::First { attempt, coordinator } => Attempt {
-                id: *attempt,
-                coordinator: *coordinator,
-                deadline: later(node.next_scn(shard), ATTEMPT_DEADLINE),
-            },
-            Role::Middle(attempt) => *attempt,
-            Role::Coordinator { participants, key } => {
-                let stored = if participants.is_some() || key.is_some() { outcomes.clone() } else { Vec::new() };
-                let commit = Commit { part, participants: participants.clone(), key: *key, outcomes: stored };
-                let Some(first) = self.propose(shard, ShardChange::Commit(Box::new(commit))).await? else {
-                    return Ok(None);
-                };
+        let log = PartLog::of(role, node.next_scn(shard), ATTEMPT_DEADLINE);
+        let Proposed::Installed(first) = node.propose_change(shard, log.change(part, &outcomes)).await? else {
+            return Ok(None);
+        };
+        Ok(Some(match log {
+            // The merge documents are not kept in memory, because the attempt may still be aborted.
+            PartLog::Prepare(attempt) => {
+                let outcomes = outcomes.into_iter().map(|outcome| outcome.logged_at(first.ordinal)).collect();
+                Visited::Prepared { attempt, scn: first.scn, outcomes }
+            }
+            PartLog::Commit(participants, _) => {
                 for (document, position, merge) in live {
                     documents.keep_live(shard.id, document, behind(first, position), merge);
                 }
-                return Ok(Some(Visited::Committed(Answer::new(first, participants.as_ref(), outcomes))));
+                Visited::Committed(Answer::new(first, participants, outcomes))
             }
-        };
-        // The merge documents are not kept in memory, because the attempt may still be aborted.
-        Ok(self.propose(shard, ShardChange::Prepare(attempt, part)).await?.map(|first| {
-            let outcomes = outcomes.into_iter().map(|outcome| outcome.logged_at(first.ordinal)).collect();
-            Visited::Prepared { attempt, scn: first.scn, outcomes }
         }))
-    }
-
-    /// Returns the id of the first new version, or `None` if the change was stale.
-    async fn propose(&self, shard: &Shard, change: ShardChange) -> Result<Option<VersionId>, Refused> {
-        Ok(match self.0.node.propose_change(shard, change).await? {
-            Proposed::Installed(first) => Some(first),
-            Proposed::Stale => None,
-        })
     }
 
     /// Returns the refusal as an error if it is still valid. It is a read, so it waits for the read index.
@@ -180,17 +162,5 @@ async fn evaluate(
     match attempt.shard.state.store().read(weigh).await? {
         Break(evaluated) => Ok(evaluated),
         Continue((weight, job)) => attempt.evaluate(attempt.permit(&footprint.writes, weight).await, job).await,
-    }
-}
-
-/// `None` if the attempt has no deadline yet, or needs none.
-fn deadline(role: &Role) -> Option<Scn> {
-    match role {
-        Role::First { .. } => None,
-        Role::Middle(attempt) => Some(attempt.deadline),
-        Role::Coordinator { .. } if Mistake::NoDeadline.is_made() => None,
-        Role::Coordinator { participants, .. } => {
-            participants.as_ref().map(|participants| participants.attempt.deadline)
-        }
     }
 }

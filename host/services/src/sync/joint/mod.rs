@@ -14,7 +14,6 @@
 mod visit;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::try_join_all;
 use skerry_api::access::Principal;
@@ -25,7 +24,7 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Scn, ShardId};
 
 use super::SyncService;
-use super::limits::{JOINT_DEADLINE_MAX, JOINT_ROUNDS_MAX};
+use super::limits::JOINT_ROUNDS_MAX;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::messages::sync::{JointPart, PartReply, PartStep};
 use crate::messages::transaction::Role;
@@ -34,9 +33,7 @@ use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::unknown_outcome;
 use crate::shard::format::Format;
 use crate::shard::mistake::Mistake;
-use crate::shard::transaction::Participants;
-use crate::transactions::attempts::{attempt_id, drop_intents};
-use crate::transactions::limits::ATTEMPT_DEADLINE;
+use crate::transactions::attempts::{self, Logged, PartVisit, VisitReply, Window};
 
 /// The result of a round.
 enum Round {
@@ -47,12 +44,14 @@ enum Round {
     Late(Scn),
 }
 
-/// The SCNs that an attempt may use.
-#[derive(Clone, Copy)]
-struct Window {
-    after: Scn,
-    /// From the first intent to the deadline.
-    time: Duration,
+impl VisitReply for PartReply {
+    fn logged(&mut self, _: bool) -> Logged {
+        match self {
+            Self::Prepared(attempt, scn) => Logged::Prepared(*attempt, *scn, Vec::new()),
+            Self::Committed(_) => Logged::Committed,
+            Self::Answered(_) | Self::Found { .. } | Self::Busy | Self::Late(_) => Logged::Refused,
+        }
+    }
 }
 
 impl SyncService {
@@ -68,7 +67,7 @@ impl SyncService {
         }
         self.node.await_format(Format::QUERIES, "transactions of edges").await?;
         let (service, memory) = (self.clone(), self.answers.reserve(joint.bytes()).await?);
-        // In a task of its own: if the edge goes away, the intents must not stand until their deadline.
+        // In a task of its own: a slow transaction must get its further rounds, even if the edge stops waiting.
         let judging = tokio::spawn(async move {
             let _memory = memory;
             let answers = service.judge_jointly(&joint, &sender).await?;
@@ -80,16 +79,15 @@ impl SyncService {
 
     async fn judge_jointly(&self, joint: &JointPush, sender: &Principal) -> Result<Vec<(ShardId, Pushed)>, Problem> {
         let reached = joint.parts.iter().map(|part| self.checked_shard(part.shard).state.progress().scn);
-        let mut window = Window { after: reached.fold(Scn::ZERO, Scn::max), time: ATTEMPT_DEADLINE };
+        let mut window = Window::FIRST.behind(reached);
         let mut plan = joint.first_plan();
         for _ in 0..JOINT_ROUNDS_MAX {
             plan = match self.round(joint, &plan, sender, window).await {
                 Ok(Round::Answered(answers)) => return Ok(answers),
                 Ok(Round::Next(next)) => next,
-                Ok(Round::Late(_)) if window.time >= JOINT_DEADLINE_MAX => break,
-                // A transaction that is always late would block the outbox for ever, so it gets more time.
+                Ok(Round::Late(_)) if window.is_longest() => break,
                 Ok(Round::Late(reached)) => {
-                    window = Window { after: window.after.max(reached), time: window.time * 3 };
+                    window = window.longer(reached);
                     halved(plan)
                 }
                 Err(problem) if problem.kind != ProblemKind::TooLarge => return Err(problem),
@@ -154,33 +152,15 @@ impl SyncService {
 
     /// Visits the leaders in the order of their shards. Returns the reply of the last one that it has visited.
     async fn attempt_jointly(&self, parts: &[Arc<JointPart>], window: Window) -> Result<PartReply, Problem> {
-        let (coordinator, others) = parts.split_last().expect("a plan has at least one change");
-        let (mut prepared, Window { mut after, time }) = (None::<Participants>, window);
-        for part in others {
-            let role = match &prepared {
-                _ if Mistake::PartsCommitAlone.is_made() => Role::Coordinator { participants: None, key: None },
-                None => Role::First { attempt: attempt_id(&self.documents), coordinator: coordinator.push.shard },
-                Some(participants) => Role::Middle(participants.attempt),
-            };
-            let reply = self.visit(part, PartStep::Log { role, after, time }).await;
-            let Ok(PartReply::Prepared(attempt, scn)) = reply else {
-                drop_intents(&self.node, prepared);
-                return reply;
-            };
-            let first = || Participants { attempt, intents: Vec::new(), outcomes: Vec::new() };
-            prepared.get_or_insert_with(first).intents.push((part.push.shard, scn));
-            after = scn;
-        }
-        let role = Role::Coordinator { participants: prepared.clone(), key: None };
-        let reply = self.visit(coordinator, PartStep::Log { role, after, time }).await;
-        let may_have_committed = match &reply {
-            Ok(reply) => matches!(reply, PartReply::Committed(_)),
-            Err(problem) => problem.outcome == Some(Outcome::Unknown),
+        let (service, shards, parts) = (self.clone(), parts.iter().map(|it| it.push.shard).collect(), parts.to_vec());
+        let visit = move |PartVisit { part, mut role, window: Window { after, time }, .. }| {
+            if Mistake::PartsCommitAlone.is_made() {
+                role = Role::Coordinator { participants: None, key: None };
+            }
+            let (service, part) = (service.clone(), Arc::clone(&parts[part]));
+            async move { service.visit(&part, PartStep::Log { role, after, time }).await }
         };
-        if !may_have_committed {
-            drop_intents(&self.node, prepared);
-        }
-        reply
+        attempts::commit(&self.documents, shards, window, visit).await.last
     }
 
     async fn visit(&self, part: &Arc<JointPart>, step: PartStep) -> Result<PartReply, Problem> {

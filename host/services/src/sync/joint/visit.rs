@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Verdict};
 use skerry_channel::push::joint::{Findings, RefusedChange};
-use skerry_model::Scn;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
 use crate::documents::latches::Latching;
@@ -23,10 +22,10 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::catalog::Catalog;
 use crate::shard::read;
-use crate::shard::transaction::{Attempt, Commit, Part, ShardChange, later};
 use crate::sync::SyncService;
 use crate::sync::frames::failed;
 use crate::sync::push::{Admission, DecodedBatch, PushStep, for_edges, push_place};
+use crate::transactions::attempts::{Logged, PartLog, has_intents, is_late};
 
 impl SyncService {
     /// Takes a step for one part of a joint push, as the leader of its shard.
@@ -44,10 +43,12 @@ impl SyncService {
             drop(latch);
             match self.evaluate_part(shard, part, step).await {
                 // The survey then waits for the lock.
-                Err(Refused::Problem(problem)) if problem.kind == ProblemKind::Locked && deadline(step).is_some() => {
+                Err(Refused::Problem(problem))
+                    if problem.kind == ProblemKind::Locked && role(step).is_some_and(has_intents) =>
+                {
                     Ok(PartReply::Busy)
                 }
-                Ok(PartReply::Busy) if deadline(step).is_some_and(|deadline| deadline <= self.node.next_scn(shard)) => {
+                Ok(PartReply::Busy) if role(step).is_some_and(|role| is_late(role, self.node.next_scn(shard))) => {
                     Ok(PartReply::Late(self.node.next_scn(shard)))
                 }
                 reply => reply.map_err(for_edges),
@@ -68,9 +69,9 @@ impl SyncService {
         };
         let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
         let (footprints, previous) = (decoded.footprints(), previous_changes(push, &decoded.groups));
-        let latching = match deadline(step) {
-            Some(_) => Latching::Transaction { owner: None, latches_reads: false },
-            None => Latching::Plain,
+        let latching = match role(step).is_some_and(has_intents) {
+            true => Latching::Transaction { owner: None, latches_reads: false },
+            false => Latching::Plain,
         };
         let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching));
         let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
@@ -127,49 +128,29 @@ impl SyncService {
     ) -> Result<PartReply, Refused> {
         let (shard, judged) = (write.shard, evaluation.effect().watermark.judged());
         let PushEvaluation { documents, working_documents } = evaluation;
-        let part = |writes| Part { writes, reads: Vec::new() };
-        let attempt = match role {
-            Role::First { attempt, coordinator } => {
-                Attempt { id: *attempt, coordinator: *coordinator, deadline: later(self.node.next_scn(shard), time) }
+        let logged = match PartLog::of(role, self.node.next_scn(shard), time) {
+            // Only linked clusters need a Commit, which tells them that the documents belong together.
+            PartLog::Commit(None, _) if !write.context.catalog.links_transactions() => {
+                match write.propose(documents, working_documents).await? {
+                    Proposed::Installed(_) => Logged::Committed,
+                    Proposed::Stale => Logged::Refused,
+                }
             }
-            Role::Middle(attempt) => *attempt,
-            Role::Coordinator { participants, .. } => {
-                let change = |writes| match participants.clone() {
-                    // Only a Commit tells linked clusters that the documents belong together.
-                    None if !write.context.catalog.links_transactions() => ShardChange::Documents(writes),
-                    participants => ShardChange::Commit(Box::new(Commit {
-                        part: part(writes),
-                        participants,
-                        key: None,
-                        outcomes: Vec::new(),
-                    })),
-                };
-                let Proposed::Installed(_) = write.propose_as(documents, working_documents, change).await? else {
-                    return Ok(PartReply::Busy);
-                };
-                // After any other error, the intents of the participants would be dropped.
-                let in_doubt = |problem: Problem| Problem::unavailable(Outcome::Unknown, problem.detail);
-                return Ok(PartReply::Committed(self.completed(shard, push, judged).map_err(in_doubt)?));
-            }
+            log => log.propose(write, documents, working_documents).await?,
         };
-        // The merge documents are not kept in memory, because the attempt may still be aborted.
-        let prepare = |writes| ShardChange::Prepare(attempt, part(writes));
-        Ok(match write.propose_as(documents, Vec::new(), prepare).await? {
-            Proposed::Installed(first) => PartReply::Prepared(attempt, first.scn),
-            Proposed::Stale => PartReply::Busy,
+        // After any other error, the intents of the participants would be dropped.
+        let in_doubt = |problem: Problem| Problem::unavailable(Outcome::Unknown, problem.detail);
+        Ok(match logged {
+            Logged::Prepared(attempt, scn, _) => PartReply::Prepared(attempt, scn),
+            Logged::Committed => PartReply::Committed(self.completed(shard, push, judged).map_err(in_doubt)?),
+            _ => PartReply::Busy,
         })
     }
 }
 
-/// `None` unless the attempt has intents in other shards.
-fn deadline(step: &PartStep) -> Option<Scn> {
-    match step {
-        PartStep::Survey | PartStep::Log { role: Role::First { .. }, .. } => None,
-        PartStep::Log { role: Role::Middle(attempt), .. } => Some(attempt.deadline),
-        PartStep::Log { role: Role::Coordinator { participants, .. }, .. } => {
-            participants.as_ref().map(|participants| participants.attempt.deadline)
-        }
-    }
+/// `None` for a survey.
+const fn role(step: &PartStep) -> Option<&Role> {
+    if let PartStep::Log { role, .. } = step { Some(role) } else { None }
 }
 
 /// For each change, the position of the previous one to its document.

@@ -1,9 +1,29 @@
-//! Lets a change count once, although a cluster gets both its original and its [reissue](skerry_model::engine::reissue).
+//! Lets a change count once, although a cluster gets both its *original* and its [*reissue*](skerry_model::engine::reissue).
 //!
-//! Invariant: the first of the two stays, and the second is cancelled in the version that brings it. So nothing depends on
-//! the edge finishing its sync, and no transaction loses a part. If a cancellation is impossible, the document is listed.
+//! An edge that has lost its cluster writes its recent changes again in another one, and each names its original. If the lost cluster
+//! returns, a link brings the originals too. `table.rs` decides about each original:
+//!
+//! | the original is | a reissue is pushed | a link merges; the original has a row | it has no row |
+//! |---|---|---|---|
+//! | absent | await it | await it | await it |
+//! | present | cancel the reissue; list if it may revive content | cancel the original; list if it is of another epoch | list |
+//! | hidden | list | list, unless it was never sent | list, unless it was never sent |
+//!
+//! To *cancel* is to take a change back in the version that brings it. To *list* is to add the document to the stranded ones, for
+//! a person. These are stored for it:
+//!
+//! | form | where | purpose |
+//! |---|---|---|
+//! | [`Originals`] | rows of the cluster that took the reissues | all that a cancellation needs; only this cluster cancels |
+//! | [`Claims`](crate::shard::claims) | each version of the document, in all clusters | name the awaited originals, also if the rows are lost |
+//! | [`Reissued`] | a row of the same cluster | the originals of older edges, which can only be listed |
+//! | [suspects](crate::shard::keys::suspect) | rows of the other clusters | a listing in case the claimant is removed, and a mark after that |
+//!
+//! Invariant: the first of the two changes stays. So nothing depends on the edge finishing its sync, and no transaction loses a
+//! part. Each awaited original is claimed.
 
 mod suspects;
+mod table;
 
 use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Verdict};
@@ -18,6 +38,7 @@ use skerry_model::request::Address;
 use skerry_model::{ClusterId, Nonce, VersionId, Writer};
 use skerry_store::OrderedStore;
 
+use self::table::{Arrival, Doubt, ReissueEffect, Ruling, judge};
 use super::working_document::shared;
 use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::shard::catalog::Collection;
@@ -26,12 +47,6 @@ use crate::shard::keys::reissued::{self, Originals, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
 use crate::shard::mistake::Mistake;
 use crate::shard::record::LinkNote;
-
-const OTHER_EPOCH: &str = "the originals come from another epoch";
-const CHANGED_SINCE: &str = "the originals had been undone meanwhile";
-const MOVED_BACK: &str = "the edge has moved back";
-const NOT_NAMED: &str = "the edge has an older release";
-const NO_ROWS: &str = "a cluster has lost their first reissues or its notes of them, or there are too many";
 
 /// Finds and cancels the duplicates in one document.
 #[derive(Clone)]
@@ -45,8 +60,7 @@ pub(super) struct Deduplication<'a> {
     /// The earlier originals of changes that were reissued more than once. Another cluster may cancel these too, so this one
     /// only lists them.
     earlier: Vec<ChangeName>,
-    /// Why a change may count twice.
-    doubt: Option<String>,
+    doubt: Option<Doubt>,
     notes: Vec<LinkNote>,
 }
 
@@ -108,19 +122,20 @@ impl<'a> Deduplication<'a> {
                 Some((earlier, document)) => shared(document.as_mut()).duplicate(&**earlier, name)?,
                 None => name.into(),
             };
-            match presence {
-                Presence::Absent => self.awaited.push(duplicate),
-                Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
-                // The reissue may bring back what an earlier reissue has removed, and then it must stay.
-                Presence::Present if self.collection.policy == Policy::Set || !working.exists => {
-                    if let Some((earlier, document)) = step
-                        && document.view(Chooser::Lww)?.view == earlier.view(Chooser::Lww)?.view
-                    {
-                        continue;
-                    }
-                    self.doubt = Some(CHANGED_SINCE.to_owned());
+            let effect = match step {
+                _ if self.collection.policy != Policy::Set && working.exists => ReissueEffect::Cancellable,
+                Some((earlier, document))
+                    if presence == Presence::Present
+                        && document.view(Chooser::Lww)?.view == earlier.view(Chooser::Lww)?.view =>
+                {
+                    ReissueEffect::None
                 }
-                Presence::Present => {
+                _ => ReissueEffect::MayRevive,
+            };
+            match self.rule(presence, Arrival::Reissue(effect)) {
+                Ruling::Await => self.awaited.push(duplicate),
+                Ruling::Ignore | Ruling::List(_) => {}
+                Ruling::Cancel => {
                     let number = push.incarnation.number;
                     let own = match duplicate.name.writer() {
                         Some(_) => {
@@ -145,7 +160,7 @@ impl<'a> Deduplication<'a> {
         let mut claims = working.claims().clone();
         let due: Vec<_> = claims.of(self.context.cluster).filter(|it| it.is_full() || is_due(working, it)).collect();
         if working.knows(&to_list.changes).contains(&true) {
-            self.doubt = Some(NOT_NAMED.to_owned());
+            self.rule(Presence::Present, Arrival::Unnamed);
         }
         if due.is_empty() {
             return Ok(Vec::new());
@@ -156,13 +171,12 @@ impl<'a> Deduplication<'a> {
         for Originals { after, duplicates } in to_cancel {
             let (count, mut left) = (duplicates.len(), Vec::new());
             for (duplicate, presence) in duplicates.into_iter().zip(&mut found) {
-                let is_in_epoch = || working.document().is_some_and(|it| it.includes(&duplicate.name.version));
-                match presence {
-                    Presence::Absent => left.push(duplicate),
-                    Presence::Present if before.is_some() && is_in_epoch() => arrived.push(duplicate),
-                    Presence::Present => self.doubt = Some(OTHER_EPOCH.to_owned()),
-                    Presence::Hidden if self.was_never_sent(&duplicate.name) => {}
-                    Presence::Hidden => self.doubt = Some(MOVED_BACK.to_owned()),
+                let is_in_epoch = before.and(working.document()).is_some_and(|it| it.includes(&duplicate.name.version));
+                let was_never_sent = self.was_never_sent(&duplicate.name);
+                match self.rule(presence, Arrival::WithRow { is_in_epoch, was_never_sent }) {
+                    Ruling::Await => left.push(duplicate),
+                    Ruling::Cancel => arrived.push(duplicate),
+                    Ruling::Ignore | Ruling::List(_) => {}
                 }
             }
             awaited.extend(left.iter().map(|it| it.name.clone()));
@@ -186,13 +200,21 @@ impl<'a> Deduplication<'a> {
     fn list_arrived(&mut self, working: &mut WorkingDocument, originals: &[ChangeName]) -> Vec<ChangeName> {
         let mut absent = Vec::new();
         for (name, presence) in originals.iter().zip(find(working, &Vec::from_iter(originals))) {
-            match presence {
-                Presence::Absent => absent.push(name.clone()),
-                Presence::Hidden if self.was_never_sent(name) => {}
-                Presence::Hidden | Presence::Present => self.doubt = Some(NO_ROWS.to_owned()),
+            let arrival = Arrival::WithoutRow { was_never_sent: self.was_never_sent(name) };
+            if self.rule(presence, arrival) == Ruling::Await {
+                absent.push(name.clone());
             }
         }
         absent
+    }
+
+    /// Judges an original, and notes the reason for a listing. A document is listed with the last one.
+    fn rule(&mut self, original: Presence, arrival: Arrival) -> Ruling {
+        let ruling = judge(original, arrival);
+        if let Ruling::List(doubt) = &ruling {
+            self.doubt = Some(doubt.clone());
+        }
+        ruling
     }
 
     /// Claims the awaited originals. Returns what must be stored with the new versions.
@@ -200,13 +222,10 @@ impl<'a> Deduplication<'a> {
         self.list_doubt(working);
         let claimant = self.claimant();
         let Self { awaited, earlier, mut notes, .. } = self;
-        if !awaited.is_empty() || !earlier.is_empty() {
-            let mut claims = working.claims().clone();
-            if claims.add(claimant, &Vec::from_iter(awaited.iter().map(|it| &it.name)), &earlier) {
-                let after = working.head().map_or(VersionId::ZERO, |head| head.version);
-                notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
-            }
-            working.set_claims(claims);
+        let names = Vec::from_iter(awaited.iter().map(|it| &it.name));
+        if names.len() + earlier.len() > 0 && working.change_claims(|claims| claims.add(claimant, &names, &earlier)) {
+            let after = working.head().map_or(VersionId::ZERO, |head| head.version);
+            notes.push(LinkNote::Originals(working.place(), Originals { after, duplicates: awaited }));
         }
         notes
     }
@@ -218,12 +237,10 @@ impl<'a> Deduplication<'a> {
     fn list_doubt(&mut self, working: &mut WorkingDocument) {
         let Some(why) = self.doubt.take() else { return };
         self.notes.push(LinkNote::Strand(self.entry(working, &why)));
-        let mut claims = working.claims().clone();
-        claims.add_listing(self.claimant());
-        working.set_claims(claims);
+        working.change_claims(|claims| claims.add_listing(self.claimant()));
     }
 
-    fn entry(&self, working: &WorkingDocument, why: &str) -> StrandedDocument {
+    fn entry(&self, working: &WorkingDocument, why: &Doubt) -> StrandedDocument {
         let Self { context, collection, shown, .. } = self;
         let (name, _) = context.catalog.collection_by_id(collection.id).expect("the document was loaded from it");
         let at = Address { collection: name.clone(), key: working.key.clone() };
@@ -258,12 +275,12 @@ impl<'a> Deduplication<'a> {
         let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
         match shared(&mut *cancelled).cancel(before, duplicates, &circumstances, chooser) {
             Ok(Copies { deltas, refusal }) => {
-                (working.merge, self.doubt) = (Some(cancelled), refusal.or(self.doubt.take()));
+                (working.merge, self.doubt) = (Some(cancelled), refusal.map(Doubt::NotCancelled).or(self.doubt.take()));
                 Ok(deltas)
             }
             Err(error @ engine::Error::Unavailable { .. }) => Err(error.into()),
             Err(error) => {
-                self.doubt = Some(error.to_string());
+                self.doubt = Some(Doubt::NotCancelled(error.to_string()));
                 Ok(Vec::new())
             }
         }

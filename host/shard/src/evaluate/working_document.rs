@@ -407,10 +407,15 @@ impl WorkingDocument {
         &self.claims
     }
 
-    /// Also for the new versions that the document has got so far.
     pub(super) fn set_claims(&mut self, claims: Claims) {
-        self.versions.iter_mut().flat_map(|new| &mut new.merge).for_each(|merge| merge.claims.clone_from(&claims));
-        self.claims = claims;
+        self.change_claims(|known| *known = claims);
+    }
+
+    /// Changes the claims of the document, and of all its new versions.
+    pub(super) fn change_claims<T>(&mut self, change: impl FnOnce(&mut Claims) -> T) -> T {
+        let result = change(&mut self.claims);
+        self.versions.iter_mut().flat_map(|new| &mut new.merge).for_each(|merge| merge.claims.clone_from(&self.claims));
+        result
     }
 
     /// Makes one version of all new versions, so that nobody sees the steps between them.

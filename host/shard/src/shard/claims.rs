@@ -2,7 +2,8 @@
 //! [rows](super::keys::reissued). The claim is part of each version of the document, and travels with it. So the other clusters
 //! notice a duplicate if the claimant is lost, and the claimant notices if a restore has lost its rows.
 //!
-//! Invariant: only the claimant changes a claim, and each change makes it greater. A merge keeps the greater claim.
+//! Invariant: only the claimant changes a claim, and each change makes it greater. A merge keeps the greater claim. After a
+//! partial merge, a cluster stores a copy with revision 0 that awaits the originals of both, until the whole document arrives.
 
 use std::collections::BTreeMap;
 

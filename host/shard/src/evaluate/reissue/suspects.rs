@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skerry_model::ClusterId;
 use skerry_store::OrderedStore;
 
-use super::{Deduplication, is_due};
+use super::{Deduplication, Doubt, is_due};
 use crate::evaluate::WorkingDocument;
 use crate::shard::claims::Claims;
 use crate::shard::keys::stranded::StrandedDocument;
@@ -13,8 +13,6 @@ use crate::shard::keys::suspect;
 use crate::shard::read::Error;
 use crate::shard::record::LinkNote;
 
-const CLAIMANT_REMOVED: &str = "the cluster that took their reissues was removed";
-const LISTED_ELSEWHERE: &str = "the cluster that took their reissues has listed it too, so correct it only once";
 const CANCELLED_LATE: &str = "a removed cluster has returned, and has cancelled the repeated changes for which this document \
                               was listed: if you have corrected it already, undo that";
 
@@ -41,11 +39,11 @@ impl Deduplication<'_> {
             .for_each(|claim| self.release(working, claim, &[]));
         // A first copy would bring up listings that a person has dealt with long ago.
         let is_listed = claims.listings() > working.claims().listings() && working.head().is_some();
-        let mut listing = is_listed.then(|| self.entry(working, LISTED_ELSEWHERE));
+        let mut listing = is_listed.then(|| self.entry(working, &Doubt::ListedByClaimant));
         working.set_claims(claims);
         self.list_doubt(working);
         for &claimant in self.due_claimants(working).symmetric_difference(before) {
-            let (id, entry) = (working.place(), self.entry(working, CLAIMANT_REMOVED));
+            let (id, entry) = (working.place(), self.entry(working, &Doubt::ClaimantRemoved));
             if !before.contains(&claimant) {
                 self.notes.push(LinkNote::Suspect(claimant, id, Some(entry)));
                 continue;

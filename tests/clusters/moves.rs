@@ -5,7 +5,7 @@ use skerry_tests::cities::{Line, Mesh, city};
 use skerry_tests::processes::{Edge, until};
 
 use super::links::{increment, link, put, until_collection, until_count, until_read};
-use super::requests::{BINARIES, create, read, sync_status};
+use super::requests::{BINARIES, create, read, sync_status, write};
 
 #[track_caller]
 fn until_it_says(edge: &Edge, words: &str) {
@@ -61,6 +61,32 @@ fn an_edge_moves_to_a_cluster_with_other_ids_and_shards_and_back() {
     increment(&shop.url(), 10_000);
     [&urls[0], &urls[1], &shop.url(), &namesake.url()].iter().for_each(|url| until_count(url, 11_111));
     assert_eq!(sync_status(&shop, "stranded"), 0);
+}
+
+/// The epochs end before the clusters are linked, so nothing records their changes. The shop does not hear of their end.
+#[test]
+fn an_edge_that_moves_after_an_epoch_repeats_no_acknowledged_change() {
+    let (berlin, munich) = (city(BINARIES, "berlin", 1, 1), city(BINARIES, "munich", 1, 2));
+    let (old, new) = (berlin.url(0), munich.url(0));
+    create(&old, "items", "json");
+    put(&old, "items/log", &json!({ "lines": [] }));
+    let mut shop = Edge::start(&berlin, "shop-1");
+    until_read(&shop.url(), "items/log", &json!({ "lines": [] }));
+    put(&shop.url(), "items/log", &json!({ "lines": ["acknowledged"] }));
+    shop.synced();
+    shop.restart_offline();
+    put(&shop.url(), "items/log", &json!({ "lines": ["acknowledged", "unsent"] }));
+    let noise = |seed: u8| (0..1_600).map(|at| blake3::hash(format!("{seed} {at}").as_bytes()).to_string()).collect();
+    for note in (0..14).map(noise).chain(["a", "b"].map(String::from)) {
+        assert_eq!(write(&old, "PATCH", "items", "log", &json!({ "note": note })), 200);
+    }
+    link(&munich, &old);
+    until_collection(&munich, "items");
+    until_read(&new, "items/log", &json!({ "lines": ["acknowledged"], "note": "b" }));
+    shop.point_at(&munich);
+    let has_arrived = |log: &serde_json::Value| log.to_string().contains("unsent");
+    let log = until("the unsent line", || read(&new, "items", "log").filter(has_arrived));
+    assert_eq!(log, json!({ "lines": ["acknowledged", "unsent"], "note": "b" }));
 }
 
 #[test]

@@ -189,8 +189,8 @@ pub struct Lookup {
     /// Each change as its document, and a version that the document includes exactly if it contains the change.
     #[serde(deserialize_with = "bounded::list::<LOOKUP_CHANGES_MAX, _, _>")]
     pub changes: Vec<(Address, Version)>,
-    /// The positions in `changes` of acknowledged changes whose epochs have ended, with these epochs. Such a change counts as
-    /// contained if its document is in a later epoch, and has no record of that one.
+    /// The positions in `changes` of acknowledged changes whose epochs may have ended, with these epochs. Such a change counts as
+    /// contained if its shared document is in a later epoch, and has no record of that one.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",

@@ -250,7 +250,7 @@ impl Exchange {
     async fn look_up(&self, replica: Origin, welcome: Welcome, findings: &mut Findings) -> Result<(), Error> {
         let timeline = welcome.timeline;
         let doubts = move |it: &mut Replica| {
-            Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, it.ended_epochs()?))
+            Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, it.ended_epochs(welcome.is_move())?))
         };
         let (changes, originals, epochs) = self.owner.run(doubts).await?;
         let empty = Lookup { replica, timeline, changes: Vec::new(), ended: Vec::new(), names_originals: true };

@@ -66,10 +66,13 @@ impl SyncService {
         Ok(contained)
     }
 
-    /// Whether an epoch of a document has ended without a record of its changes.
+    /// Whether an epoch of a shared document has ended without a record of its changes. A local document never has such a record,
+    /// and may have ended the epoch after the restore.
     async fn has_forgotten(&self, at: &Address, epoch: Epoch) -> Result<bool, Problem> {
         let (state, key) = (&self.node.shard_of(&at.collection, &at.key).state, at.key.clone());
-        let Some(id) = state.catalog().collection(&at.collection).map(|known| known.id) else { return Ok(false) };
+        let shared =
+            state.catalog().collection(&at.collection).filter(|known| known.shared().is_some()).map(|it| it.id);
+        let Some(id) = shared else { return Ok(false) };
         let read = move |rows: &ShardStore| {
             let Some(head) = read::head(rows, id, &key)? else { return Ok(false) };
             Ok(epoch < lineage::read(rows, id, &key, head.epoch)?.earliest().unwrap_or(head.epoch))

@@ -105,10 +105,21 @@ impl Replica {
         Ok(ended)
     }
 
-    /// See [`Lookup::ended`](skerry_channel::message::Lookup::ended).
-    pub(crate) fn ended_epochs(&self) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
-        let ended = self.kept_in_ended_epochs()?.into_iter();
-        Ok(ended.map(|(kept, incarnation, epoch)| ((kept.slot.position, incarnation), epoch)).collect())
+    /// See [`Lookup::ended`](skerry_channel::message::Lookup::ended). An edge that moves names the epochs of all acknowledged
+    /// changes, because one may have ended since its last sync.
+    pub(crate) fn ended_epochs(&self, is_move: bool) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
+        if !is_move {
+            let ended = self.kept_in_ended_epochs()?.into_iter();
+            return Ok(ended.map(|(kept, incarnation, epoch)| ((kept.slot.position, incarnation), epoch)).collect());
+        }
+        let kept = self.kept_slots(usize::MAX)?.into_iter().map(|kept| (kept.slot, self.kept_entry(kept)));
+        let accepted =
+            self.outbox.all_slots(PendingPhase::Accepted).map(|slot| (slot, self.outbox.entry(&self.table, slot)));
+        let epoch = |(slot, entry): (OutboxSlot, Result<OutboxEntry, Error>)| {
+            let entry = entry?;
+            Ok(((slot.position, entry.incarnation), entry.change()?.epoch))
+        };
+        kept.chain(accepted).map(epoch).collect()
     }
 
     /// The documents of an older core contain the changes of their ended epochs, but can no longer tell.

@@ -117,6 +117,12 @@ impl Replica {
             earlier.map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
         // A change that is repeated on the version that its writer saw does not know of a later delete.
         let is_by_content = matches!(repeated, Ok(Repeated::Impossible));
+        let is_edit = matches!(entry.operation, Operation::Patch { seen: Some(_), .. });
+        if is_by_content && is_edit && overlap == Overlap::Decided && head.is_none() && !target.exists {
+            let detail = "the core does not have the document, and the patch alone would create only a part of it: retry \
+                          when the document is back";
+            return Ok(ReapplyResult::Stranded(refusal(ProblemKind::DocumentNotFound.name(), detail)));
+        }
         let recreates = entry.recreates || (is_by_content && head.is_some_and(|head| head.view.is_none()));
         let result = repeated.and_then(|repeated| {
             let Restated { operation, seen, delta } = match repeated {

@@ -63,6 +63,8 @@ mod membership;
 #[cfg(test)]
 mod mixed_releases;
 #[cfg(test)]
+mod moments;
+#[cfg(test)]
 mod moves;
 #[cfg(test)]
 mod network;

@@ -29,6 +29,9 @@ pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a linearizable read waits for the leader's answer, and then for this node to apply the log up to there.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a node asks again for a cut that it has not got.
+#[doc(hidden)]
+pub const CUT_PAUSE: Duration = Duration::from_millis(20);
 /// A node that has served no read under its grant for this long gives it up. Writes then need not wait for the node.
 pub const GRANT_UNUSED_MAX: Duration = Duration::from_secs(1);
 /// How long a node may answer "nothing new" after it has asked the leaders of all shards how far their logs have come.

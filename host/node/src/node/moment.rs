@@ -3,15 +3,17 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use skerry_model::problem::{Problem, ProblemKind};
+use futures::future::try_join_all;
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Moment;
 use skerry_model::{Scn, Timeline, VersionId};
+use tokio::time::Instant;
 
 use super::Node;
 use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::network::message::{Lane, Request, Response};
-use crate::node::limits::READ_TIMEOUT;
+use crate::node::limits::{CUT_PAUSE, READ_TIMEOUT};
 use crate::shard::record::Effect;
 
 impl Node {
@@ -104,6 +106,52 @@ impl Node {
         }
         let now = Scn::at_millis(self.clock().now_ms());
         Ok(self.shards().iter().map(|shard| shard.state.progress().scn).fold(now, Scn::max))
+    }
+
+    /// Returns a *cut*: an SCN up to which this node has all versions of all shards, so that it splits no transaction. It includes
+    /// each write that this node has applied, and is `at_least` that SCN. Only shards that are behind it log an empty record.
+    ///
+    /// # Errors
+    /// A problem if such a shard has no leader, or a transaction stays undecided.
+    #[doc(hidden)]
+    pub async fn await_cut(&self, at_least: Scn) -> Result<Scn, Problem> {
+        let cut = self.shards().iter().map(|shard| shard.state.progress().content).fold(at_least, Scn::max);
+        let behind = self.shards().iter().filter(|shard| shard.state.progress().resolved < cut);
+        let waits: Vec<_> = behind.map(|shard| self.await_reached(shard, cut)).collect();
+        try_join_all(waits).await.map(|_| cut)
+    }
+
+    /// After a wrong clock, SCNs lie in the future. A leader refuses such an SCN until its node has applied the record with it.
+    async fn await_reached(&self, shard: &Shard, scn: Scn) -> Result<(), Problem> {
+        let give_up = Instant::now() + READ_TIMEOUT;
+        loop {
+            match self.await_scn(shard, scn).await {
+                Err(problem) if problem.kind != ProblemKind::Malformed => return Err(problem),
+                Err(problem) if Instant::now() >= give_up => {
+                    return Err(Problem::unavailable(Outcome::NotProposed, problem.detail));
+                }
+                Err(_) => tokio::time::sleep(CUT_PAUSE).await,
+                Ok(()) => return Ok(()),
+            }
+        }
+    }
+
+    /// The newest [cut](Self::await_cut) that needs no wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_cut(&self) -> Scn {
+        self.shards().iter().map(|shard| shard.state.progress().resolved).min().unwrap_or(Scn::ZERO)
+    }
+
+    /// A [cut](Self::await_cut) with each write that was answered before the call.
+    ///
+    /// # Errors
+    /// A problem if a shard has no leader, or a transaction stays undecided.
+    #[doc(hidden)]
+    pub async fn present_cut(&self) -> Result<Scn, Problem> {
+        let waits: Vec<_> = self.shards().iter().map(|shard| self.be_current(shard, None)).collect();
+        try_join_all(waits).await?;
+        self.await_cut(Scn::ZERO).await
     }
 
     /// Takes a shard that this node leads to an SCN that another shard has reached. If clocks were wrong, this SCN may lie in

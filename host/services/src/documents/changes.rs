@@ -1,5 +1,7 @@
 //! The change feed for clients: every version of every document, in the order of its shard. It can begin with a copy of
 //! all documents at one SCN.
+//!
+//! All shards are read up to one cut. A position with `resolved` then marks that no transaction is sent in part.
 
 mod reader;
 
@@ -15,12 +17,13 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
 use skerry_model::{CollectionName, DocumentKey, Origin, Scn, ShardId, Timeline, VersionId, cbor};
 use skerry_store::ShardStore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::reader::Reader;
 use super::DocumentService;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
+use crate::node::Node;
 use crate::shard::DocumentId;
 use crate::shard::keys::horizon;
 use crate::shard::read::Error;
@@ -46,7 +49,7 @@ impl Filter {
 pub enum Line {
     Change(Box<Change>),
     Position {
-        /// Everything up to this SCN has been sent.
+        /// Everything up to this SCN has been sent, and nothing later.
         #[serde(skip_serializing_if = "Option::is_none")]
         resolved: Option<String>,
         /// Where a client continues that has stored all lines before this one.
@@ -104,6 +107,10 @@ pub struct Changes {
     filter: Filter,
     place: Place,
     deleting: Deleting,
+    /// The SCN up to which all shards are being read.
+    cut: Option<Scn>,
+    /// Whether the client is told when the next cut is reached.
+    owes_mark: bool,
     resolve: Option<Resolve>,
     /// The client gets a position at this time, if it hears nothing else before.
     speak_at: Instant,
@@ -113,8 +120,6 @@ pub struct Changes {
 struct Resolve {
     every: Duration,
     next: Instant,
-    /// The SCN that all shards have passed. It is announced once everything up to there has been sent.
-    passed: Option<Scn>,
 }
 
 /// The next lines of a feed, and the memory that they may use.
@@ -128,6 +133,12 @@ pub struct Batch {
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The pause between two looks for changes.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// How long the feed waits for a cut, before it sends the changes of each shard as far as they are known.
+const CUT_PATIENCE: Duration = Duration::from_secs(1);
+
+async fn cut_in_time(node: &Node, at_least: Scn) -> Option<Scn> {
+    timeout(CUT_PATIENCE, node.await_cut(at_least)).await.ok()?.ok()
+}
 
 impl DocumentService {
     /// Opens the feed. `since` is `start`, a cursor, or `None` for the present moment.
@@ -147,8 +158,9 @@ impl DocumentService {
             Some("start") => (Place::Copy { scn: now(), at: None }, Deleting::new()),
             Some(cursor) => self.parse(cursor)?,
             None => {
-                let last = self.node.shards().iter().map(|shard| VersionId::last_of(shard.state.progress().resolved));
-                (Place::Feed(last.collect()), Deleting::new())
+                let cut = cut_in_time(&self.node, Scn::ZERO).await;
+                let last = self.node.shards().iter().map(|shard| cut.unwrap_or(shard.state.progress().resolved));
+                (Place::Feed(last.map(VersionId::last_of).collect()), Deleting::new())
             }
         };
         if let Place::Copy { scn, .. } = &place {
@@ -162,9 +174,11 @@ impl DocumentService {
             }
         }
         let now = Instant::now();
-        let resolve = resolved_every.map(|every| Resolve { every, next: now + every, passed: None });
+        let resolve = resolved_every.map(|every| Resolve { every, next: now + every });
+        // Another connection may have ended in the middle of a transaction.
+        let (cut, owes_mark) = (None, since.is_some());
         // The client gets a cursor at once. Without one, it would miss the changes that happen while it reconnects.
-        Ok(Changes { documents: self.clone(), filter, place, deleting, resolve, speak_at: now })
+        Ok(Changes { documents: self.clone(), filter, place, deleting, cut, owes_mark, resolve, speak_at: now })
     }
 
     fn parse(&self, cursor: &str) -> Result<(Place, Deleting), Problem> {
@@ -199,11 +213,14 @@ impl Changes {
     /// Waits for the next lines. They end with the cursor after them.
     pub async fn next(&mut self) -> Result<Batch, Problem> {
         loop {
+            self.choose_cut().await;
             let reserved = ANSWERS.reserve_patiently(PAGE_BYTES_MAX).await;
-            let (mut lines, resolved) = match self.place.clone() {
-                Place::Copy { scn, at } => (self.copy(scn, at).await?, None),
-                Place::Feed(after) => (self.read(after).await?, self.resolved().await?),
+            let mut lines = match self.place.clone() {
+                Place::Copy { scn, at } => self.copy(scn, at).await?,
+                Place::Feed(after) => self.read(after).await?,
             };
+            self.owes_mark |= !lines.is_empty();
+            let resolved = self.take_reached_cut().filter(|_| std::mem::take(&mut self.owes_mark));
             if lines.is_empty() && resolved.is_none() && Instant::now() < self.speak_at {
                 drop(reserved);
                 self.wait().await;
@@ -228,18 +245,21 @@ impl Changes {
         hex::encode(cbor::encode(&cursor))
     }
 
-    /// The SCN up to which the client has everything, if it is time to say so.
-    async fn resolved(&mut self) -> Result<Option<Scn>, Problem> {
-        let (Some(resolve), Place::Feed(after)) = (&mut self.resolve, &self.place) else { return Ok(None) };
-        if resolve.passed.is_none() && resolve.next <= Instant::now() {
-            let now = Scn::at_millis(self.documents.node.clock().now_ms());
-            for shard in self.documents.node.shards() {
-                self.documents.node.await_scn(shard, now).await?;
-            }
-            resolve.passed = Some(now);
-            resolve.next = Instant::now() + resolve.every;
+    /// Chooses the SCN up to which all shards are read next. Without one, a shard does not hold up the others.
+    async fn choose_cut(&mut self) {
+        let (Place::Feed(after), None) = (&self.place, self.cut) else { return };
+        let mut at_least = after.iter().map(|sent| sent.scn).fold(Scn::ZERO, Scn::max);
+        if let Some(resolve) = self.resolve.as_mut().filter(|resolve| resolve.next <= Instant::now()) {
+            at_least = at_least.max(Scn::at_millis(self.documents.node.clock().now_ms()));
+            (resolve.next, self.owes_mark) = (Instant::now() + resolve.every, true);
         }
-        Ok(resolve.passed.take_if(|passed| after.iter().all(|sent| *sent >= VersionId::last_of(*passed))))
+        self.cut = cut_in_time(&self.documents.node, at_least).await;
+    }
+
+    /// The cut, if the client now has everything up to there and nothing later.
+    fn take_reached_cut(&mut self) -> Option<Scn> {
+        let Place::Feed(after) = &self.place else { return None };
+        self.cut.take_if(|cut| after.iter().all(|sent| *sent == VersionId::last_of(*cut)))
     }
 
     /// Waits until a shard has applied more records, or the client must hear a position.
@@ -248,7 +268,9 @@ impl Changes {
         let Place::Feed(after) = &self.place else { return };
         let mut progress: Vec<_> = self.documents.node.shards().iter().map(|shard| shard.state.watch()).collect();
         let mut both = progress.iter_mut().zip(after);
-        if both.any(|(progress, after)| VersionId::last_of(progress.borrow_and_update().resolved) > *after) {
+        if both.any(|(progress, after)| VersionId::last_of(progress.borrow_and_update().content) > *after)
+            || self.cut.is_some()
+        {
             return;
         }
         let until = self.resolve.as_ref().map_or(self.speak_at, |resolve| resolve.next.min(self.speak_at));
@@ -314,6 +336,7 @@ impl Changes {
     /// Continues with the changes after the copy.
     fn end_copy(&mut self, scn: Scn) {
         self.place = Place::Feed(vec![VersionId::last_of(scn); self.documents.node.shards().len()]);
+        self.cut = Some(scn);
     }
 
     /// The next changes of all shards. Empty if there are none.
@@ -326,7 +349,7 @@ impl Changes {
                 break;
             }
             let deleting = self.deleting.remove(&shard.id);
-            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), *after, deleting);
+            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), (*after, self.cut), deleting);
             let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the changes could not be read; the log has the details");

@@ -23,11 +23,14 @@ impl DocumentService {
     pub(crate) async fn page(&self, name: &CollectionName, scan: &Scan) -> Result<Page, Problem> {
         let cursor = scan.cursor.as_deref().map(str::parse::<Cursor>).transpose()?;
         let (after, mut continued) = cursor.map_or((None, None), |cursor| (Some(cursor.after), cursor.as_of));
-        if after.is_none() && matches!(&scan.consistency, Consistency::AsOf(moment) if moment.0 == NOW) {
+        let is_present = after.is_none() && scan.consistency == Consistency::Linearizable;
+        if is_present {
+            continued = Some(self.node.present_cut().await?);
+        } else if after.is_none() && matches!(&scan.consistency, Consistency::AsOf(moment) if moment.0 == NOW) {
             continued = Some(self.node.present_scn().await?);
         }
         let mut as_of = continued;
-        for shard in self.node.shards() {
+        for shard in self.node.shards().iter().filter(|_| !is_present) {
             match continued {
                 // All pages show the same moment as the first one.
                 Some(scn) => self.reach_moment(shard, scn, |horizon| horizon.deleted).await?,
@@ -41,7 +44,7 @@ impl DocumentService {
         if let Some(known) = catalog.collection(name) {
             catalog.links.check_read(name, known, self.node.timeline())?;
         }
-        let collection = match as_of {
+        let collection = match as_of.filter(|_| !is_present) {
             None => known(&catalog, name)?.id,
             Some(version) => collection_at(&rows, &catalog, name, version)?.id,
         };
@@ -52,6 +55,7 @@ impl DocumentService {
             as_of,
             after,
             scan: scan.clone(),
+            step: (scan.limit as usize).clamp(1, SCAN_STEP),
             documents: Vec::new(),
             bytes: 0,
         };
@@ -85,6 +89,8 @@ struct PageReader {
     /// The newest version that the page may show; `None` if it may show all.
     as_of: Option<VersionId>,
     scan: Scan,
+    /// The number of heads to read next from each shard.
+    step: usize,
     after: Option<DocumentKey>,
     documents: Vec<Listed>,
     bytes: usize,
@@ -94,6 +100,8 @@ impl PageReader {
     /// Reads the next step. Returns the page once it is complete.
     fn step(&mut self) -> Result<Option<Page>, Problem> {
         let (heads, more) = self.next_heads()?;
+        // A page skips the documents that are newer than its moment, so it may need more heads than it shows.
+        self.step = SCAN_STEP;
         for (key, (shard, stored)) in heads {
             self.after = Some(key.clone());
             let rows = &self.stores[shard];
@@ -126,9 +134,7 @@ impl PageReader {
     /// whether there are more.
     #[expect(clippy::type_complexity, reason = "a sorted step of the scan, used in one place")]
     fn next_heads(&self) -> Result<(BTreeMap<DocumentKey, (usize, StoredHead)>, bool), Problem> {
-        let deleted = self.as_of.map_or(Deleted::None, Deleted::After);
-        // A page of the past skips newer documents, so it may need more heads than it shows.
-        let step = if self.as_of.is_some() { SCAN_STEP } else { (self.scan.limit as usize).clamp(1, SCAN_STEP) };
+        let (deleted, step) = (self.as_of.map_or(Deleted::None, Deleted::After), self.step);
         let mut merged = BTreeMap::new();
         let mut read_to: Option<DocumentKey> = None;
         for (at, rows) in self.stores.iter().enumerate() {
@@ -153,7 +159,7 @@ impl PageReader {
     }
 }
 
-/// Where the next page begins: the last key in hexadecimal, and after a dot the SCN of a page about the past.
+/// Where the next page begins: the last key in hexadecimal, and after a dot the SCN that all pages show.
 struct Cursor {
     after: DocumentKey,
     as_of: Option<Scn>,

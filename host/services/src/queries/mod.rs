@@ -33,7 +33,11 @@ pub struct QueryService {
 
 impl Queries for QueryService {
     fn query(&self, query: Query, consistency: Consistency) -> BoxFuture<'_, Result<Answer, Problem>> {
-        Box::pin(self.answer(query, consistency))
+        Box::pin(self.answer(query, Some(consistency)))
+    }
+
+    fn query_reported(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
+        Box::pin(self.answer(query, None))
     }
 
     fn indexes(&self, collection: CollectionName) -> BoxFuture<'_, Result<IndexList, Problem>> {
@@ -63,18 +67,19 @@ impl QueryService {
         Self { node: documents.node().clone(), documents, live: LiveQueries::default() }
     }
 
-    async fn answer(&self, query: Query, consistency: Consistency) -> Result<Answer, Problem> {
-        let as_of = self.be_as_fresh_as(&query, &consistency).await?;
+    /// Without a `consistency`, it reads the last cut.
+    async fn answer(&self, query: Query, consistency: Option<Consistency>) -> Result<Answer, Problem> {
         for _ in 0..QUERY_ATTEMPTS_MAX {
-            let collection = self.collection(query.collection(), as_of)?;
-            let reader = match self.read(query.clone(), collection, as_of).await {
-                Err(problem) if problem.kind == ProblemKind::PastHorizon && as_of.is_none() => continue,
+            let (moment, is_past) = self.moment(&query, consistency.as_ref()).await?;
+            let collection = self.collection(query.collection(), moment.filter(|_| is_past))?;
+            let reader = match self.read(query.clone(), collection, moment).await {
+                Err(problem) if problem.kind == ProblemKind::PastHorizon && !is_past => continue,
                 read => read?,
             };
             let exists =
                 |id| self.node.shards().iter().all(|shard| shard.state.catalog().index(collection, id).is_some());
             if reader.used_index().is_none_or(exists) {
-                return Ok(reader.finish(as_of.map(|scn| format!("{}.{scn}", self.node.timeline())).as_deref()));
+                return Ok(reader.finish(moment.map(|scn| format!("{}.{scn}", self.node.timeline())).as_deref()));
             }
         }
         Err(Problem::unavailable(
@@ -83,20 +88,24 @@ impl QueryService {
         ))
     }
 
-    /// Waits for all shards. Returns the SCN of a query with `as_of`. All its pages show the moment of the first one.
-    async fn be_as_fresh_as(&self, query: &Query, consistency: &Consistency) -> Result<Option<Scn>, Problem> {
+    /// Waits for all shards. Returns the SCN that the query reads, and whether the client has named it. Without one, each shard shows
+    /// what it has. All pages show the moment of the first one.
+    async fn moment(&self, query: &Query, consistency: Option<&Consistency>) -> Result<(Option<Scn>, bool), Problem> {
         let shards = self.node.shards();
         let scn = match (query.moment(), consistency) {
             (Some(moment), _) => self.node.session_scn(&Moment(moment.to_owned()), "the moment of the cursor")?,
-            (None, Consistency::AsOf(moment)) if moment.0 == NOW => Box::pin(self.node.present_scn()).await?,
-            (None, _) => {
+            (None, None) => return Ok((Some(self.node.last_cut()), false)),
+            (None, Some(Consistency::Linearizable)) => return Ok((Some(self.node.present_cut().await?), false)),
+            (None, Some(Consistency::AsOf(moment))) if moment.0 == NOW => Box::pin(self.node.present_scn()).await?,
+            (None, Some(consistency)) => {
                 let waits: Vec<_> =
                     shards.iter().map(|shard| self.documents.be_as_fresh_as(shard, consistency, None)).collect();
-                return Ok(try_join_all(waits).await?.pop().flatten().map(|version| version.scn));
+                let as_of = try_join_all(waits).await?.pop().flatten();
+                return Ok((as_of.map(|version| version.scn), as_of.is_some()));
             }
         };
         let waits: Vec<_> = shards.iter().map(|shard| self.node.await_scn(shard, scn)).collect();
-        try_join_all(waits).await.map(|_| Some(scn))
+        try_join_all(waits).await.map(|_| (Some(scn), true))
     }
 
     fn collection(&self, name: &CollectionName, as_of: Option<Scn>) -> Result<CollectionId, Problem> {

@@ -52,8 +52,8 @@ impl LiveQuery {
             return Err(Problem::new(ProblemKind::Malformed, "a live query shows the present: leave out as_of"));
         }
         queries.be_in_touch().await?;
-        let registered = Arc::new(Registered::new(queries, query).await?);
-        let newest = Run { page: registered.run(consistency).await?, next: Instant::now() };
+        let registered = Arc::new(Registered::new(queries, query, consistency == Consistency::Linearizable).await?);
+        let newest = Run { page: registered.run(Some(consistency)).await?, next: Instant::now() };
         reserve(registered.usage(), 0, bytes_of(&newest.page))?;
         Ok(Self { registered, newest, seen: LiveResult::default(), phase: Phase::Unreported })
     }
@@ -129,29 +129,36 @@ fn bytes_of(page: &FoundPage) -> usize {
 struct Registered {
     queries: Arc<dyn Queries>,
     query: Query,
+    /// Whether the first result had whole transactions. Otherwise a result with whole transactions could be older.
+    is_whole: bool,
     session: Arc<Session>,
     id: LiveId,
     outdated: Arc<Notify>,
 }
 
 impl Registered {
-    async fn new(queries: Arc<dyn Queries>, query: Query) -> Result<Self, Problem> {
+    async fn new(queries: Arc<dyn Queries>, query: Query, is_whole: bool) -> Result<Self, Problem> {
         let (session, outdated) = (queries.live_queries().session(&queries), Arc::new(Notify::new()));
         let id = session.registry.lock().await.add(&query, Arc::clone(&outdated))?;
         queries.live_queries().usage.open.fetch_add(1, Ordering::Relaxed);
-        Ok(Self { queries, query, session, id, outdated })
+        Ok(Self { queries, query, is_whole, session, id, outdated })
     }
 
     fn usage(&self) -> &Usage {
         &self.queries.live_queries().usage
     }
 
-    async fn run(&self, consistency: Consistency) -> Result<FoundPage, Problem> {
+    /// Only the first run has a `consistency`.
+    async fn run(&self, consistency: Option<Consistency>) -> Result<FoundPage, Problem> {
         self.session.registry.lock().await.begin(self.id);
         // This run sees all changes that were reported so far.
         self.outdated.notified().now_or_never();
         self.usage().runs.fetch_add(1, Ordering::Relaxed);
-        let page = self.queries.query(self.query.clone(), consistency).await?.into_page()?;
+        let answer = match consistency {
+            None if self.is_whole => self.queries.query_reported(self.query.clone()),
+            consistency => self.queries.query(self.query.clone(), consistency.unwrap_or(Consistency::Local)),
+        };
+        let page = answer.await?.into_page()?;
         if self.session.registry.lock().await.end(self.id, &page) {
             self.outdated.notify_one();
         }
@@ -165,7 +172,7 @@ impl Registered {
             if earliest > Instant::now() {
                 sleep_until(earliest).await;
             }
-            self.session.pace.run(self.run(Consistency::Local)).await
+            self.session.pace.run(self.run(None)).await
         };
         let (page, took) = tokio::select! {
             biased;

@@ -21,6 +21,12 @@ pub trait Queries: Send + Sync + 'static {
     /// change that an earlier query has seen.
     fn query(&self, query: Query, consistency: Consistency) -> BoxFuture<'_, Result<Answer, Problem>>;
 
+    /// Like a local [query](Self::query), but it shows whole transactions. So it may lack changes that only a local query has seen.
+    #[doc(hidden)]
+    fn query_reported(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
+        self.query(query, Consistency::Local)
+    }
+
     /// Lists the indexes of a collection, with their state at this server.
     fn indexes(&self, collection: CollectionName) -> BoxFuture<'_, Result<IndexList, Problem>>;
 

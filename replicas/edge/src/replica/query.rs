@@ -52,7 +52,7 @@ impl Reader {
     /// Plans a query, and runs its first step.
     pub(crate) fn begin_query(&self, query: &Query) -> Result<QueryStep, RequestError> {
         if query.moment().is_some() {
-            let detail = "the cursor belongs to a query with as_of, and only a core node knows the past";
+            let detail = "the cursor belongs to a query at a core node: begin again without a cursor";
             return Err(Problem::new(ProblemKind::Malformed, detail).into());
         }
         let mut source = self.collection_snapshot(query.collection())?;

@@ -28,7 +28,7 @@ pub(super) struct Reader {
     catalog: Arc<Catalog>,
     timeline: Timeline,
     filter: Filter,
-    /// The SCN up to which the shard had all its versions before reading began.
+    /// The SCN up to which to read. The shard had all these versions before reading began.
     reached: Scn,
     /// When the collections were deleted that the catalog lacks.
     deleted_at: BTreeMap<CollectionId, Option<Scn>>,
@@ -50,10 +50,10 @@ impl Reader {
         shard: &Shard,
         timeline: Timeline,
         filter: Filter,
-        after: VersionId,
+        (after, cut): (VersionId, Option<Scn>),
         deleting: Option<DocumentId>,
     ) -> Self {
-        let reached = shard.state.progress().resolved;
+        let reached = cut.unwrap_or(shard.state.progress().resolved);
         let (rows, catalog) = (shard.state.store(), shard.state.catalog());
         let found = Found { lines: Vec::new(), bytes: 0, to: after, deleting };
         Self { rows, catalog, timeline, filter, reached, deleted_at: BTreeMap::new(), found }

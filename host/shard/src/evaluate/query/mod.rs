@@ -67,7 +67,7 @@ impl QueryReader {
         let is_done = self.advance();
         for moment in &self.source.moments {
             if !moment.is_kept().map_err(unreadable)? {
-                let detail = "the versions of this moment are deleted by now: choose a later moment";
+                let detail = "the versions of this moment are deleted by now: begin again without a cursor, or choose a later moment";
                 return Err(Problem::new(ProblemKind::PastHorizon, detail));
             }
         }

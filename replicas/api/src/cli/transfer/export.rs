@@ -9,9 +9,12 @@ use std::pin::pin;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::Value;
 use skerry_files::CsvWriter;
 use skerry_model::CollectionName;
-use skerry_model::request::Listed;
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::{Consistency, Listed};
+use skerry_query::{Answer, Find};
 
 use super::Error;
 use crate::cli::output::SPINNER_TICK;
@@ -56,6 +59,7 @@ impl Export {
     /// # Errors
     /// [`Error`].
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+        let was_complete = self.is_complete(client).await?;
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} {pos} documents, {elapsed}").expect("it parses"));
         bar.enable_steady_tick(SPINNER_TICK);
@@ -77,12 +81,33 @@ impl Export {
         bar.finish_and_clear();
         let exported = exported?;
         output.note(&format!("exported {exported} documents of {}", self.collection));
+        if !was_complete || !self.is_complete(client).await? {
+            output.warn(
+                "the export may be only a part: this edge does not hold all these documents, or is still copying. Export at a \
+                 core node to get all",
+            );
+        }
         if let Some(other) = OTHER_FORMATS.into_iter().find(|other| self.has_extension(other)) {
             let written = if self.is_csv() { "CSV" } else { "JSON lines" };
             output
                 .warn(&format!("the file has plain {written}, not {other}; for a spreadsheet, export to a .csv file"));
         }
         Ok(())
+    }
+
+    /// Whether the server holds all documents of the export. A query tells that, unless the server is too old for it.
+    async fn is_complete(&self, client: &Client) -> Result<bool, Error> {
+        // Only a core node knows the past.
+        if self.past.consistency() != Consistency::Linearizable {
+            return Ok(true);
+        }
+        let mut find = Find::matching(Value::Null).limit(1);
+        find.prefix.clone_from(&self.prefix);
+        match client.find(&self.collection, &find, Consistency::Linearizable).await {
+            Ok(Answer::Page(page)) => Ok(page.complete),
+            Err(error) if error.problem().is_none_or(|it| it.kind != ProblemKind::RouteNotFound) => Err(error.into()),
+            Ok(_) | Err(_) => Ok(true),
+        }
     }
 
     /// Writes to a temporary file and renames it at the end, so that an incomplete export never has the final name. A pipe
@@ -122,7 +147,10 @@ impl Export {
         let mut chunks = pin!(all.try_chunks(CHUNK));
         let (mut exported, mut table) = (0, self.is_csv().then(CsvWriter::default));
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| error.1)?;
+            let chunk = chunk.map_err(|error| match exported {
+                0 => Error::Client(error.1),
+                _ => Error::Incomplete { exported, source: error.1 },
+            })?;
             let written = match &mut table {
                 Some(table) => chunk.iter().try_for_each(|Listed { key, view, .. }| {
                     table.add(key.as_str(), &view.object().map_err(io::Error::other)?)

@@ -40,6 +40,8 @@ pub enum Error {
     TooManyRefused { line: u64, refused: u64, outcome: String },
     #[error("stopped near line {line}, {outcome}, perhaps also from later lines: {source}")]
     Stopped { line: u64, outcome: String, source: client::Error },
+    #[error("the export is incomplete, it has stopped after {exported} documents: {source}")]
+    Incomplete { exported: u64, source: client::Error },
     #[error("{collection} takes no import: {reason}")]
     Policy { collection: CollectionName, reason: &'static str },
     #[error("cannot write the output: {0}")]

@@ -76,6 +76,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The nodes have run different releases for a day: finish the upgrade"
+      - alert: SkerryRestoreOpen
+        expr: max without (instance) (skerry_restores_open) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "The restore of a collection is still open, and keeps transactions out: run skerry status"
       - alert: SkerryLinkSilent
         expr: max by (replica) (skerry_link_in_contact) == 0
         for: 15m

@@ -329,3 +329,17 @@ tests:
       - eval_time: 3h
         alertname: SkerryClusterReverted
         exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'skerry_restores_open{instance="core-1"}'
+        values: '1x10 0x20 1x30'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: SkerryRestoreOpen
+        exp_alerts: []
+      - eval_time: 55m
+        alertname: SkerryRestoreOpen
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "The restore of a collection is still open, and keeps transactions out: run skerry status"

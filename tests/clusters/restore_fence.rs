@@ -68,3 +68,72 @@ fn an_interrupted_restore_keeps_transactions_out_until_it_is_repeated_or_abandon
     assert_eq!(transfer().0, 200);
     assert_eq!(read(&url, "accounts", "0"), Some(json!({ "value": 15 })));
 }
+
+/// `orders` with a schema and an index, and one order that breaks the schema. Returns the SCN of the last write.
+fn shop(cluster: &Cluster) -> String {
+    let url = cluster.url(0);
+    ["accounts", "orders"].into_iter().zip(["counter", "strict"]).for_each(|(name, policy)| create(&url, name, policy));
+    assert_eq!(write(&url, "PUT", "orders", "good", &json!({ "total": 1 })), 201);
+    assert_eq!(write(&url, "PUT", "orders", "old", &json!({})), 201);
+    cluster.cli(&["schema", "set", "orders", r#"{"required": ["total"]}"#]).unwrap();
+    cluster.cli(&["index", "create", "orders", "by-total", "--fields", "total"]).unwrap();
+    add(&url, [(0, 100)]).1["scn"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn collections_go_back_together_or_not_at_all() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let (url, scn) = (cluster.url(0), shop(&cluster));
+    ["good", "old"].into_iter().for_each(|key| assert_eq!(write(&url, "DELETE", "orders", key, &Value::Null), 200));
+    let restore = ["restore", "--collection", "accounts,orders", "--at", &scn];
+    for more in [&["--preview"][..], &[]] {
+        let refused = cluster.cli(&[&restore[..], more].concat()).unwrap_err();
+        assert!(refused.contains("refuses old documents: 1 (old)"), "{refused}");
+        assert_eq!((add(&url, [(0, 1)]).0, read(&url, "orders", "good")), (200, None));
+    }
+    assert_eq!(read(&url, "accounts", "0"), Some(json!({ "value": 102 })));
+    cluster.cli(&["schema", "remove", "orders"]).unwrap();
+    let restored = cluster.cli(&restore).unwrap();
+    assert!(restored.contains("accounts: changed back: 1 (0)\norders: restored: 2"), "{restored}");
+    assert_eq!(read(&url, "accounts", "0"), Some(json!({ "value": 100 })));
+}
+
+#[test]
+fn the_next_run_gives_a_created_collection_its_schema_and_indexes() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let (url, scn) = (cluster.url(0), shop(&cluster));
+    let open = || {
+        let gauge = skerry_tests::processes::http_text(&format!("{url}/metrics")).contains("skerry_restores_open 1");
+        [gauge, cluster.cli(&["status"]).unwrap().contains("orders is being restored")]
+    };
+    // The first run is interrupted before its fence, or after its first document.
+    for has_written in [false, true] {
+        cluster.cli(&["collection", "delete", "orders", "--yes"]).unwrap();
+        create(&url, "orders", "strict");
+        if has_written {
+            let fence = format!("{url}/v1/collections/orders/restore?id=73657474696e67730000000000000000");
+            assert_eq!(http(&fence, "PUT", None).unwrap().0, 204);
+            assert_eq!(write(&url, "PUT", "orders", "good", &json!({ "total": 1 })), 201);
+        }
+        assert_eq!(open(), [has_written; 2]);
+        cluster.cli(&["restore", "--collection", "orders", "--at", &scn]).unwrap();
+        assert_eq!((open(), read(&url, "orders", "old")), ([false; 2], Some(json!({}))));
+        assert_eq!(write(&url, "PUT", "orders", "new", &json!({})), 422);
+        assert!(cluster.cli(&["index", "list", "orders"]).unwrap().contains("by-total"));
+    }
+}
+
+#[test]
+fn only_its_home_restores_a_shared_collection() {
+    let mesh = skerry_tests::cities::Mesh::start(BINARIES, 2, 1);
+    create(&mesh.url(0), "accounts", "counter");
+    super::links::until_collection(&mesh.cities[1], "accounts");
+    let (_, first) = add(&mesh.url(1), [(0, 100)]);
+    add(&mesh.url(1), [(0, 1)]);
+    let restore = ["restore", "--collection", "accounts", "--at", first["scn"].as_str().unwrap()];
+    for more in [&["--preview"][..], &[]] {
+        let refused = mesh.cities[1].cli(&[&restore[..], more].concat()).unwrap_err();
+        assert!(refused.contains("berlin is the home"), "{refused}");
+    }
+    assert_eq!(read(&mesh.url(1), "accounts", "0"), Some(json!({ "value": 101 })));
+}

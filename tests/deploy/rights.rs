@@ -72,6 +72,8 @@ DELETE /v1/collections/none                             admin
 PUT    /v1/collections/items/schema                     admin
 DELETE /v1/collections/items/schema                     admin
 POST   /v1/collections/items/schema/dry-run             admin
+GET    /v1/restores                                     any
+GET    /v1/collections/items/restore                    any
 PUT    /v1/collections/items/restore                    write:items
 DELETE /v1/collections/items/restore                    write:items
 GET    /v1/collections/items/documents/ab/history       read:items/ab

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use skerry_api::bodies::{self, NewMember, Replacement, Transfer};
 use skerry_api::cli::{Output, Table, patiently};
 use skerry_api::client::{self, Client};
-use skerry_model::{NodeId, Origin, ShardId};
+use skerry_model::{CollectionName, NodeId, Origin, ShardId};
 
 use super::certificates::{self, Certificates};
 use crate::node::members::answer_of_removed;
@@ -118,7 +118,8 @@ impl Cluster {
         match self {
             Self::Status => {
                 let cluster = patiently("asking", client.cluster()).await?;
-                Ok(output.show(&cluster, status)?)
+                let state = ClusterState { cluster, restores: client.open_restores().await? };
+                Ok(output.show(&state, |state| status(&state.cluster) + &restores(&state.restores))?)
             }
             Self::Name { name } => {
                 patiently("naming", client.name_cluster(name.clone())).await?;
@@ -262,6 +263,23 @@ fn hot(documents: &[bodies::HotDocument]) -> String {
 }
 
 const NO_LEADER: &str = "\n\nA shard without a leader takes no writes: start the nodes that do not answer.";
+
+#[derive(serde::Serialize)]
+struct ClusterState {
+    #[serde(flatten)]
+    cluster: bodies::Cluster,
+    restores: Vec<CollectionName>,
+}
+
+fn restores(names: &[CollectionName]) -> String {
+    let advice = |name| {
+        format!(
+            "\n\n{name} is being restored, and takes no transactions. If skerry restore was interrupted, run it again, or \
+             run skerry restore --collection {name} --abandon"
+        )
+    };
+    names.iter().map(advice).collect()
+}
 
 fn status(cluster: &bodies::Cluster) -> String {
     let bodies::Cluster { name, cluster: id, timeline, node, format, members, shards } = cluster;

@@ -138,6 +138,22 @@ pub struct Collections {
     pub collections: Vec<Collection>,
 }
 
+/// Answer of `GET /v1/restores`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OpenRestores {
+    /// The collections that are being restored, or whose restore was interrupted.
+    pub restores: Vec<CollectionName>,
+}
+
+/// Answer of `GET /v1/collections/{c}/restore`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OpenRestore {
+    /// The id with which the restore was begun. Null if none is open.
+    pub id: Option<String>,
+}
+
 /// The longest lifetime of a token, in days: a century.
 pub const TOKEN_DAYS_MAX: u32 = 36_500;
 

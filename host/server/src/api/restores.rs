@@ -1,30 +1,37 @@
-//! `/v1/collections/{c}/restore`: keeps transactions out of a collection while a client restores it.
+//! `/v1/restores` and `/v1/collections/{c}/restore`: keeps transactions out of a collection while a client restores it.
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::put;
+use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use skerry_api::bodies::{OpenRestore, OpenRestores};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
 use skerry_model::CollectionName;
 use skerry_model::problem::ProblemKind;
 
 use crate::shard::catalog::restores::RestoreStep;
 use crate::transactions::TransactionService;
 
+const RESTORES: &str = "/v1/restores";
 const RESTORE: &str = "/v1/collections/{collection}/restore";
 const ID: &str = "^[0-9a-f]{32}$";
 
 pub(super) fn routes(transactions: TransactionService) -> Router {
-    Router::new().route(RESTORE, put(begin).delete(end)).with_state(transactions)
+    Router::new().route(RESTORES, get(list)).route(RESTORE, get(show).put(begin).delete(end)).with_state(transactions)
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
+    const REFUSALS: &[ProblemKind] = &[ProblemKind::CollectionNotFound, ProblemKind::NotWritableHere];
+    api.get(RESTORES, "Lists the collections that are being restored").answers::<OpenRestores>(200);
+    let mut show = api.get(RESTORE, "Shows the open restore of a collection, or why none can begin here");
+    show.answers::<OpenRestore>(200).problems(REFUSALS);
     let mut begin = api.put(RESTORE, "Begins a restore: no transaction commits on the collection until it ends");
-    begin.query::<BeginParameters>().answers_empty(204).problems(&[ProblemKind::CollectionNotFound]);
+    begin.query::<BeginParameters>().answers_empty(204).problems(REFUSALS);
     let mut end = api.delete(RESTORE, "Ends the restore with this id, or any restore of the collection");
     end.query::<EndParameters>().answers_empty(204).problems(&[ProblemKind::CollectionNotFound, ProblemKind::Refused]);
 }
@@ -41,6 +48,17 @@ struct BeginParameters {
 struct EndParameters {
     #[schemars(regex(pattern = ID))]
     id: Option<String>,
+}
+
+async fn list(State(transactions): State<TransactionService>) -> Json<OpenRestores> {
+    Json(OpenRestores { restores: transactions.open_restores() })
+}
+
+async fn show(
+    State(transactions): State<TransactionService>,
+    Named(name): Named<CollectionName>,
+) -> Result<Json<OpenRestore>, ProblemResponse> {
+    Ok(Json(OpenRestore { id: transactions.restore_of(&name).await?.map(|id| id.to_string()) }))
 }
 
 async fn begin(

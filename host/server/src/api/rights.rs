@@ -15,7 +15,9 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
     Ok(Needed::Right(match (method.is_safe(), &path[..]) {
         // A new edge, and a browser with a ticket, prove themselves in the body.
         (false, ["v1", "enrol"] | ["v1", "console", "session"]) => return Ok(Needed::Nothing),
-        (false, ["v1", "console", "ticket"]) => return Ok(Needed::Credentials),
+        (false, ["v1", "console", "ticket"]) | (true, ["v1", "restores"] | ["v1", "collections", _, "restore"]) => {
+            return Ok(Needed::Credentials);
+        }
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
         (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {

@@ -87,6 +87,9 @@ impl TransactionMetrics {
         let help = "Transactions of several requests that are open at this node.";
         let open = encoder.encode_descriptor("transactions_open", help, None, MetricType::Gauge)?;
         ConstGauge::new(self.transactions.open_count() as u64).encode(open)?;
+        let help = "Collections that are being restored, or whose restore was interrupted. They take no transactions.";
+        let restores = encoder.encode_descriptor("restores_open", help, None, MetricType::Gauge)?;
+        ConstGauge::new(self.transactions.open_restores().len()).encode(restores)?;
         let intent_age_ms = |shard: &Shard| {
             let oldest = shard.state.intents().standing().keys().next().copied();
             oldest.map_or(0, |oldest| node.clock().now_ms().saturating_sub(oldest.scn.millis()))

@@ -62,11 +62,11 @@ use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skerry_model::CollectionName;
 use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem};
+use skerry_model::{CollectionName, Nonce};
 use tokio::sync::Semaphore;
 
 use self::deadlocks::Detector;
@@ -76,6 +76,7 @@ use crate::documents::DocumentService;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::Refused;
+use crate::node::steps::known;
 use crate::node::{Node, Shard};
 use crate::shard::catalog::CatalogStep;
 use crate::shard::catalog::restores::RestoreStep;
@@ -130,15 +131,27 @@ impl TransactionService {
         &self.0.counts
     }
 
+    /// The collections that are being restored, as far as this node knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_restores(&self) -> Vec<CollectionName> {
+        self.0.node.catalog_shard().state.catalog().restores.open().keys().cloned().collect()
+    }
+
+    /// The id of the open restore of a collection. Fails if this cluster may not restore it.
+    #[doc(hidden)]
+    pub async fn restore_of(&self, name: &CollectionName) -> Result<Option<Nonce>, Problem> {
+        let catalog = self.0.node.newest_catalog().await?;
+        catalog.links.check_restore(name, known(&catalog, name)?, self.0.node.timeline())?;
+        Ok(catalog.restores.open().get(name).copied())
+    }
+
     /// Begins or ends the restore of a collection. While it runs, no transaction commits on the collection.
     pub async fn steer_restore(&self, name: CollectionName, step: RestoreStep) -> Result<(), Problem> {
         let node = &self.0.node;
         node.await_format(Format::RESOLVERS, "restores of a collection without --into").await?;
         if let RestoreStep::Begin(_) = step {
-            let catalog = node.newest_catalog().await?;
-            catalog
-                .collection(&name)
-                .map_or(Ok(()), |known| catalog.links.check_write(&name, known, node.timeline()))?;
+            self.restore_of(&name).await?;
         }
         node.change_catalog(CatalogStep::Restore { name, step }).await?;
         if let RestoreStep::Begin(_) = step {

@@ -4,6 +4,7 @@ mod collection;
 pub(super) mod copy;
 pub(super) mod moment;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,9 +50,9 @@ pub(super) struct Restore {
     /// The moment just before this version was written
     #[arg(long, value_name = "ETAG", conflicts_with = "at")]
     before: Option<String>,
-    /// Restore this collection of the running cluster
-    #[arg(long)]
-    collection: Option<CollectionName>,
+    /// Restore this collection of the running cluster. Several, separated by commas, go back together
+    #[arg(long, value_delimiter = ',')]
+    collection: Vec<CollectionName>,
     /// Restore the documents into this other collection. Documents that it has already stay as they are
     #[arg(long, value_name = "COLLECTION", requires = "collection")]
     into: Option<CollectionName>,
@@ -128,6 +129,8 @@ pub(super) enum Error {
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
     Running,
+    #[error("--into takes the documents of one collection: restore the others with commands of their own")]
+    SeveralInto,
     #[error("--keep is too long: it must begin after the year 0")]
     Keep,
     #[error("there is no archive: name one with --from")]
@@ -180,34 +183,39 @@ fn sentence(error: &restore::Error) -> String {
 
 impl Restore {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        if let Some(name) = self.collection.as_ref().filter(|_| self.abandon) {
-            client.end_restore(name, None).await?;
-            let abandoned = serde_json::json!({ "abandoned": name });
-            return Ok(output.show(&abandoned, |_| format!("{name} has no open restore now, and takes transactions"))?);
+        let names = Vec::from_iter(BTreeSet::from_iter(self.collection.iter().cloned()));
+        if self.abandon {
+            for name in &names {
+                collection::abandon(client, name, output).await?;
+            }
+            return Ok(());
+        }
+        if self.into.is_some() && names.len() > 1 {
+            return Err(Error::SeveralInto);
         }
         let moment = match &self.before {
             Some(etag) => before(etag).ok_or_else(|| Error::ETag(etag.clone()))?,
             None => parse_moment(self.at.as_deref())?,
         };
-        match (&self.collection, &self.data) {
-            (Some(name), _) => self.collection(client, name, &moment, output).await,
-            (None, Some(folder)) => self.cluster(client, folder, &moment, output).await,
-            (None, None) => unreachable!("the command line requires one of the two"),
+        match &self.data {
+            Some(folder) => self.cluster(client, folder, &moment, output).await,
+            None => self.collections(client, names, &moment, output).await,
         }
     }
 
-    /// Restores a collection with the old versions that the running cluster still has, or from an archive.
-    async fn collection(
+    /// Restores collections with the old versions that the running cluster still has, or from an archive.
+    async fn collections(
         &self,
         client: &Client,
-        name: &CollectionName,
+        names: Vec<CollectionName>,
         moment: &MomentText,
         output: Output,
     ) -> Result<(), Error> {
-        let wanted = Wanted { name: name.clone(), into: self.into.clone(), is_preview: self.preview };
+        let name = names.iter().map(CollectionName::as_str).collect::<Vec<_>>().join(", ");
+        let wanted = Wanted { names, into: self.into.clone(), is_preview: self.preview };
         if self.source.from.is_none() {
             let past = Past { client, moment: Some(in_cluster(client, moment).await?) };
-            output.note(&format!("comparing {name} with its documents of {}", described(moment)));
+            output.note(&format!("comparing {name} with the documents of {}", described(moment)));
             return Ok(Box::pin(collection::restore(client, &wanted, past, output)).await?);
         }
         let folder = self.scratch.folder()?;

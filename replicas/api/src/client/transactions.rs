@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::exchange::Request;
 use super::{Client, Error, collection_path, document_path};
+use crate::bodies::{OpenRestore, OpenRestores};
 use crate::limits::{
     CATALOG_TIMEOUT, LOCKED_AT_ONCE_MAX, RETRY_DELAY_MAX, RETRY_DELAY_MIN, TRANSACTION_PAUSES_MAX,
     TRANSACTION_REPEATS_MAX, TRANSACTION_RESTART_TIME,
@@ -164,6 +165,31 @@ impl Client {
         Ok(OpenTransaction { client: self.clone(), id, used: Arc::default() })
     }
 
+    /// The collections that are being restored. An older server names none.
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[doc(hidden)]
+    pub async fn open_restores(&self) -> Result<Vec<CollectionName>, Error> {
+        match self.send(Request::get("/v1/restores".to_owned())).await {
+            Err(error) if is_unknown_route(&error) => Ok(Vec::new()),
+            answer => Ok(answer?.json::<OpenRestores>()?.restores),
+        }
+    }
+
+    /// The id of the open restore of a collection. An older server names none.
+    ///
+    /// # Errors
+    /// [`Error`]; a problem if no restore of the collection can begin in this cluster.
+    #[doc(hidden)]
+    pub async fn restore_of(&self, name: &CollectionName) -> Result<Option<Nonce>, Error> {
+        let answer = match self.send(Request::get(format!("{}/restore", collection_path(name)))).await {
+            Err(error) if is_unknown_route(&error) => return Ok(None),
+            answer => answer?,
+        };
+        answer.json::<OpenRestore>()?.id.map(|id| id.parse().map_err(|error| answer.not_understood(error))).transpose()
+    }
+
     /// Keeps transactions from committing on a collection, until [`Self::end_restore`]. `id` is a random number.
     ///
     /// # Errors
@@ -310,6 +336,12 @@ fn is_uncertain(error: &Error) -> bool {
 }
 
 /// Whether the same request may succeed later.
+/// A server demands the right `admin` for a route that it does not know.
+fn is_unknown_route(error: &Error) -> bool {
+    let kinds = [ProblemKind::RouteNotFound, ProblemKind::MethodNotAllowed, ProblemKind::NotAllowed];
+    error.problem().is_some_and(|problem| kinds.contains(&problem.kind))
+}
+
 fn is_temporary(error: &Error) -> bool {
     if error.problem().is_some_and(|problem| problem.outcome == Some(Outcome::Here)) {
         return false;

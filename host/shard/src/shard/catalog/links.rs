@@ -422,6 +422,25 @@ impl Links {
         self.check_restored(timeline)
     }
 
+    /// Like [`Self::check_write`], for the restore of a collection. A restore writes differences. If two clusters did that, counters
+    /// and lists would change twice.
+    ///
+    /// # Errors
+    /// [`Error`], only for a shared collection.
+    #[doc(hidden)]
+    pub fn check_restore(
+        &self,
+        name: &CollectionName,
+        collection: &Collection,
+        timeline: Timeline,
+    ) -> Result<(), Error> {
+        if collection.shared().is_none() {
+            return Ok(());
+        }
+        self.check_home(name, collection)?;
+        self.check_restored(timeline)
+    }
+
     /// Like [`Self::check_write`], for a read. Away from its home, a strict collection can be read, but may be out of date.
     ///
     /// # Errors

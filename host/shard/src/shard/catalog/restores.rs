@@ -26,6 +26,13 @@ pub enum RestoreStep {
 }
 
 impl Restores {
+    /// The collections, with the ids of their restores.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn open(&self) -> &BTreeMap<CollectionName, Nonce> {
+        &self.0
+    }
+
     /// Checks that a transaction may commit on these collections.
     ///
     /// # Errors

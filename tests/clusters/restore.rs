@@ -219,6 +219,15 @@ fn a_restore_asks_for_the_timeline_if_two_clusters_wrote_at_once() {
     assert_eq!(read(&copy, "items", "real"), Some(json!({})));
 }
 
+#[test]
+fn the_end_of_an_idle_cluster_is_not_taken_from_a_drill() {
+    let (cluster, url) = archived_node();
+    let _drill = drill(&cluster, &url);
+    let restore = ["restore", "--from", &url, "--at", "end", "--collection", "items", "--preview"];
+    let refused = cluster.cli(&restore).unwrap_err();
+    assert!(refused.contains("choose one with --timeline"), "{refused}");
+}
+
 /// The real cluster is idle during the drill.
 #[test]
 fn pruning_keeps_the_timeline_of_the_running_cluster() {
@@ -366,13 +375,17 @@ fn every_write_of_ten_edges_is_accounted_for_after_a_restore() {
         }
     };
     let restore = |cluster: &mut Cluster, edges: &mut [Edge], at: &str| {
+        let (_, status) = http(&format!("{core}/v1/cluster"), "GET", None).unwrap();
+        let timeline = status["timeline"].as_str().unwrap().to_owned();
         cluster.kill(0);
         work(edges, &format!("unsent-{at}"));
         edges.iter_mut().step_by(2).for_each(|edge| assert!(edge.process().stop(), "{}", edge.process().said()));
         let (data, node) = (cluster.data(0), cluster.node_port(0).to_string());
         std::fs::remove_dir_all(&data).unwrap();
         let places = ["--data", data.to_str().unwrap(), "--http", &core[7..], "--node-addr", &node];
-        cluster.cli(&[&["restore", "--from", &store, "--at", at][..], &places].concat()).unwrap();
+        cluster
+            .cli(&[&["restore", "--from", &store, "--at", at, "--timeline", &timeline][..], &places].concat())
+            .unwrap();
         cluster.start_node(0);
         cluster.ready();
         edges.iter_mut().step_by(2).for_each(Edge::restart);

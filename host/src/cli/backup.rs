@@ -273,7 +273,8 @@ impl Verify {
         };
         let began = Instant::now();
         let data = folder.data();
-        let restoring = restore::restore(&self.source, client, &moment, (&data, target), OnDamage::Fail, output);
+        let archives = self.source.archives(client).await?;
+        let restoring = restore::restore(archives, client, &moment, (&data, target), OnDamage::Fail, output);
         let (archive, restored) = folder.during(Box::pin(restoring)).await??;
         let took = began.elapsed();
         let expected = expected.and_then(|expected| expected.rsplit('.').next()?.parse().ok());

@@ -129,6 +129,11 @@ pub(super) enum Error {
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
     Running,
+    #[error(
+        "the archive has several timelines, one for each restore without --copy: choose one with --timeline, normally the \
+         last. {0}"
+    )]
+    SeveralEnds(String),
     #[error("--into takes the documents of one collection: restore the others with commands of their own")]
     SeveralInto,
     #[error("--keep is too long: it must begin after the year 0")]
@@ -222,7 +227,7 @@ impl Restore {
         let data = folder.data();
         let addresses = copy::free_addresses().await?;
         let work = async {
-            restore(&self.source, client, moment, (&data, Target::copy(addresses)), OnDamage::UseOlder, output).await?;
+            self.restore_into((&data, Target::copy(addresses)), client, moment, output).await?;
             let copy = RunningCopy::start(&data, addresses).await?;
             let past = Past { client: &copy.client, moment: None };
             let done = collection::restore(client, &wanted, past, output).await;
@@ -230,6 +235,24 @@ impl Restore {
             Ok::<_, Error>(done?)
         };
         folder.during(Box::pin(work)).await?
+    }
+
+    async fn restore_into(
+        &self,
+        target: (&Path, Target),
+        client: &Client,
+        moment: &MomentText,
+        output: Output,
+    ) -> Result<Recovered, Error> {
+        let archives = self.source.archives(client).await?;
+        // The newest one may be a forgotten practice restore. The archive cannot tell an idle cluster from one that has ended.
+        let ends: Vec<_> = archives.iter().filter_map(|it| Some((it.timeline(), it.last()?))).collect();
+        if *moment == MomentText::End && ends.len() > 1 {
+            let ends: Vec<_> =
+                ends.into_iter().map(|(timeline, last)| format!("{timeline} ends at {}", utc_of(last))).collect();
+            return Err(Error::SeveralEnds(ends.join(", ")));
+        }
+        Ok(restore(archives, client, moment, target, OnDamage::UseOlder, output).await?.1)
     }
 
     async fn cluster(&self, client: &Client, folder: &Path, moment: &MomentText, output: Output) -> Result<(), Error> {
@@ -243,7 +266,7 @@ impl Restore {
             replay_edges: edges == Edges::Replay,
             only_admins: self.only_admins,
         };
-        let (_, restored) = restore(&self.source, client, moment, (folder, target), OnDamage::UseOlder, output).await?;
+        let restored = self.restore_into((folder, target), client, moment, output).await?;
         let text = |restored: &Recovered| {
             let mut serve = format!("skerry serve --data {} --http {}", folder.display(), self.http);
             if self.node_id != 1 {
@@ -377,14 +400,14 @@ pub(super) enum OnDamage {
 
 /// Restores an archive, with a progress bar.
 pub(super) async fn restore(
-    source: &Source,
+    archives: Vec<Archive>,
     client: &Client,
     moment: &MomentText,
     (folder, target): (&Path, Target),
     on_damage: OnDamage,
     output: Output,
 ) -> Result<(Archive, Recovered), Error> {
-    let (mut archive, to) = choose(source.archives(client).await?, moment, output)?;
+    let (mut archive, to) = choose(archives, moment, output)?;
     if !target.is_copy
         && let Ok(running) = client.clone().with_timeout(ANSWER_TIMEOUT).cluster().await
         && running.cluster == archive.cluster()

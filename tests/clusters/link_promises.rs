@@ -224,10 +224,7 @@ fn a_city_on_an_older_folder_notices_it_and_no_write_is_lost() {
     assert_eq!(reverts(), 0.0, "a restart is no revert");
 
     mesh.cut_off(&[1]);
-    while_stopped(&mut mesh.cities[1], &|| {
-        fs::remove_dir_all(&data).unwrap();
-        fs::rename(&older, &data).unwrap();
-    });
+    while_stopped(&mut mesh.cities[1], &|| super::link_claims::revert(&data, &older));
     // More writes than were lost, so that the length of the log gives nothing away.
     for number in 1..=30 {
         put(&urls[1], &format!("orders/{number}"), &json!({}));

@@ -1,7 +1,7 @@
 //! The restore of a collection undoes no transaction in part.
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, http};
+use skerry_tests::processes::{Cluster, http, metric};
 
 use super::requests::{BINARIES, create, read, write};
 
@@ -103,7 +103,7 @@ fn the_next_run_gives_a_created_collection_its_schema_and_indexes() {
     let cluster = Cluster::start(BINARIES, 1, 2);
     let (url, scn) = (cluster.url(0), shop(&cluster));
     let open = || {
-        let gauge = skerry_tests::processes::http_text(&format!("{url}/metrics")).contains("skerry_restores_open 1");
+        let gauge = metric(&url, "skerry_restores_open") > 0.0;
         [gauge, cluster.cli(&["status"]).unwrap().contains("orders is being restored")]
     };
     // The first run is interrupted before its fence, or after its first document.

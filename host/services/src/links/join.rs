@@ -14,6 +14,7 @@ use super::connect::check_clocks;
 use super::message::{Call, PROTOCOL, ReplyBody, Request};
 use super::wire::{Connection, Target};
 use super::{LinkService, malformed};
+use crate::shard::catalog::deletions::DeletionReceipt;
 use crate::shard::catalog::links::{self, Error, LinkStep, OwnCluster, Route};
 use crate::shard::catalog::shared::{End, Introduction, Member, Members, Sharing};
 use crate::shard::catalog::{Catalog, CatalogStep};
@@ -218,7 +219,7 @@ fn check_new(
 /// Checks that `other` has not deleted a collection that `keeper` has meanwhile kept under a new home.
 fn check_deletions(keeper: &Introduction, other: &Introduction) -> Result<(), Problem> {
     for (name, known) in &keeper.catalog.collections {
-        let receipt = other.catalog.receipts.iter().rfind(|receipt| receipt.birth == known.shared.birth);
+        let receipt = DeletionReceipt::latest(other.catalog.receipts.iter(), &known.shared);
         if other.catalog.ended.get(&known.shared.birth) == Some(&End::Deleted)
             && receipt.is_some_and(|receipt| receipt.is_of_former_home(&known.shared))
         {

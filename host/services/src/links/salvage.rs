@@ -115,18 +115,14 @@ fn unseen(
         if stored.head.version <= *seen {
             continue;
         }
-
         let entry = rows.get(&feed::key(stored.head.version))?.map(|row| feed::decode(&row)).transpose()?;
-        if entry
-            .and_then(|entry| entry.received)
-            .is_some_and(|received| received.is_copy && Some(received.from) == *home)
-            && read::version(rows, stored.collection, &stored.key, stored.head.version)?.version.time_ms
-                >= since_ms.cast_signed()
-        {
+        let (received, newest) = (entry.and_then(|entry| entry.received), stored.newest(rows)?);
+        let is_from_home = received.is_some_and(|received| received.is_copy && Some(received.from) == *home);
+        if is_from_home && newest.version.time_ms >= since_ms.cast_signed() {
             continue;
         }
         let reason = "the home has deleted the collection before it had the latest writes to this document".to_owned();
-        let (content, at) = (stored.view(rows)?, Address { collection: name.clone(), key: stored.key });
+        let (content, at) = (newest.view, Address { collection: name.clone(), key: stored.key });
         let note = LinkNote::Strand(StrandedDocument { at, cause: Cause::CollectionDeleted, reason, time_ms, content });
         bytes += note.approximate_bytes();
         notes.push(note);

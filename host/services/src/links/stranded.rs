@@ -75,13 +75,20 @@ impl LinkService {
     /// Lists the duplicates whose claimants are removed, while this node leads the shard. Runs until the node stops.
     pub async fn list_suspects(self, shard: Arc<Shard>) {
         self.until_linked().await;
+        let mut progress = shard.state.watch();
         loop {
             sleep(LINK_POLL).await;
-            let catalog = shard.state.catalog();
+            progress.mark_unchanged();
+            let (catalog, mut is_done) = (shard.state.catalog(), true);
             for (claimant, _) in catalog.links.members.iter().filter(|(_, member)| !member.is_linked()) {
                 if let Err(problem) = self.list_suspects_of(&shard, *claimant).await {
                     tracing::debug!(shard = %shard.id, %problem, "duplicates were not listed; trying again");
+                    is_done = false;
                 }
+            }
+            // A new suspect, a removal and a new leader each come with an entry of the log.
+            if is_done {
+                drop(progress.changed().await);
             }
         }
     }

@@ -48,6 +48,12 @@ pub struct DeletionReceipt {
 }
 
 impl DeletionReceipt {
+    /// The latest receipt for a collection, among receipts in the order of their times.
+    #[doc(hidden)]
+    pub fn latest<'a>(mut all: impl DoubleEndedIterator<Item = &'a Self>, of: &Shared) -> Option<&'a Self> {
+        all.rfind(|receipt| receipt.birth == of.birth)
+    }
+
     /// Whether the collection has got another home, of which the deleting cluster did not know.
     #[must_use]
     pub fn is_of_former_home(&self, shared: &Shared) -> bool {
@@ -71,7 +77,7 @@ impl Deletions {
 
     /// Notes that the cluster `own` follows the deletion of a collection.
     pub(super) fn follow(&mut self, own: ClusterId, (id, name): (CollectionId, &CollectionName), shared: &Shared) {
-        let receipt = self.receipts.iter().rfind(|receipt| receipt.birth == shared.birth);
+        let receipt = DeletionReceipt::latest(self.receipts.iter(), shared);
         // A home of an older release gives no receipt. If there is no room, the receipt may have been dropped.
         if receipt.is_some() || self.receipts.len() == DELETION_RECEIPTS_MAX {
             let receipt = receipt.filter(|receipt| !receipt.is_of_former_home(shared));

@@ -24,6 +24,7 @@ dev)
     echo ready
     for _ in $(seq 600); do sleep 0.1; done ;;
 die) ulimit -c 0; kill -"$2" $$ ;;
+read) cat "$2" ;;
 beside) ls "$(dirname "$0")" ;;
 *) printf '[%s]' "$(basename "$0")" "$@"; cat; echo complaint >&2; exit 7 ;;
 esac
@@ -54,7 +55,7 @@ function writeRelease(name) {
 
 function install(name, archives, ...options) {
   const folder = join(root, name);
-  write(join(folder, "package.json"), "{}");
+  write(join(folder, "package.json"), JSON.stringify({ scripts: { db: "skerry" } }));
   const { status, stderr } = run(folder, [
     "npm",
     "install",
@@ -156,6 +157,7 @@ for (const [name, command] of [
 for (const [name, command, signal] of [
   ["the launcher", [LAUNCHER], "SIGKILL"],
   ["npx", ["npx", "skerry"], "SIGTERM"],
+  ["npm run", ["npm", "run", "--silent", "db", "--"], "SIGTERM"],
 ]) {
   test(`${signal} for ${name} leaves no orphan`, PATIENCE, async (t) => {
     const dev = await startDev(t, ...command);
@@ -175,7 +177,19 @@ test("on another platform the launcher names the supported ones", () => {
 test("without optional dependencies the launcher says how to install the program", () => {
   const { status, stderr } = run(install("omitted", [ARCHIVES[0]], "--omit=optional"), ["npx", "skerry", "dev"]);
   assert.equal(status, 1);
-  assert.ok(stderr.includes(`--include=optional, or run: npm install ${PLATFORM}@${VERSION}`), stderr);
+  assert.ok(stderr.includes(`--include=optional, or run: npm install --save-optional ${PLATFORM}@${VERSION}`), stderr);
+});
+
+test("the launcher refuses a program of another version", () => {
+  const folder = install("stale", ARCHIVES);
+  write(join(folder, "node_modules", PLATFORM, "package.json"), JSON.stringify({ name: PLATFORM, version: "1.2.2" }));
+  const { status, stderr } = run(folder, ["node_modules/.bin/skerry"]);
+  assert.deepEqual([status, stderr.includes(`${PLATFORM} has 1.2.2`)], [1, true], stderr);
+});
+
+test("the program can read a file descriptor that an argument names", () => {
+  const script = '"$0" read /dev/fd/3 3< <(echo low) && "$0" read <(echo high)';
+  assert.equal(run(project, ["bash", "-c", script, LAUNCHER]).stdout, "low\nhigh\n");
 });
 
 test("the launcher reports a program that cannot start", () => {
@@ -183,7 +197,7 @@ test("the launcher reports a program that cannot start", () => {
   fs.chmodSync(join(folder, "node_modules", PLATFORM, "bin/skerry"), 0o644);
   const { status, stderr } = run(folder, ["node_modules/.bin/skerry"]);
   assert.equal(status, 1);
-  assert.match(stderr, /^skerry: cannot run .*EACCES/);
+  assert.match(stderr, /^skerry: cannot run .*EACCES\nRun chmod/);
 });
 
 test("packing names a missing file or a wrong argument, and writes nothing", () => {

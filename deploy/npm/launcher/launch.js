@@ -1,7 +1,7 @@
 // Runs a program of the package for this platform, and ends as that program ends.
 
 import { spawn } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 /**
@@ -16,11 +16,14 @@ const PARENT_POLL_MS = 250;
 export function launch(program) {
   const path = find(program);
   for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
-  const child = spawn(path, process.argv.slice(2), { stdio: "inherit" });
-  child.on("error", (error) => fail(program, `cannot run ${path}: ${error.message}`));
+  const child = spawn(path, process.argv.slice(2), { stdio: descriptors(process.argv) });
+  child.on("error", ({ message }) => {
+    const advice = message.includes("EACCES") ? "\nRun chmod +x on it, or install on a file system without noexec." : "";
+    fail(program, `cannot run ${path}: ${message}${advice}`);
+  });
   if (child.pid === undefined) return;
   const guard = startGuard(child.pid);
-  whenNpxEnds(program, () => child.kill("SIGTERM"));
+  whenNpmEnds(program, () => child.kill("SIGTERM"));
   child.on("exit", (code, signal) => {
     guard.kill("SIGKILL");
     process.exitCode = code ?? 1;
@@ -37,12 +40,25 @@ function find(program) {
     const platforms = Object.keys(optionalDependencies).map((other) => other.replace("@skerry/", ""));
     fail(program, `npm has this program for ${platforms.join(" and ")}, but not for ${platform}. Run it in Linux.`);
   }
+  const advice = `Install skerry again with --include=optional, or run: npm install --save-optional ${name}@${version}`;
+  const require = createRequire(import.meta.url);
   try {
-    return createRequire(import.meta.url).resolve(`${name}/bin/${program}`);
+    const found = JSON.parse(readFileSync(require.resolve(`${name}/package.json`), "utf8")).version;
+    if (found !== version) fail(program, `skerry has version ${version}, but ${name} has ${found}.\n${advice}`);
+    return require.resolve(`${name}/bin/${program}`);
   } catch {
-    const advice = `Install skerry again with --include=optional, or run: npm install ${name}@${version}`;
     return fail(program, `the optional dependency ${name}, which contains the program, is not installed.\n${advice}`);
   }
+}
+
+/**
+ * The standard streams, and the file descriptors that the arguments name, as after `<(command)`. Node would close those.
+ * @type {(words: string[]) => import("node:child_process").StdioOptions}
+ */
+function descriptors(words) {
+  const named = words.flatMap((word) => /\/(?:dev|proc\/self)\/fd\/(\d{1,3})$/.exec(word)?.[1] ?? []).map(Number);
+  const open = [0, 1, 2, ...named.filter((number) => existsSync(`/proc/self/fd/${number}`))];
+  return Array.from({ length: Math.max(...open) + 1 }, (_, number) => (open.includes(number) ? number : "ignore"));
 }
 
 /**
@@ -60,12 +76,13 @@ function startGuard(pid) {
 }
 
 /**
- * npx starts this process through a shell, and forwards SIGTERM only to that shell. Debian's shell then ends alone.
+ * npx and `npm run` start this process through a shell, and forward SIGTERM only to that shell. Debian's shell then ends alone.
  * @type {(program: string, stop: () => void) => void}
  */
-function whenNpxEnds(program, stop) {
-  const { npm_lifecycle_event: event, npm_lifecycle_script: script } = process.env;
-  if (event !== "npx" || script?.replace(/["']/g, "") !== program) return;
+function whenNpmEnds(program, stop) {
+  // A script of several commands may have started the program in the background.
+  const script = process.env.npm_lifecycle_script?.replace(/["']/g, "") ?? "";
+  if (script.split(" ")[0] !== program || /[&;\n]/.test(script)) return;
   const parent = process.ppid;
   const timer = setInterval(() => {
     if (process.ppid === parent) return;

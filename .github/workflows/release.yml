@@ -51,6 +51,14 @@ jobs:
           rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component rust-src \
             --target "$ARCH-unknown-linux-musl" --target wasm32-unknown-unknown
       - run: cargo xtask dist
+      - name: Install the npm packages, and run their program
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          packages=$PWD/target/packages
+          cd "$(mktemp -d)"
+          npm init --yes
+          npm install "$packages/skerry-$version.tgz" "$packages/skerry-edge-$version.tgz" "$packages"/skerry-linux-*-"$version.tgz"
+          [[ $(npx skerry --version) == *"$version"* ]]
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}
@@ -93,7 +101,8 @@ jobs:
         run: |
           options=(--draft --verify-tag --title "Skerry ${GITHUB_REF_NAME#v}" --notes "CHANGELOG.md lists the changes.")
           [[ $GITHUB_REF_NAME != *-* ]] || options+=(--prerelease)
-          gh release create "$GITHUB_REF_NAME" "${options[@]}" packages/*
+          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" "${options[@]}"
+          gh release upload "$GITHUB_REF_NAME" --clobber packages/*
 
   npm:
     needs: draft
@@ -116,6 +125,8 @@ jobs:
           if [[ $version == *-* ]]; then tag=next; else tag=latest; fi
           registry=$(npm config get registry)
           echo "${registry#https:}:_authToken=\${NPM_TOKEN}" > ~/.npmrc
+          # An expired token would otherwise look like a missing package.
+          npm whoami
           # The launcher comes last, because it depends on the platform packages. A repeated job skips published packages.
           for name in @skerry/linux-x64 @skerry/linux-arm64 @skerry/edge skerry; do
             [ "$(npm view "$name@$version" version 2> /dev/null)" != "$version" ] || continue
@@ -123,9 +134,9 @@ jobs:
           done
 
   crates:
-    needs: draft
+    needs: npm
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
     environment: release
     permissions:
       contents: read
@@ -134,6 +145,22 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo publish --workspace --locked
+      - name: Publish to crates.io
+        # The build has verified the crates. Published versions are skipped: an unchanged SDK, and those of an earlier try.
+        # crates.io takes only a few new names at once, and then one in ten minutes.
+        run: |
+          crates=$(cargo metadata --no-deps --format-version 1 | jq --raw-output '.packages[] | select(.publish != []) | .name + "@" + .version')
+          for _ in {1..30}; do
+            left=()
+            for crate in $crates; do
+              cargo info --registry crates-io "$crate" > /dev/null 2>&1 || left+=(--package "${crate%@*}")
+            done
+            if ((${#left[@]} == 0)) || cargo publish --locked --no-verify "${left[@]}" 2>&1 | tee "$RUNNER_TEMP/publish.log"; then
+              exit 0
+            fi
+            grep --quiet '429' "$RUNNER_TEMP/publish.log" || exit 1
+            sleep 610
+          done
+          exit 1
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

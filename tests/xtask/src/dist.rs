@@ -25,21 +25,17 @@ const SHELLS: [(&str, &str); 3] = [
     ("fish", "fish/vendor_completions.d/PROGRAM.fish"),
 ];
 /// Files of the repository, and where they go in the archive.
-const FILES: [(&str, &str); 16] = [
+const FILES: [(&str, &str); 12] = [
     ("README.md", "share/doc/skerry/README.md"),
     ("CHANGELOG.md", "share/doc/skerry/CHANGELOG.md"),
+    ("ARCHITECTURE.md", "share/doc/skerry/ARCHITECTURE.md"),
+    ("CONTRIBUTING.md", "share/doc/skerry/CONTRIBUTING.md"),
     ("LICENSE-APACHE", "share/doc/skerry/LICENSE-APACHE"),
     ("LICENSE-MIT", "share/doc/skerry/LICENSE-MIT"),
     ("deploy/skerry.toml", "share/doc/skerry/skerry.toml"),
     ("deploy/edge.toml", "share/doc/skerry/edge.toml"),
     ("deploy/alerts.yml", "share/doc/skerry/alerts.yml"),
     ("deploy/dashboard.json", "share/doc/skerry/dashboard.json"),
-    ("docs/concepts/guarantees.md", "share/doc/skerry/docs/concepts/guarantees.md"),
-    ("docs/operate/deploy.md", "share/doc/skerry/docs/operate/deploy.md"),
-    ("docs/operate/monitoring.md", "share/doc/skerry/docs/operate/monitoring.md"),
-    ("docs/operate/recovery.md", "share/doc/skerry/docs/operate/recovery.md"),
-    ("docs/operate/security.md", "share/doc/skerry/docs/operate/security.md"),
-    ("docs/reference/limits.md", "share/doc/skerry/docs/reference/limits.md"),
     ("deploy/skerry.service", "lib/systemd/system/skerry.service"),
     ("deploy/skerry-edge.service", "lib/systemd/system/skerry-edge.service"),
 ];
@@ -171,6 +167,9 @@ fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
     for (from, to) in FILES {
         copy(Path::new(from), &folder.join(to))?;
     }
+    for page in files_below(Path::new("docs"))? {
+        copy(&page, &folder.join("share/doc/skerry").join(&page))?;
+    }
     let licences =
         output(Command::new("node").args(["deploy/npm/licences.js", &target, "skerry-host", "skerry-edge"]))?;
     write(&folder.join("share/doc/skerry/THIRD-PARTY-LICENSES"), licences.as_bytes())?;
@@ -225,19 +224,22 @@ fn pack(folder: &Path, name: &str, archive: &Path) -> Result<(), Error> {
     let file = File::create(archive).map_err(at(archive))?;
     let mut tar = Builder::new(GzBuilder::new().mtime(0).write(file, Compression::best()));
     tar.mode(HeaderMode::Deterministic);
-    let mut files = BTreeSet::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(next) = folders.pop() {
-        for path in files_in(&next)? {
-            if path.is_dir() { folders.push(path) } else { _ = files.insert(path) }
-        }
-    }
-    for path in files {
+    for path in files_below(folder)? {
         let inside = path.strip_prefix(folder).expect("the file was found in this folder");
         tar.append_path_with_name(&path, Path::new(name).join(inside)).map_err(at(&path))?;
     }
     tar.into_inner().and_then(flate2::write::GzEncoder::finish).map_err(at(archive))?;
     Ok(())
+}
+
+fn files_below(folder: &Path) -> Result<BTreeSet<PathBuf>, Error> {
+    let (mut files, mut folders) = (BTreeSet::new(), vec![folder.to_owned()]);
+    while let Some(next) = folders.pop() {
+        for path in files_in(&next)? {
+            if path.is_dir() { folders.push(path) } else { _ = files.insert(path) }
+        }
+    }
+    Ok(files)
 }
 
 fn files_in(folder: &Path) -> Result<BTreeSet<PathBuf>, Error> {

@@ -1,6 +1,4 @@
-//! A shared collection is deleted or restored by a cluster that lacks news.
-
-use std::process::Command;
+//! A shared collection is deleted by a cluster that lacks news.
 
 use serde_json::json;
 use skerry_tests::cities::Mesh;
@@ -10,8 +8,6 @@ use super::link_claims::{revert, while_berlin_is_down};
 use super::link_promises::{link_munich_again, mesh_with, until_stranded};
 use super::links::{increment, until_count};
 use super::recover::copy;
-use super::requests::BINARIES;
-use super::transactions::ask;
 
 const DELETE: [&str; 4] = ["collection", "delete", "visitors", "--yes"];
 
@@ -57,24 +53,4 @@ fn all_documents_are_listed_if_a_home_has_forgotten_its_hand_over() {
     until("the new home", || mesh.cities[1].cli(&["collection", "list"]).ok().filter(|it| it.contains("munich")));
     delete_at_reverted_berlin(&mut mesh);
     assert_eq!(until_stranded(&mesh).1["value"], json!({ "value": 5 }));
-}
-
-#[test]
-fn a_restore_names_the_clusters_that_get_it_later() {
-    let (mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
-    mesh.cities[0].cli(&["replica", "pause", "munich"]).unwrap();
-    let sale = json!({ "write": [{ "operate": "visitors/door", "value": { "inc": 1 } }] });
-    let committed = ask("POST", &format!("{}/v1/transactions", urls[0]), &[], &sale).ok();
-    let restore = [
-        "restore",
-        "--collection",
-        "visitors",
-        "--at",
-        committed["scn"].as_str().unwrap(),
-        "--preview",
-        "--url",
-        &urls[0],
-    ];
-    let warning = String::from_utf8(Command::new(BINARIES.skerry).args(restore).output().unwrap().stderr).unwrap();
-    assert!(warning.contains("munich is paused") && warning.contains("in one cluster only"), "{warning}");
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::{Value, json};
 use skerry_tests::processes::{Cluster, Edge, PATIENCE, http, http_client};
 use tokio::runtime::Builder;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::requests::{BINARIES, create, write};
 
@@ -44,8 +44,10 @@ fn follow(request: impl FnOnce(reqwest::Client) -> reqwest::RequestBuilder, mut 
     Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let (mut answer, mut text, mut taken) =
             (request(http_client().build().unwrap()).send().await.unwrap(), Vec::new(), 0);
+        let end = Instant::now() + PATIENCE;
         while taken < 20 {
-            text.extend(timeout(PATIENCE, answer.chunk()).await.unwrap().unwrap().unwrap());
+            text.extend(timeout_at(end, answer.chunk()).await.unwrap().unwrap().unwrap());
+            assert!(Instant::now() < end, "only {taken} lines were taken");
             while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<_> = text.drain(..=end).collect();
                 let line = serde_json::from_slice(line.strip_prefix(b"data:").unwrap_or(&line));

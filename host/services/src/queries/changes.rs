@@ -1,21 +1,18 @@
 //! Reports the changes of all shards to the live queries of this node. Each change is read once, however many they are.
-//!
-//! Changes are reported up to a cut, so that a query which runs again finds them in the last cut.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, select_all};
 use skerry_api::queries::{ChangeListener, Watchers};
+use skerry_model::VersionId;
 use skerry_model::problem::Problem;
-use skerry_model::{Scn, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::limits::{LIVE_CHANGES_BYTES_MAX, LIVE_CHANGES_MAX};
 use crate::consensus::state_machine::{Progress, ShardState};
 use crate::evaluate::storage_problem;
 use crate::node::Node;
-use crate::node::limits::CUT_PAUSE;
 use crate::shard::catalog::Catalog;
 use crate::shard::keys::feed;
 use crate::shard::mistake::Mistake;
@@ -30,19 +27,14 @@ struct FeedReader {
 pub(super) fn report(node: &Node, listener: ChangeListener) -> BoxFuture<'static, Problem> {
     let shards = node.shards().iter().map(|shard| Arc::clone(&shard.state));
     let mut readers: Vec<_> = shards.map(|shard| FeedReader { reported: shard.progress(), shard }).collect();
-    let node = node.clone();
     Box::pin(async move {
         loop {
             let news: Vec<_> = readers.iter().map(FeedReader::news).collect();
             select_all(news).await;
-            let Ok(cut) = node.await_cut(Scn::ZERO).await else {
-                tokio::time::sleep(CUT_PAUSE).await;
-                continue;
-            };
             let mut watchers = listener.lock().await;
             let rows = readers[0].shard.store();
             let round = rows.read(move |_| {
-                readers.iter_mut().try_for_each(|reader| reader.report(&mut watchers, cut)).map(|()| readers)
+                readers.iter_mut().try_for_each(|reader| reader.report(&mut watchers)).map(|()| readers)
             });
             match round.await {
                 Ok(advanced) => readers = advanced,
@@ -56,12 +48,11 @@ impl FeedReader {
     fn news(&self) -> BoxFuture<'static, ()> {
         let (mut progress, Progress { resolved, catalog, .. }) = (self.shard.watch(), self.reported);
         // The wait cannot fail, because the reader holds the sender.
-        Box::pin(async move { drop(progress.wait_for(|now| now.content > resolved || now.catalog != catalog).await) })
+        Box::pin(async move { drop(progress.wait_for(|now| (now.resolved, now.catalog) != (resolved, catalog)).await) })
     }
 
-    fn report(&mut self, watchers: &mut Watchers, cut: Scn) -> Result<(), read::Error> {
-        let now = Progress { resolved: cut.max(self.reported.resolved), ..self.shard.progress() };
-        let catalog = self.shard.catalog();
+    fn report(&mut self, watchers: &mut Watchers) -> Result<(), read::Error> {
+        let (now, catalog) = (self.shard.progress(), self.shard.catalog());
         let is_complete = catalog.version == self.reported.catalog
             && (now.resolved == self.reported.resolved || self.report_changes(watchers, &catalog, now)?);
         if !is_complete {

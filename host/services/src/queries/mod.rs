@@ -20,6 +20,7 @@ use crate::documents::DocumentService;
 use crate::documents::requests::{NOW, collection_at};
 use crate::env::executor::compute;
 use crate::evaluate::query::{QueryReader, ShardMoment};
+use crate::node::limits::CUT_PAUSE;
 use crate::node::steps::known;
 use crate::node::{Node, Shard};
 
@@ -36,7 +37,17 @@ impl Queries for QueryService {
         Box::pin(self.answer(query, Some(consistency)))
     }
 
-    fn query_reported(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
+    fn await_cut(&self) -> Option<BoxFuture<'_, ()>> {
+        // A node that has lost contact ends its live queries, and with them this wait.
+        let wait = async {
+            while self.node.await_cut(Scn::ZERO).await.is_err() {
+                tokio::time::sleep(CUT_PAUSE).await;
+            }
+        };
+        (self.node.shards().len() > 1).then(|| Box::pin(wait) as _)
+    }
+
+    fn query_last_cut(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
         Box::pin(self.answer(query, None))
     }
 

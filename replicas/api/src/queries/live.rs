@@ -11,7 +11,7 @@ use futures::FutureExt;
 use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Consistency;
-use skerry_query::{Found, FoundPage, LiveId, LiveResult, LiveUpdate, Query};
+use skerry_query::{Answer, Found, FoundPage, LiveId, LiveResult, LiveUpdate, Query};
 use tokio::sync::Notify;
 
 use super::Queries;
@@ -53,7 +53,7 @@ impl LiveQuery {
         }
         queries.be_in_touch().await?;
         let registered = Arc::new(Registered::new(queries, query, consistency == Consistency::Linearizable).await?);
-        let newest = Run { page: registered.run(Some(consistency)).await?, next: Instant::now() };
+        let newest = Run { page: registered.run(consistency).await?, next: Instant::now() };
         reserve(registered.usage(), 0, bytes_of(&newest.page))?;
         Ok(Self { registered, newest, seen: LiveResult::default(), phase: Phase::Unreported })
     }
@@ -148,17 +148,20 @@ impl Registered {
         &self.queries.live_queries().usage
     }
 
-    /// Only the first run has a `consistency`.
-    async fn run(&self, consistency: Option<Consistency>) -> Result<FoundPage, Problem> {
+    async fn run(&self, consistency: Consistency) -> Result<FoundPage, Problem> {
+        self.begin().await;
+        self.end(self.queries.query(self.query.clone(), consistency).await?).await
+    }
+
+    /// The run must see all changes that were reported so far.
+    async fn begin(&self) {
         self.session.registry.lock().await.begin(self.id);
-        // This run sees all changes that were reported so far.
         self.outdated.notified().now_or_never();
         self.usage().runs.fetch_add(1, Ordering::Relaxed);
-        let answer = match consistency {
-            None if self.is_whole => self.queries.query_reported(self.query.clone()),
-            consistency => self.queries.query(self.query.clone(), consistency.unwrap_or(Consistency::Local)),
-        };
-        let page = answer.await?.into_page()?;
+    }
+
+    async fn end(&self, answer: Answer) -> Result<FoundPage, Problem> {
+        let page = answer.into_page()?;
         if self.session.registry.lock().await.end(self.id, &page) {
             self.outdated.notify_one();
         }
@@ -172,7 +175,16 @@ impl Registered {
             if earliest > Instant::now() {
                 sleep_until(earliest).await;
             }
-            self.session.pace.run(self.run(None)).await
+            let Some(cut) = self.queries.await_cut().filter(|_| self.is_whole) else {
+                return self.session.pace.run(self.run(Consistency::Local)).await;
+            };
+            self.begin().await;
+            // Before its turn, so that the wait holds up no other query.
+            cut.await;
+            self.session
+                .pace
+                .run(async { self.end(self.queries.query_last_cut(self.query.clone()).await?).await })
+                .await
         };
         let (page, took) = tokio::select! {
             biased;

@@ -21,9 +21,16 @@ pub trait Queries: Send + Sync + 'static {
     /// change that an earlier query has seen.
     fn query(&self, query: Query, consistency: Consistency) -> BoxFuture<'_, Result<Answer, Problem>>;
 
-    /// Like a local [query](Self::query), but it shows whole transactions. So it may lack changes that only a local query has seen.
+    /// Waits until [`Self::query_last_cut`] sees every change that was reported so far. `None` if a local query shows whole
+    /// transactions too, as it does with one shard.
     #[doc(hidden)]
-    fn query_reported(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
+    fn await_cut(&self) -> Option<BoxFuture<'_, ()>> {
+        None
+    }
+
+    /// Like a local [query](Self::query), but it shows whole transactions. So it may lack changes that a local query has seen.
+    #[doc(hidden)]
+    fn query_last_cut(&self, query: Query) -> BoxFuture<'_, Result<Answer, Problem>> {
         self.query(query, Consistency::Local)
     }
 

@@ -266,5 +266,5 @@ fn a_cursor_of_the_core_continues_unless_it_has_a_moment() {
     });
     assert_eq!(edge.find(present), ["rope"]);
     let error = edge.replica().reader().query(&query(&past)).unwrap_err().to_string();
-    assert!(error.contains("as_of"), "{error}");
+    assert!(error.contains("at a core node"), "{error}");
 }

@@ -50,18 +50,19 @@ fn changes_lost_by_the_core_are_stranded_and_unsent_ones_are_sent() {
     edge.check("before", json!({"n": 1}), VersionState::Committed);
     edge.check("lamp", json!({"n": 1}), VersionState::Committed);
     edge.check("unsent", json!({"n": 4}), VersionState::Committed);
-    edge.check("after", json!({"unsent": 4}), VersionState::Committed);
+    edge.check_gone("after");
     edge.check_gone("others");
     assert_eq!(restored.view("unsent"), Some(json!({"n": 4})));
     let stranded = edge.replica().stranded(None, 10).unwrap();
     let mut keys: Vec<_> = stranded.iter().map(|work| (work.key.as_str(), work.refusal.kind.as_str())).collect();
     keys.sort_unstable();
-    assert_eq!(keys, [("after", "restored"), ("before", "restored")]);
+    assert_eq!(keys, [("after", "document-not-found"), ("after", "restored"), ("before", "restored")]);
     for work in stranded {
         edge.replica().retry_stranded(work.id).unwrap();
     }
     edge.sync(&mut restored);
     assert_eq!(restored.view("before"), Some(json!({"n": 1, "more": 2})));
+    assert_eq!(restored.view("after"), Some(json!({"n": 2, "unsent": 4})));
     assert_eq!(edge.replica().counts().stranded, 0);
 }
 
@@ -100,7 +101,7 @@ fn an_edge_that_was_off_for_days_still_strands_what_the_core_has_lost() {
     edge.come_back(&mut restored);
     let mut stranded: Vec<_> = edge.replica().stranded(None, 10).unwrap().into_iter().map(|work| work.key).collect();
     stranded.sort_unstable();
-    assert_eq!(stranded.iter().map(|key| key.as_str()).collect::<Vec<_>>(), ["after", "before"]);
+    assert_eq!(stranded.iter().map(|key| key.as_str()).collect::<Vec<_>>(), ["after", "after", "before"]);
     assert_eq!(restored.view("unsent"), Some(json!({"n": 4})));
 }
 

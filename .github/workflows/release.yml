@@ -158,7 +158,7 @@ jobs:
             if ((${#left[@]} == 0)) || cargo publish --locked --no-verify "${left[@]}" 2>&1 | tee "$RUNNER_TEMP/publish.log"; then
               exit 0
             fi
-            grep --quiet '429' "$RUNNER_TEMP/publish.log" || exit 1
+            grep --quiet 'status 429' "$RUNNER_TEMP/publish.log" || exit 1
             sleep 610
           done
           exit 1

@@ -97,7 +97,7 @@ impl<'a> LatchedWrite<'a> {
         shard.await_intents(self.footprint.accesses()).await?;
         let mut context = service.context(shard);
         let roster = Arc::new(ShardRoster::new(service, shard.id));
-        context.resolvers = Arc::new(WithRoster { plugins: context.resolvers, roster: Arc::clone(&roster) });
+        context.resolvers = Arc::new(WithRoster::new(context.resolvers, &roster));
         Ok(WriteAttempt { service, shard, context, roster })
     }
 }

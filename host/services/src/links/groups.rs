@@ -14,13 +14,11 @@ use tokio::time::sleep;
 use super::LinkService;
 use super::merge::{Arrival, BornDocument, PartMerge, evaluate, ids_in};
 use super::message::LinkedKey;
-use crate::documents::latches::Latching;
 use crate::documents::write_path::Footprint;
 use crate::evaluate::limits::{LINKED_VERSION_BYTES_MAX, PART_BYTES_MAX};
 use crate::messages::link::{LinkReply, LinkRequest, LinkedPart, MergeOutcome};
 use crate::messages::transaction::Role;
 use crate::node::Shard;
-use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::mistake::Mistake;
@@ -28,10 +26,10 @@ use crate::shard::record::{Documents, LinkNote};
 use crate::shard::transaction::Part;
 use crate::sync::limits::JOINT_ROUNDS_MAX;
 use crate::sync::link_requests::{changing, unexpected};
-use crate::transactions::attempts::{self, AttemptFate, Logged, PartLog, PartVisit, VisitReply, Window, has_intents};
+use crate::transactions::attempts::{self, AttemptFate, Logged, PartLog, PartVisit, VisitReply, Window, latching};
 use crate::transactions::limits::ATTEMPT_PAUSE;
 
-enum Attempted {
+enum GroupOutcome {
     /// The outcomes of all documents, by their positions.
     Committed(Vec<(usize, MergeOutcome)>),
     /// The same for some documents that cannot be merged.
@@ -65,13 +63,13 @@ impl LinkService {
             let own: Vec<_> = keys.iter().filter(|key| belongs(key)).collect();
             window = window.behind(self.node.shards().iter().map(|shard| shard.state.progress().scn));
             let found = match self.attempt(*arrival, (documents, &chosen), &own, window).await {
-                Ok(Attempted::Committed(found)) => {
+                Ok(GroupOutcome::Committed(found)) => {
                     keys.retain(|key| !belongs(key));
                     found
                 }
-                Ok(Attempted::Failed(found)) => found,
-                Ok(Attempted::Late(_)) if late == JOINT_ROUNDS_MAX => return Err(changing()),
-                Ok(Attempted::Late(reached)) => {
+                Ok(GroupOutcome::Failed(found)) => found,
+                Ok(GroupOutcome::Late(_)) if late == JOINT_ROUNDS_MAX => return Err(changing()),
+                Ok(GroupOutcome::Late(reached)) => {
                     (at_once, window, late) = (at_once.div_ceil(2), window.longer(reached), late + 1);
                     continue;
                 }
@@ -103,7 +101,7 @@ impl LinkService {
         (documents, chosen): (&[BornDocument], &[usize]),
         keys: &[&LinkedKey],
         window: Window,
-    ) -> Result<Attempted, Problem> {
+    ) -> Result<GroupOutcome, Problem> {
         let mut parts: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         for &at in chosen {
             parts.entry(self.node.shard_of(&documents[at].1.collection, &documents[at].1.key).id).or_default().push(at);
@@ -130,14 +128,14 @@ impl LinkService {
                 LinkReply::Prepared(.., outcomes) | LinkReply::Merged(outcomes) => {
                     found.extend(positions.into_iter().zip(outcomes));
                 }
-                LinkReply::Late(reached) => return Ok(Attempted::Late(reached)),
+                LinkReply::Late(reached) => return Ok(GroupOutcome::Late(reached)),
                 _ => return Err(unexpected()),
             }
         }
         match fate {
-            AttemptFate::Committed => Ok(Attempted::Committed(found)),
+            AttemptFate::Committed => Ok(GroupOutcome::Committed(found)),
             AttemptFate::Aborted => {
-                Ok(Attempted::Failed(found.into_iter().filter(|(_, it)| !it.is_merged()).collect()))
+                Ok(GroupOutcome::Failed(found.into_iter().filter(|(_, it)| !it.is_merged()).collect()))
             }
             AttemptFate::InDoubt(_) => Err(unexpected()),
         }
@@ -154,13 +152,8 @@ impl LinkService {
         self.node.ensure_leads(shard).await?;
         let catalog = shard.state.catalog();
         let ids = ids_in(&catalog, Some(part.cluster), &part.documents)?;
-        let latching = if has_intents(role) {
-            Latching::Transaction { owner: None, latches_reads: false }
-        } else {
-            Latching::Plain
-        };
         let footprint = Footprint::writing(ids.iter().cloned());
-        let write = self.documents.begin_write(shard, &footprint, latching).await?;
+        let write = self.documents.begin_write(shard, &footprint, latching(Some(role))).await?;
         let attempt = write.attempt().await?;
         if attempt.context.catalog.version != catalog.version {
             return Err(changing().into());
@@ -182,10 +175,7 @@ impl LinkService {
             }
             // The intents of the participants need a decision.
             (PartLog::Commit(Some(_), _), true) => {
-                match self.node.propose_change(shard, log.change(Part { writes, reads: Vec::new() }, &[])).await? {
-                    Proposed::Installed(_) => Logged::Committed,
-                    Proposed::Stale => Logged::Refused,
-                }
+                log.logged(&self.node.propose_change(shard, log.change(Part { writes, reads: Vec::new() }, &[])).await?)
             }
             _ => log.propose(&attempt, writes, working).await?,
         };

@@ -21,7 +21,7 @@ use crate::shard::transaction::{Answer, Attempt, RequestKey};
 use crate::transactions::limits::{ATTEMPT_BYTES_MIN, ATTEMPT_PAUSE};
 
 /// How one attempt has ended.
-enum Attempted {
+enum AttemptOutcome {
     Committed(Answer),
     /// Nobody knows whether it has committed.
     Unknown(Problem),
@@ -62,16 +62,16 @@ impl TransactionService {
         let problem = loop {
             let options = AttemptOptions { key, locks: locks.as_ref().map(HeldLocks::owner), window };
             match (self.attempt(plan, options).await, key) {
-                (Attempted::Committed(answer), _) => return Marked::first(Ok(answer)),
-                (Attempted::Unknown(problem), None) => return Marked::first(Err(problem)),
-                (Attempted::Unknown(problem), Some(_)) => doubt = Some(problem),
-                (Attempted::Aborted(AbortReason::Answered(stored)), Some(key)) => {
+                (AttemptOutcome::Committed(answer), _) => return Marked::first(Ok(answer)),
+                (AttemptOutcome::Unknown(problem), None) => return Marked::first(Err(problem)),
+                (AttemptOutcome::Unknown(problem), Some(_)) => doubt = Some(problem),
+                (AttemptOutcome::Aborted(AbortReason::Answered(stored)), Some(key)) => {
                     return keys::repeat(&key, stored, doubt.is_some());
                 }
-                (Attempted::Aborted(AbortReason::Answered(_)), None) => break unexpected_reply(),
-                (Attempted::Aborted(AbortReason::Failed(problem)), _) => break problem,
-                (Attempted::Aborted(AbortReason::Late(reached)), _) => window = window.behind([reached]),
-                (Attempted::Aborted(AbortReason::Locked), _) => {
+                (AttemptOutcome::Aborted(AbortReason::Answered(_)), None) => break unexpected_reply(),
+                (AttemptOutcome::Aborted(AbortReason::Failed(problem)), _) => break problem,
+                (AttemptOutcome::Aborted(AbortReason::Late(reached)), _) => window = window.behind([reached]),
+                (AttemptOutcome::Aborted(AbortReason::Locked), _) => {
                     // Locks that a leader has lost must be taken again in their order.
                     drop(locks.take());
                     match self.lock_all(plan, |document| !document.writes.is_empty(), give_up).await {
@@ -95,12 +95,12 @@ impl TransactionService {
         }
     }
 
-    async fn attempt(&self, plan: &Plan, AttemptOptions { key, locks, window }: AttemptOptions) -> Attempted {
+    async fn attempt(&self, plan: &Plan, AttemptOptions { key, locks, window }: AttemptOptions) -> AttemptOutcome {
         let bytes = u32::try_from(plan.bytes().clamp(ATTEMPT_BYTES_MIN, 2 * TRANSACTION_BYTES_MAX));
         let reserve = || Arc::clone(&self.0.attempts).try_acquire_many_owned(bytes.expect("limits.rs keeps it small"));
         let Ok(room) = (plan.parts().len() > 1).then(reserve).transpose() else {
             let problem = Problem::new(ProblemKind::Overloaded, "this node runs too many transactions: try again");
-            return Attempted::Aborted(AbortReason::Failed(problem));
+            return AttemptOutcome::Aborted(AbortReason::Failed(problem));
         };
         let (service, parts) = (self.clone(), plan.clone());
         let visit = move |PartVisit { part, mut role, window, read_bytes }| {
@@ -120,8 +120,8 @@ impl TransactionService {
         };
         let shards = plan.parts().iter().map(|part| part.shard.id).collect();
         let attempted = attempts::commit(&self.0.documents, shards, window, visit).await;
-        Attempted::Aborted(match (attempted.fate, attempted.last) {
-            (AttemptFate::Committed, Ok(Visited::Committed(answer))) => return Attempted::Committed(answer),
+        AttemptOutcome::Aborted(match (attempted.fate, attempted.last) {
+            (AttemptFate::Committed, Ok(Visited::Committed(answer))) => return AttemptOutcome::Committed(answer),
             (AttemptFate::InDoubt(intents), last) => {
                 return self.resolve(plan, intents, last.err().unwrap_or_else(unexpected_reply)).await;
             }
@@ -135,14 +135,16 @@ impl TransactionService {
     }
 
     /// Asks the coordinator for the outcome of an attempt in doubt. If it was aborted, the leaders drop its overdue intents.
-    async fn resolve(&self, plan: &Plan, intents: Option<(Attempt, Instant)>, doubt: Problem) -> Attempted {
-        let Some((attempt, deadline)) = intents else { return Attempted::Unknown(doubt) };
+    async fn resolve(&self, plan: &Plan, intents: Option<(Attempt, Instant)>, doubt: Problem) -> AttemptOutcome {
+        let Some((attempt, deadline)) = intents else { return AttemptOutcome::Unknown(doubt) };
         // An earlier question would push the coordinator's SCN ahead of the time.
         sleep_until(deadline).await;
         match self.ask(plan.coordinator(), TransactionRequest::Decide(attempt)).await {
-            Ok(TransactionReply::Decided(Verdict::Committed(decision))) => Attempted::Committed(decision.answer),
-            Ok(TransactionReply::Decided(Verdict::Aborted)) => Attempted::Aborted(AbortReason::Late(attempt.deadline)),
-            _ => Attempted::Unknown(doubt),
+            Ok(TransactionReply::Decided(Verdict::Committed(decision))) => AttemptOutcome::Committed(decision.answer),
+            Ok(TransactionReply::Decided(Verdict::Aborted)) => {
+                AttemptOutcome::Aborted(AbortReason::Late(attempt.deadline))
+            }
+            _ => AttemptOutcome::Unknown(doubt),
         }
     }
 }

@@ -11,21 +11,19 @@ use skerry_channel::message::{Push, Verdict};
 use skerry_channel::push::joint::{Findings, RefusedChange};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
-use crate::documents::latches::Latching;
 use crate::documents::write_path::WriteAttempt;
 use crate::env::executor::compute;
 use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, storage_problem};
 use crate::messages::sync::{JointPart, PartReply, PartStep};
 use crate::messages::transaction::Role;
 use crate::node::Shard;
-use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::catalog::Catalog;
 use crate::shard::read;
 use crate::sync::SyncService;
 use crate::sync::frames::failed;
 use crate::sync::push::{Admission, DecodedBatch, PushStep, for_edges, push_place};
-use crate::transactions::attempts::{Logged, PartLog, has_intents, is_late};
+use crate::transactions::attempts::{Logged, PartLog, has_intents, is_late, latching};
 
 impl SyncService {
     /// Takes a step for one part of a joint push, as the leader of its shard.
@@ -69,11 +67,7 @@ impl SyncService {
         };
         let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
         let (footprints, previous) = (decoded.footprints(), previous_changes(push, &decoded.groups));
-        let latching = match role(step).is_some_and(has_intents) {
-            true => Latching::Transaction { owner: None, latches_reads: false },
-            false => Latching::Plain,
-        };
-        let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching));
+        let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching(role(step))));
         let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
         let _latch = self.documents.hold(push_place(push)).await;
         let evaluation = match self.conclude(shard, &context, push, part.user.as_ref(), judged).await? {
@@ -130,11 +124,8 @@ impl SyncService {
         let PushEvaluation { documents, working_documents } = evaluation;
         let logged = match PartLog::of(role, self.node.next_scn(shard), time) {
             // Only linked clusters need a Commit, which tells them that the documents belong together.
-            PartLog::Commit(None, _) if !write.context.catalog.links_transactions() => {
-                match write.propose(documents, working_documents).await? {
-                    Proposed::Installed(_) => Logged::Committed,
-                    Proposed::Stale => Logged::Refused,
-                }
+            log @ PartLog::Commit(None, _) if !write.context.catalog.links_transactions() => {
+                log.logged(&write.propose(documents, working_documents).await?)
             }
             log => log.propose(write, documents, working_documents).await?,
         };

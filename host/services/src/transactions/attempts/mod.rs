@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::machine::{AttemptEnd, CommitAttempt};
 pub(crate) use self::machine::{Logged, PartVisit, Window};
-pub(crate) use self::part::{PartLog, has_intents, is_late};
+pub(crate) use self::part::{PartLog, has_intents, is_late, latching};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::documents::DocumentService;
 use crate::messages::transaction::TransactionRequest;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use skerry_model::Scn;
 
 use super::Logged;
+use crate::documents::latches::Latching;
 use crate::documents::write_path::WriteAttempt;
 use crate::evaluate::WorkingDocument;
 use crate::messages::transaction::Role;
@@ -52,17 +53,30 @@ impl<'a> PartLog<'a> {
         // A participant keeps no merge documents in memory, because the attempt may still be aborted.
         let working = working.into_iter().filter(|_| matches!(self, Self::Commit(..)));
         let change = |writes| self.change(Part { writes, reads: Vec::new() }, &[]);
-        Ok(match (write.propose_as(writes, working.collect::<Vec<_>>(), change).await?, self) {
+        Ok(self.logged(&write.propose_as(writes, working.collect::<Vec<_>>(), change).await?))
+    }
+
+    /// What the proposal of this record has come to.
+    pub(crate) fn logged(self, proposed: &Proposed) -> Logged {
+        match (proposed, self) {
             (Proposed::Installed(first), Self::Prepare(attempt)) => Logged::Prepared(attempt, first.scn, Vec::new()),
             (Proposed::Installed(_), Self::Commit(..)) => Logged::Committed,
             (Proposed::Stale, _) => Logged::Refused,
-        })
+        }
     }
 }
 
 /// Whether the attempt has intents in other shards. Then it must not wait for a lock.
 pub(crate) fn has_intents(role: &Role) -> bool {
     deadline(role).is_some()
+}
+
+/// How a part of an edge or a link takes its latches. `role` is `None` for a survey, which logs nothing.
+pub(crate) fn latching(role: Option<&Role>) -> Latching {
+    match role.is_some_and(has_intents) {
+        true => Latching::Transaction { owner: None, latches_reads: false },
+        false => Latching::Plain,
+    }
 }
 
 /// Whether a record with the SCN `next` would miss the deadline.

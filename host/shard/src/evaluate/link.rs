@@ -17,6 +17,7 @@ use skerry_store::OrderedStore;
 
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
+use super::review::deltas_of_no_change;
 use super::working_document::NewView;
 use super::write::{new_view, note_failure, repair, settled_view};
 use super::{Context, WorkingDocument, storage_problem};
@@ -114,9 +115,8 @@ impl LinkedMerge<'_> {
             return Ok(());
         }
         let new = new_view(context, collection, working, context.resolver(&collection.policy)?.as_ref())?;
-        let merged = merge_document(working);
-        let state = merged.as_json().is_none().then(|| merged.delta(&Version::default())).transpose()?;
-        working.push(&context.core, context.time_ms(), new, Some(Vec::from_iter(state)));
+        let deltas = deltas_of_no_change(working)?;
+        working.push(&context.core, context.time_ms(), new, Some(deltas));
         Ok(())
     }
 

@@ -20,7 +20,7 @@
 //! | [suspects](crate::shard::keys::suspect) | rows of the other clusters | a listing in case the claimant is removed, and a mark after that |
 //!
 //! Invariant: the first of the two changes stays. So nothing depends on the edge finishing its sync, and no transaction loses a
-//! part. Each awaited original is claimed.
+//! part. Each awaited original is claimed, up to the limit of writers in a claim.
 
 mod suspects;
 mod table;
@@ -171,8 +171,9 @@ impl<'a> Deduplication<'a> {
         for Originals { after, duplicates } in to_cancel {
             let (count, mut left) = (duplicates.len(), Vec::new());
             for (duplicate, presence) in duplicates.into_iter().zip(&mut found) {
-                let is_in_epoch = before.and(working.document()).is_some_and(|it| it.includes(&duplicate.name.version));
-                let was_never_sent = self.was_never_sent(&duplicate.name);
+                let is_in_epoch = presence == Presence::Present
+                    && before.and(working.document()).is_some_and(|it| it.includes(&duplicate.name.version));
+                let was_never_sent = presence == Presence::Hidden && self.was_never_sent(&duplicate.name);
                 match self.rule(presence, Arrival::WithRow { is_in_epoch, was_never_sent }) {
                     Ruling::Await => left.push(duplicate),
                     Ruling::Cancel => arrived.push(duplicate),

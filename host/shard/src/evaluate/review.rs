@@ -1,6 +1,6 @@
 //! Computes the view of a document again, after the plugin version or the policy of its collection has changed.
 
-use skerry_model::engine::Version as SeenVersion;
+use skerry_model::engine::{Delta, Version as SeenVersion};
 use skerry_model::problem::Problem;
 
 use super::working_document::NewView;
@@ -19,11 +19,10 @@ pub fn review(
     mut working: WorkingDocument,
 ) -> Result<Option<DocumentEffect>, Problem> {
     let Some(merge) = working.merge.as_ref().filter(|_| working.exists) else { return Ok(None) };
-    // If each delta of the engine contains the whole document, the new version needs such a delta too.
     let state = merge.state();
     note_failure(context, collection, &working, state.as_ref().err());
-    let is_state = state?.is_some();
-    let mut deltas = if is_state { vec![merge.delta(&SeenVersion::default())?] } else { Vec::new() };
+    state?;
+    let mut deltas = deltas_of_no_change(&mut working)?;
     let resolver = context.resolver(&collection.policy)?;
     let new: NewView = settled_view(context, collection, &mut working, resolver.as_ref(), &mut deltas)?;
     if working.reads_like(&new) {
@@ -31,6 +30,12 @@ pub fn review(
     }
     working.push(&context.core, context.time_ms(), new, Some(deltas));
     Ok(working.effect())
+}
+
+/// If each delta of the engine contains the whole document, a version with the same content needs such a delta too.
+pub(super) fn deltas_of_no_change(working: &mut WorkingDocument) -> Result<Vec<Delta>, Problem> {
+    let Some(merge) = &mut working.merge else { return Ok(Vec::new()) };
+    Ok(if merge.as_json().is_some() { Vec::new() } else { vec![merge.delta(&SeenVersion::default())?] })
 }
 
 /// Whether the same plugin version computes another view than the one that is stored. Failure messages are not

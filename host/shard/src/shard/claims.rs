@@ -112,6 +112,8 @@ impl Claims {
         let has_room = claimed + to_cancel.len() <= REISSUED_CHANGES_MAX;
         let claim = self.0.entry(claimant).or_default();
         claim.first = first_of(claim.first.iter().chain(to_list).chain(to_cancel.iter().copied()));
+        let is_claimed = |name: &ChangeName| claim.first.iter().any(|first| name.implies(first));
+        assert!(claim.is_full() || to_cancel.iter().copied().all(is_claimed), "each awaited original is claimed");
         (claim.count, claim.revision) = (claim.count + to_cancel.len() + to_list.len(), claim.revision + 1);
         claim.lacks_rows |= !has_room || !to_list.is_empty();
         has_room

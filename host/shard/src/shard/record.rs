@@ -254,7 +254,7 @@ pub enum LinkNote {
     Originals(DocumentId, Originals),
     /// Stores or deletes a [suspect](super::keys::suspect) document, under its claimant.
     Suspect(ClusterId, DocumentId, Option<StrandedDocument>),
-    /// Such a document has gone to the list.
+    /// The claimant was removed, and its suspect has become a stranded document.
     SuspectListed(ClusterId, DocumentId),
 }
 

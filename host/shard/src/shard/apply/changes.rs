@@ -212,6 +212,8 @@ impl<'a> ChangeInstaller<'a> {
         first: VersionId,
         tie: Option<Tie>,
     ) -> Result<(), Error> {
+        let rises = heads.iter().flatten().all(|stored| stored.head.version < first);
+        assert!(rises || Mistake::IntentsUnchecked.is_made(), "the versions of a document only rise");
         let tie = if documents.notes.contains(&LinkNote::Piece) { Some(Tie::Piece) } else { tie };
         documents.notes.iter().try_for_each(|note| self.install_note(note))?;
         let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
@@ -275,6 +277,7 @@ impl<'a> ChangeInstaller<'a> {
         if self.next.scn <= commit || !self.end(id) {
             return Ok(false);
         }
+        assert!(id.scn < commit, "a commit follows its intents, so it adds no version below the resolved SCN");
         let row = self.shard.rows.get(&intent::key(id)).map_err(read::Error::from)?;
         let row = row.expect("the intents in memory are those in the rows");
         let StoredIntents { first, part: Part { writes, .. }, .. } = intent::decode(&row).map_err(read::Error::from)?;

@@ -24,7 +24,7 @@ pub struct Unsalvaged {
     pub seen: VersionId,
     /// It has also seen the documents that came from this timeline.
     pub home: Option<Timeline>,
-    /// But only those written since this time, see [`DeletionReceipt::started_ms`].
+    /// Only documents that were written since this time are listed, see [`DeletionReceipt::started_ms`].
     #[serde(default)]
     pub since_ms: u64,
 }

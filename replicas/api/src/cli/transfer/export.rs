@@ -1,6 +1,7 @@
 //! The command `export`.
 
 use std::fs::{self, File, Metadata};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use skerry_files::CsvWriter;
 use skerry_model::CollectionName;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Consistency, Listed};
-use skerry_query::{Answer, Find};
+use skerry_query::{Answer, Find, Query};
 
 use super::Error;
 use crate::cli::output::SPINNER_TICK;
@@ -53,13 +54,35 @@ enum ExportFormat {
     Csv,
 }
 
+/// What the pages of an export promise.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pages {
+    OneMoment,
+    /// At an edge.
+    EachItsMoment,
+    Incomplete,
+}
+
+#[derive(Default)]
+struct Tally {
+    count: u64,
+    digest: DefaultHasher,
+}
+
+impl Tally {
+    fn with(mut self, Listed { key, view, .. }: &Listed) -> Self {
+        (key.as_str(), view.bytes()).hash(&mut self.digest);
+        Self { count: self.count + 1, ..self }
+    }
+}
+
 impl Export {
     /// Runs the command.
     ///
     /// # Errors
     /// [`Error`].
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        let was_complete = self.is_complete(client).await?;
+        let before = self.pages(client).await?;
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} {pos} documents, {elapsed}").expect("it parses"));
         bar.enable_steady_tick(SPINNER_TICK);
@@ -80,12 +103,17 @@ impl Export {
         };
         bar.finish_and_clear();
         let exported = exported?;
-        output.note(&format!("exported {exported} documents of {}", self.collection));
-        if !was_complete || !self.is_complete(client).await? {
-            output.warn(
-                "the export may be only a part: this edge does not hold all these documents, or is still copying. Export at a \
-                 core node to get all",
-            );
+        output.note(&format!("exported {} documents of {}", exported.count, self.collection));
+        match if before == Pages::Incomplete { before } else { self.pages(client).await? } {
+            Pages::Incomplete => output.warn(
+                "the export may be only a part: this server does not hold all these documents, or is still copying. Export at a \
+                 core node that has caught up to get all",
+            ),
+            Pages::EachItsMoment if self.has_changed(client, &exported).await? => output.warn(
+                "documents have changed meanwhile, so the export may have a part of a transaction. Export at a core node, or \
+                 after `skerry-edge offline`",
+            ),
+            Pages::OneMoment | Pages::EachItsMoment => {}
         }
         if let Some(other) = OTHER_FORMATS.into_iter().find(|other| self.has_extension(other)) {
             let written = if self.is_csv() { "CSV" } else { "JSON lines" };
@@ -95,24 +123,36 @@ impl Export {
         Ok(())
     }
 
-    /// Whether the server holds all documents of the export. A query tells that, unless the server is too old for it.
-    async fn is_complete(&self, client: &Client) -> Result<bool, Error> {
+    /// A query tells that, unless the server is too old for it.
+    async fn pages(&self, client: &Client) -> Result<Pages, Error> {
         // Only a core node knows the past.
         if self.past.consistency() != Consistency::Linearizable {
-            return Ok(true);
+            return Ok(Pages::OneMoment);
         }
         let mut find = Find::matching(Value::Null).limit(1);
         find.prefix.clone_from(&self.prefix);
         match client.find(&self.collection, &find, Consistency::Linearizable).await {
-            Ok(Answer::Page(page)) => Ok(page.complete),
+            Ok(Answer::Page(page)) if !page.complete => Ok(Pages::Incomplete),
+            Ok(Answer::Page(page)) => {
+                find.cursor = page.cursor;
+                let has_moment = Query::new(&self.collection, &find).is_ok_and(|next| next.moment().is_some());
+                Ok(if has_moment || find.cursor.is_none() { Pages::OneMoment } else { Pages::EachItsMoment })
+            }
             Err(error) if error.problem().is_none_or(|it| it.kind != ProblemKind::RouteNotFound) => Err(error.into()),
-            Ok(_) | Err(_) => Ok(true),
+            Ok(_) | Err(_) => Ok(Pages::EachItsMoment),
         }
+    }
+
+    /// If a second pass finds the same documents, they all were so between the two passes.
+    async fn has_changed(&self, client: &Client, exported: &Tally) -> Result<bool, Error> {
+        let all = client.scan_all(&self.collection, &self.prefix, Consistency::Linearizable);
+        let again = all.try_fold(Tally::default(), |tally, listed| async move { Ok(tally.with(&listed)) }).await?;
+        Ok(again.digest.finish() != exported.digest.finish())
     }
 
     /// Writes to a temporary file and renames it at the end, so that an incomplete export never has the final name. A pipe
     /// or a device is written directly.
-    async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<u64, Error> {
+    async fn to_file(&self, client: &Client, path: &Path, bar: &ProgressBar) -> Result<Tally, Error> {
         let failed = |source| Error::Write { path: path.to_owned(), source };
         let named = fs::symlink_metadata(path).ok();
         let link_owner = named.as_ref().filter(|named| named.is_symlink()).map(Metadata::uid);
@@ -142,14 +182,14 @@ impl Export {
         bar: &ProgressBar,
         write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
         failed: &dyn Fn(io::Error) -> Error,
-    ) -> Result<u64, Error> {
+    ) -> Result<Tally, Error> {
         let all = client.scan_all(&self.collection, &self.prefix, self.past.consistency());
         let mut chunks = pin!(all.try_chunks(CHUNK));
-        let (mut exported, mut table) = (0, self.is_csv().then(CsvWriter::default));
+        let (mut exported, mut table) = (Tally::default(), self.is_csv().then(CsvWriter::default));
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| match exported {
+            let chunk = chunk.map_err(|error| match exported.count {
                 0 => Error::Client(error.1),
-                _ => Error::Incomplete { exported, source: error.1 },
+                exported => Error::Incomplete { exported, source: error.1 },
             })?;
             let written = match &mut table {
                 Some(table) => chunk.iter().try_for_each(|Listed { key, view, .. }| {
@@ -158,8 +198,8 @@ impl Export {
                 None => write(&lines(&chunk)),
             };
             written.map_err(failed)?;
-            exported += chunk.len() as u64;
-            bar.set_position(exported);
+            exported = chunk.iter().fold(exported, Tally::with);
+            bar.set_position(exported.count);
         }
         table.map_or(Ok(()), |table| table.finish(write)).map_err(failed)?;
         Ok(exported)

@@ -65,7 +65,7 @@ pub(in crate::cli) enum Error {
 #[derive(Debug, Clone)]
 pub(super) struct Wanted {
     pub(super) names: Vec<CollectionName>,
-    /// Another collection that gets the documents of the only one. Those that it has already stay as they are.
+    /// Another collection that gets the old documents. Its present documents stay. Only with one name.
     pub(super) into: Option<CollectionName>,
     pub(super) is_preview: bool,
 }

@@ -37,7 +37,7 @@ pub(super) struct Target<'a> {
     pub(super) is_missing: bool,
     /// The plugin of a missing collection, if only the archive has it.
     missing_plugin: Option<PluginName>,
-    /// `None` if the collection keeps its present ones.
+    /// The old schema and indexes. `None` if the collection keeps its present schema and indexes.
     settings: Option<Settings>,
     was_open: bool,
     /// The id under which transactions are kept out.
@@ -136,7 +136,7 @@ impl<'a> Target<'a> {
         other.map_or(Ok(()), |other| Err(Error::Inbox { name: self.name.clone(), other: other.name }))
     }
 
-    /// Whether the collection is as an earlier run leaves it if that is interrupted before its fence.
+    /// Whether the collection is empty and has only its old options. An earlier run may have stopped right after creating it.
     async fn is_just_created(&self, created: &CollectionSpec) -> Result<bool, Error> {
         let present = Past { client: self.client, moment: None };
         if self.spec != *created
@@ -201,7 +201,11 @@ impl<'a> Target<'a> {
     pub(super) async fn prepare(&self) -> Result<(), Error> {
         if let (Some(name), Policy::Plugin { pinned, .. }) = (&self.missing_plugin, &self.spec.policy) {
             let digest = pinned.unwrap_or(self.past.client.plugin(name).await?.active);
-            self.client.deploy(name, self.past.client.plugin_component(name, &digest).await?).await?;
+            // An earlier collection of this restore may have brought it.
+            let present = self.client.plugin(name).await.ok();
+            if present.is_none_or(|plugin| plugin.versions.iter().all(|version| version.digest != digest)) {
+                self.client.deploy(name, self.past.client.plugin_component(name, &digest).await?).await?;
+            }
         }
         if self.is_missing {
             self.client.put_collection(self.written, &self.spec).await?;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_channel::change::Change;
+use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions};
 use skerry_channel::frame;
 use skerry_channel::limits::FRAME_BYTES_MAX;
 use skerry_channel::message::{Answer, Request};
@@ -41,27 +42,31 @@ pub fn check(data: &[u8]) {
 
 /// Checks a frame whose content has `inflated` bytes.
 fn check_frame(frame: &[u8], inflated: usize) {
-    let pushes = match check_message::<Request>(frame, inflated) {
+    let pushes = match check_message::<Request, RequestAdditions>(frame, inflated) {
         Some(Request::Push(push)) => vec![push],
         Some(Request::JointPush(joint)) if joint.check().is_ok() => joint.prefix(joint.first_plan().count()),
         _ => Vec::new(),
     };
     pushes.iter().flat_map(|push| &push.changes).for_each(|change| check_change(change));
-    check_message::<Answer>(frame, inflated);
+    check_message::<Answer, AnswerAdditions>(frame, inflated);
 }
 
-fn check_message<T: Serialize + DeserializeOwned + PartialEq + Debug>(frame: &[u8], inflated: usize) -> Option<T> {
+fn check_message<M: PartialEq + Debug, A>(frame: &[u8], inflated: usize) -> Option<M>
+where
+    Envelope<M, A>: Serialize + DeserializeOwned,
+{
     let memory = MEMORY_BYTES_MAX + MEMORY_FACTOR_MAX * inflated;
-    let decode = |frame: &[u8]| within_memory(memory, || frame::decode::<T>(frame));
+    let decode = |frame: &[u8]| within_memory(memory, || frame::decode::<Envelope<M, A>>(frame));
     let message = decode(frame).ok()?;
     let again: Bytes = match frame::encode(&message) {
         Ok(again) => again,
         // Encoding may add fields that were left out in the input, so the frame can become larger.
-        Err(frame::Error::TooLarge { .. }) => return Some(message),
+        Err(frame::Error::TooLarge { .. }) => return Some(message.message),
         Err(error) => panic!("what was decoded is not encoded: {error}"),
     };
-    assert_eq!(decode(&again).expect("it was encoded here"), message);
-    Some(message)
+    // Encoding drops the additions of a message that has none in the protocol.
+    assert_eq!(decode(&again).expect("it was encoded here").message, message.message);
+    Some(message.message)
 }
 
 fn check_change(bytes: &[u8]) {

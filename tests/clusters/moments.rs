@@ -1,6 +1,8 @@
-//! Readers at the core see whole transactions: transfers keep the sum of all accounts.
+//! Readers at the core and at edges see whole transactions: transfers keep the sum of all accounts.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
@@ -77,20 +79,67 @@ fn all_pages_of_a_list_or_query_show_one_moment() {
     });
 }
 
+fn check_live_results(url: &str) {
+    let (url, mut shown) = (format!("{url}/v1/collections/accounts/query"), BTreeMap::new());
+    let request = |client: reqwest::Client| {
+        client.post(url).header("accept", "text/event-stream").header("content-type", "application/json").body("{}")
+    };
+    follow(request, |event| {
+        let Some(changed) = event["documents"].as_array() else { return false };
+        shown.extend(changed.iter().map(|found| (found["key"].to_string(), found.clone())));
+        assert!(event["complete"] == false || sum(shown.values()) == SUM, "{shown:?}");
+        event["complete"] == true
+    });
+}
+
 #[test]
 fn each_result_of_a_live_query_has_whole_transactions() {
+    beside_transfers(|cluster| check_live_results(&cluster.url(0)));
+}
+
+#[test]
+fn all_readers_at_an_edge_see_whole_transactions() {
     beside_transfers(|cluster| {
-        let (url, mut shown) = (format!("{}/v1/collections/accounts/query", cluster.url(0)), BTreeMap::new());
-        let request = |client: reqwest::Client| {
-            client.post(url).header("accept", "text/event-stream").header("content-type", "application/json").body("{}")
-        };
-        follow(request, |event| {
-            let Some(changed) = event["documents"].as_array() else { return false };
-            shown.extend(changed.iter().map(|found| (found["key"].to_string(), found.clone())));
-            assert_eq!(sum(shown.values()), SUM, "{shown:?}");
-            true
-        });
+        let edge = Edge::start(cluster, "shop");
+        edge.synced();
+        check_live_results(&edge.url());
+        let (url, mut copy) = (format!("{}/v1/changes?since=start", edge.url()), BTreeMap::new());
+        follow(
+            |client| client.get(url),
+            |line| {
+                assert!(line["complete"] != true || sum(copy.values()) == SUM, "{copy:?}");
+                copy.extend(line["key"].as_str().map(|key| (key.to_owned(), line.clone())));
+                line["complete"] == true
+            },
+        );
+        for _ in 0..50 {
+            let read = read_all(&edge.url());
+            assert_eq!((sum(read["documents"].as_object().unwrap().values()), &read["complete"]), (SUM, &Value::Null));
+        }
     });
+}
+
+fn read_all(url: &str) -> Value {
+    let read = json!({ "read": Vec::from_iter((0..ACCOUNTS).map(|account| format!("accounts/{account:02}"))) });
+    http(&format!("{url}/v1/transactions"), "POST", Some(&read)).unwrap().1
+}
+
+#[test]
+fn a_transaction_at_an_edge_says_when_its_reads_are_not_complete() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    create(&cluster.url(0), "accounts", "strict");
+    transfer(&cluster.url(0), 0);
+    let edge = Edge::start_with(&cluster, "shop", &["--subscribe=accounts/0"]);
+    edge.synced();
+    assert_eq!(http(&format!("{}/v1/sync/offline", edge.url()), "POST", None).unwrap().0, 200);
+    let subscription = json!({ "subscription": ["accounts"] });
+    assert!(http(&format!("{}/v1/sync/subscription", edge.url()), "PUT", Some(&subscription)).unwrap().0 < 300);
+    assert_eq!(read_all(&edge.url())["complete"], false);
+    for route in ["online", ""] {
+        assert_eq!(http(format!("{}/v1/sync/{route}", edge.url()).trim_end_matches('/'), "POST", None).unwrap().0, 200);
+    }
+    let read = read_all(&edge.url());
+    assert_eq!((sum(read["documents"].as_object().unwrap().values()), &read["complete"]), (SUM, &Value::Null));
 }
 
 #[test]
@@ -137,9 +186,33 @@ fn an_edge_warns_of_an_export_that_may_be_partial() {
     assert!(http(&format!("{}/v1/sync/subscription", edge.url()), "PUT", Some(&subscription)).unwrap().0 < 300);
     let warns = |url: &str, prefix: &str| {
         let arguments = ["export", "orders", "--prefix", prefix, "--url", url];
-        let run = std::process::Command::new(BINARIES.skerry).args(arguments).output().unwrap();
+        let run = Command::new(BINARIES.skerry).args(arguments).output().unwrap();
         run.status.success().then(|| String::from_utf8(run.stderr).unwrap().contains("only a part"))
     };
     skerry_tests::processes::until("a whole export", || warns(&edge.url(), "eu-").filter(|warns| !warns));
     assert_eq!([warns(&edge.url(), ""), warns(&cluster.url(0), "")], [Some(true), Some(false)]);
+}
+
+/// The export waits for its reader after the first page.
+#[test]
+fn an_edge_warns_if_documents_change_between_the_pages_of_an_export() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    create(&cluster.url(0), "orders", "lww");
+    let edge = Edge::start(&cluster, "shop");
+    let put = |key| json!({ "put": format!("{key:04}"), "value": { "note": "n".repeat(1_000) } });
+    let orders = json!({ "write": (0..1_000).map(put).collect::<Vec<_>>() });
+    let bulk = || http(&format!("{}/v1/collections/orders/documents", edge.url()), "POST", Some(&orders)).ok();
+    skerry_tests::processes::until("the orders", || bulk().filter(|(status, _)| *status == 200));
+    let export = |url: &str, change: Option<u32>| {
+        let mut export = Command::new(BINARIES.skerry);
+        export.args(["export", "orders", "--url", url]).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut running = export.spawn().unwrap();
+        running.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        assert!(change.is_none_or(|change| write(url, "PUT", "orders", "0000", &json!({ "change": change })) < 300));
+        String::from_utf8(running.wait_with_output().unwrap().stderr).unwrap()
+    };
+    assert_eq!(http(&format!("{}/v1/sync", edge.url()), "POST", None).unwrap().0, 200);
+    assert_eq!(export(&edge.url(), None).trim(), "exported 1000 documents of orders");
+    assert!(export(&edge.url(), Some(1)).contains("a part of a transaction"));
+    assert_eq!(export(&cluster.url(0), Some(2)).trim(), "exported 1000 documents of orders");
 }

@@ -4,7 +4,9 @@ use serde_json::json;
 use skerry_tests::cities::{Line, Mesh, city};
 use skerry_tests::processes::{Edge, until};
 
+use super::link_promises::mesh_with;
 use super::links::{increment, link, put, until_collection, until_count, until_read};
+use super::recover::copy;
 use super::requests::{BINARIES, create, read, sync_status, write};
 
 #[track_caller]
@@ -87,6 +89,63 @@ fn an_edge_that_moves_after_an_epoch_repeats_no_acknowledged_change() {
     let has_arrived = |log: &serde_json::Value| log.to_string().contains("unsent");
     let log = until("the unsent line", || read(&new, "items", "log").filter(has_arrived));
     assert_eq!(log, json!({ "lines": ["acknowledged", "unsent"], "note": "b" }));
+}
+
+/// Berlin and Munich, and two stopped edges of Berlin on copies of one folder, with an unsent sale of 10.
+fn copied_shops() -> (Mesh, [Edge; 2]) {
+    let (mesh, [berlin, _]) = mesh_with(&[("visitors", "counter")]);
+    increment(&berlin, 1);
+    let mut shops = ["one", "other"].map(|folder| Edge::start_as(&mesh.cities[0], "shop-1", folder));
+    until_count(&shops[0].url(), 1);
+    shops[0].restart_offline();
+    increment(&shops[0].url(), 10);
+    shops.iter_mut().for_each(|shop| assert!(shop.process().stop()));
+    std::fs::remove_dir_all(shops[1].data()).unwrap();
+    copy(shops[0].data(), shops[1].data());
+    (mesh, shops)
+}
+
+#[test]
+fn the_copy_of_a_moved_edge_strands_their_common_changes() {
+    let (mesh, [mut moving, mut staying]) = copied_shops();
+    moving.point_at(&mesh.cities[1]);
+    until_count(&mesh.url(0), 11);
+    staying.restart();
+    until("the stranded sale", || (sync_status(&staying, "stranded") == 1).then_some(()));
+    increment(&staying.url(), 100);
+    staying.synced();
+    [mesh.url(0), mesh.url(1), staying.url(), moving.url()].iter().for_each(|url| until_count(url, 111));
+}
+
+/// Both copies have a sale with the same number, and a counter knows changes only by their numbers.
+#[test]
+fn a_copy_that_moves_second_loses_no_sale() {
+    let (mesh, [mut moving, mut staying]) = copied_shops();
+    moving.restart_offline();
+    increment(&moving.url(), 1_000);
+    staying.restart();
+    increment(&staying.url(), 100);
+    until_count(&mesh.url(1), 111);
+    moving.point_at(&mesh.cities[1]);
+    until_count(&moving.url(), 111);
+    assert_eq!(sync_status(&moving, "stranded"), 2);
+}
+
+#[test]
+fn an_edge_that_gives_up_its_move_sends_its_changes_to_the_old_cluster() {
+    let (mesh, [mut shop, _]) = copied_shops();
+    mesh.cut_off(&[1]);
+    shop.point_at(&mesh.cities[1]);
+    until_it_says(&shop, "latest writes from berlin");
+    assert!(shop.process().stop());
+    mesh.heal();
+    // Munich's next pull closes the chains of the edge.
+    increment(&mesh.url(1), 100);
+    until_count(&mesh.url(0), 101);
+    mesh.until_current();
+    shop.point_at(&mesh.cities[0]);
+    until_count(&mesh.url(1), 111);
+    assert_eq!(sync_status(&shop, "stranded"), 0);
 }
 
 #[test]

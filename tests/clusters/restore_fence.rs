@@ -135,5 +135,12 @@ fn only_its_home_restores_a_shared_collection() {
         let refused = mesh.cities[1].cli(&[&restore[..], more].concat()).unwrap_err();
         assert!(refused.contains("berlin is the home"), "{refused}");
     }
+    let munich = &mesh.cities[1];
+    munich.cli(&["replica", "remove", "berlin", "--home", "munich"]).unwrap();
+    let refused = munich.cli(&restore).unwrap_err();
+    assert!(refused.contains("skerry replica retire berlin"), "{refused}");
     assert_eq!(read(&mesh.url(1), "accounts", "0"), Some(json!({ "value": 101 })));
+    munich.cli(&["replica", "retire", "berlin"]).unwrap();
+    munich.cli(&restore).unwrap();
+    assert_eq!(read(&mesh.url(1), "accounts", "0"), Some(json!({ "value": 100 })));
 }

@@ -1,8 +1,10 @@
 //! The rights of a bounded counter are neither lost nor used twice when tills are misspelled, reinstalled or removed.
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, Edge, http};
+use skerry_tests::cities::Mesh;
+use skerry_tests::processes::{Cluster, Edge, http, until};
 
+use super::links::until_collection;
 use super::requests::BINARIES;
 
 const SEATS: &str = "/v1/collections/seats/documents/monday";
@@ -102,4 +104,38 @@ fn seats_are_reclaimed_from_a_till_that_no_node_remembers() {
     call(&core, "DELETE", "/v1/replicas/till?unlisted=true", None);
     accept(&core, &json!({ "take": 11 }));
     refuse(&core, &json!({ "take": 2 }), "too few");
+}
+
+#[test]
+fn only_the_home_takes_over_the_seats_of_a_retired_cluster() {
+    let mesh = Mesh::start(BINARIES, 3, 2);
+    let ([berlin, munich, hamburg], cities) = ([0, 1, 2].map(|city| mesh.url(city)), &mesh.cities);
+    cities[0].cli(&["plugin", "deploy", "bounded-counter"]).unwrap();
+    cities[0].cli(&["collection", "create", "seats", "--policy", "plugin:bounded-counter"]).unwrap();
+    cities.iter().for_each(|city| drop(until_collection(city, "seats")));
+    accept(&munich, &json!({ "add": 10 }));
+    accept(&munich, &json!({ "take": 3 }));
+    let until_value = |url: &str, value: u64| {
+        until("the seats", || http(&format!("{url}{SEATS}"), "GET", None).ok().filter(|(_, it)| it["value"] == value));
+    };
+    [&berlin, &hamburg].into_iter().for_each(|url| until_value(url, 7));
+    assert!(cities[0].cli(&["replica", "retire", "munich"]).unwrap_err().contains("no removed cluster"));
+    cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    refuse(&berlin, &json!({ "take": 1 }), "too few");
+    cities[0].cli(&["replica", "retire", "munich"]).unwrap();
+    let again = |city: usize| cities[city].cli(&["replica", "link", &munich, "--again"]).unwrap_err();
+    assert!(again(0).contains("retired"));
+    let take = || http(&format!("{berlin}{SEATS}/operations"), "POST", Some(&json!({ "take": 5 }))).unwrap().0;
+    until("the takeover", || (take() < 300).then_some(()));
+    until_value(&hamburg, 2);
+    assert!(again(2).contains("retired"));
+    refuse(&hamburg, &json!({ "take": 1 }), "too few");
+    refuse(&berlin, &json!({ "take": 3 }), "too few");
+    accept(&berlin, &json!({ "take": 2 }));
+
+    let relay = Cluster::start(BINARIES, 1, 1);
+    relay.cli(&["replica", "link", &munich]).unwrap();
+    for refused in [relay.cli(&["replica", "link", &berlin]), cities[0].cli(&["replica", "link", &relay.url(0)])] {
+        assert!(refused.unwrap_err().contains("writes of the retired cluster munich"));
+    }
 }

@@ -8,6 +8,10 @@ mod copies;
 #[cfg(test)]
 mod create_only;
 #[cfg(test)]
+mod cuts;
+#[cfg(test)]
+mod duplicates;
+#[cfg(test)]
 mod echoes;
 #[cfg(test)]
 mod epochs;

@@ -41,3 +41,8 @@ fn intents_must_be_indexed_when_they_settle() {
 fn live_queries_must_hear_of_deletes() {
     find(Mistake::DeletesUnreported, 1, &["a live query is outdated"]);
 }
+
+#[test]
+fn edges_must_get_the_versions_of_one_cut() {
+    find(Mistake::EdgesGetHeads, 2, &["shows no single moment"]);
+}

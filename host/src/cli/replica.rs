@@ -67,6 +67,12 @@ pub(super) enum Replica {
         #[arg(long, value_name = "CLUSTER")]
         home: Option<Origin>,
     },
+    /// Give up a removed cluster for good: it cannot be linked again, and the homes of bounded counters take over its rights
+    #[command(after_help = "Example:\n  skerry replica retire munich")]
+    Retire {
+        /// Name of the cluster
+        name: Origin,
+    },
     /// Refuse the key of an edge from now on, for example because the device was stolen
     #[command(after_help = "Example:\n  skerry replica block shop-1")]
     Block {
@@ -97,6 +103,12 @@ impl Replica {
                 return Ok(output.show(&patiently("linking", client.link(&link)).await?, text)?);
             }
             Self::Remove { name, home } => return remove(client, output, name, home.as_ref()).await,
+            Self::Retire { name } => {
+                patiently("retiring", client.retire_cluster(name)).await?;
+                return Ok(
+                    output.line(&format!("retired {name}: homes take over its rights with their next operation"))?
+                );
+            }
             Self::Pause { name } => {
                 (name, ReplicaCommand::Pause, format!("paused {name}: `skerry replica resume {name}` ends that"))
             }
@@ -143,6 +155,9 @@ async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Or
         && let Some(torn) = replica.advice.iter().find(|advice| advice.starts_with(TORN_ADVICE))
     {
         output.line(&format!("note: {torn}"))?;
+    }
+    if replica.kind == ReplicaKind::Cluster {
+        output.note(&format!("it keeps its rights in bounded counters, until you run `skerry replica retire {name}`"));
     }
     Ok(())
 }

@@ -761,7 +761,7 @@ pub struct SyncStatus {
     pub core: String,
     /// Whether the last exchange with the core worked.
     pub connected: bool,
-    /// Why the last exchange failed.
+    /// Why the last exchange failed. While the edge is connected: why the core delays new data.
     pub error: Option<String>,
     /// The number of documents at the edge.
     pub documents: u64,

@@ -436,7 +436,7 @@ async fn write<D: Documents>(
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
             let done = transactions.run(&known(sender)?, transaction, key, parameters.wait).await?;
-            done.map(|result| result.map(only_write))
+            done.map(|result| result.map(|(committed, _)| only_write(committed)))
         }
         (Some(id), None) => {
             Marked::first(transactions.at_core()?.write(&known(sender)?, id.parse()?, at, request).await)

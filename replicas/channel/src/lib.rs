@@ -14,6 +14,8 @@ pub mod echo;
 #[cfg(not(target_family = "wasm"))]
 pub mod edge_key;
 pub mod enrolment;
+#[doc(hidden)]
+pub mod envelope;
 pub mod frame;
 #[cfg(test)]
 mod golden;

@@ -30,6 +30,10 @@
 //! longer exist (`gone`).
 //!
 //! A cursor is valid only for one timeline and one subscription.
+//!
+//! The newest versions of several documents may divide a transaction. So an edge asks for the documents as of a *cut*: an SCN up
+//! to which the node has all versions of all shards. It installs all batches of such an answer in one write, or none. A copy or a
+//! large transaction arrives in *pieces* instead, and the edge shows one moment again after the next whole answer.
 
 use serde::{Deserialize, Serialize};
 use skerry_model::{CollectionId, DocumentKey, ShardId, Timeline, VersionId};
@@ -104,6 +108,13 @@ pub fn feed_ends(pull: &Pull, pulled: &Pulled) -> Option<Vec<Cursor>> {
 }
 
 impl Cursor {
+    /// The version up to which the edge has the feed. `None` during a copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn in_feed(&self) -> Option<VersionId> {
+        if let Position::Feed { after } = self.position { Some(after) } else { None }
+    }
+
     /// Whether this cursor is at or past `other` in the same feed. `false` while one of them is in a copy.
     #[must_use]
     pub fn has_reached(&self, other: &Self) -> bool {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
 use skerry_model::{PluginDigest, PluginName};
@@ -133,10 +134,23 @@ impl CoreClient {
 
     /// Sends a message. `waiting` is how long the message asks the core to wait. If a node does not answer, the next
     /// one gets the same message, so the core may receive it twice.
-    pub(crate) async fn exchange(&self, request: &Request, waiting: Duration) -> Result<Answer, Error> {
-        let body = frame::encode(request)?;
+    pub(crate) async fn exchange_envelope(
+        &self,
+        request: RequestEnvelope,
+        waiting: Duration,
+    ) -> Result<AnswerEnvelope, Error> {
         let silence = limits::EXCHANGE_TIMEOUT + waiting;
-        self.first_answer(|url| self.wire.exchange(url, body.clone(), silence)).await
+        let Some(wire) = self.wire.envelopes() else {
+            let body = frame::encode(&request.message)?;
+            return self.first_answer(|url| self.wire.exchange(url, body.clone(), silence)).await.map(Into::into);
+        };
+        let body = frame::encode(&request)?;
+        self.first_answer(|url| wire.exchange_envelope(url, body.clone(), silence)).await
+    }
+
+    /// The same for a message without additions, which does not wait.
+    pub(crate) async fn exchange(&self, request: Request) -> Result<Answer, Error> {
+        Ok(self.exchange_envelope(request.into(), Duration::ZERO).await?.message)
     }
 
     /// Downloads the component of a plugin. The caller has to check its digest.

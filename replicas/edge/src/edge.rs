@@ -294,7 +294,7 @@ impl Edge {
             incarnation,
             core: self.exchange.core.url(),
             connected: link.connected,
-            error: link.error,
+            error: link.error.or_else(|| self.exchange.activity.delay.borrow().clone()),
             documents,
             unsent,
             stranded,
@@ -308,18 +308,20 @@ impl Edge {
     /// Yields the state of the sync at once, and again whenever it has changed. Ends when the edge stops.
     #[must_use]
     pub fn watch_status(&self) -> BoxStream<'static, SyncStatus> {
-        let watching = (self.clone(), self.owner.counts(), self.link.subscribe(), None);
-        let statuses = stream::unfold(watching, |(edge, mut counts, mut link, last)| async move {
+        let sources = (self.owner.counts(), self.link.subscribe(), self.exchange.activity.delay.subscribe());
+        let statuses = stream::unfold((self.clone(), sources, None), |(edge, mut sources, last)| async move {
             loop {
                 let status = edge.status();
                 if last.as_ref() != Some(&status) {
-                    return Some((status.clone(), (edge, counts, link, Some(status))));
+                    return Some((status.clone(), (edge, sources, Some(status))));
                 }
+                let (counts, link, delay) = &mut sources;
                 tokio::select! {
                     biased;
                     () = edge.owner.stopped().cancelled() => return None,
                     _ = counts.changed() => {}
                     _ = link.changed() => {}
+                    _ = delay.changed() => {}
                 }
             }
         });

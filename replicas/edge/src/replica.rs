@@ -44,7 +44,7 @@
 //! one of them does not merge to the version that the core has, the edge installs nothing and copies the shard again;
 //! if the document still differs then, it becomes read-only here. Otherwise it stages the new published states, marks
 //! the pending changes that they contain as covered, computes the views with the other pending changes, and stages the
-//! new cursor.
+//! new cursor. The batches of all shards take these steps together, so that readers see whole transactions (`moment.rs`).
 //!
 //! # Rebasing
 //!
@@ -117,6 +117,7 @@ mod kept;
 pub(crate) mod known;
 mod live;
 mod migration;
+mod moment;
 mod outbox;
 mod progress;
 mod push;
@@ -356,6 +357,8 @@ pub struct Replica {
     change_log: Option<ChangeLog>,
     /// Counts the commits that have written rows, since the start.
     commits: u64,
+    /// The next outbox position at the last push. The identity gets it when the connection ends.
+    unsent_from: u64,
     audit: Audit,
     tally: RowCounts,
     /// The tally as it is in the database.
@@ -510,6 +513,8 @@ impl Replica {
                 protocol: None,
                 deleted: BTreeMap::new(),
                 migrated: None,
+                unsent_from: None,
+                asked_to_move: None,
             },
             Some(stored) if anew => {
                 let incarnation = new_incarnation(stored.incarnation.number.saturating_add(1));
@@ -534,6 +539,7 @@ impl Replica {
         let responses = ResponseAges::load(&table, clock.as_ref())?;
         let tally = stored_value(&table, &keys::tally::ROWS, ())?;
         let tally = tally.unwrap_or(RowCounts { next_position: 1, ..RowCounts::default() });
+        let unsent_from = *identity.unsent_from.get_or_insert(tally.next_position);
         let known = Arc::new(known);
         let (mut indexes, change_log) = (Indexes::load(&table)?, ChangeLog::load(&table)?);
         indexes.follow_catalog(&mut table, &known);
@@ -561,6 +567,7 @@ impl Replica {
             indexes,
             change_log,
             commits: 0,
+            unsent_from,
             audit: Audit::default(),
             tally,
             stored_tally: tally,
@@ -682,9 +689,9 @@ impl Replica {
             self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
         }
         self.store_time(false);
-        let copied = self.has_copied_all_shards().then_some(&self.subscribed.held);
-        if self.known.copied.as_ref() != copied {
-            Arc::make_mut(&mut self.known).copied = copied.cloned();
+        let complete = self.shows_one_moment().then_some(&self.subscribed.held);
+        if self.known.complete.as_ref() != complete {
+            Arc::make_mut(&mut self.known).complete = complete.cloned();
         }
         let before = self.shared.read().clone();
         // In another cluster, or on another timeline, the ids of collections can have another meaning.
@@ -760,11 +767,6 @@ impl Replica {
 
     pub(crate) fn commits(&self) -> u64 {
         self.commits
-    }
-
-    fn has_copied_all_shards(&self) -> bool {
-        let is_copied = |shard: &Shard| matches!(shard.standing.cursor.position, Position::Feed { .. });
-        !self.shards.is_empty() && self.shards.values().all(is_copied)
     }
 
     fn author(&self, collection: CollectionId) -> Author {

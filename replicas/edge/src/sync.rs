@@ -1,36 +1,35 @@
 //! The requests to the core: hello, push, pull, and downloads of plugins. This module only carries messages; the
 //! replica decides what the answers mean.
 
+mod pull;
 mod push;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use skerry_api::tasks::{Instant, sleep, timeout};
-use skerry_channel::limits::{LOOKUP_CHANGES_MAX, PUSH_CHANGES_MAX, SHARDS_MAX};
+use parking_lot::Mutex;
+use skerry_channel::envelope::MOVE_WAITS;
+use skerry_channel::limits::{LOOKUP_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
-    Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pull, Pulled, Pushed, Refusal, Report, Request,
-    TREE_PROTOCOL, Welcome,
+    Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pushed, Refusal, Request, TREE_PROTOCOL, Welcome,
 };
-use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::causes::with_causes;
 use skerry_model::engine::Version;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, Epoch, Origin, PluginDigest, PluginName, ShardId, Timeline};
-use tokio::sync::Semaphore;
+use skerry_model::{ClusterId, Epoch, Nonce, Origin, PluginDigest, PluginName, ShardId, Timeline};
+use tokio::sync::{Semaphore, watch};
 
 pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
-use crate::limits;
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
-use crate::replica::{ChangeId, Counts, Findings, Installed, Replica, Resolvers, Welcomed};
+use crate::replica::{ChangeId, Findings, Replica, Resolvers, Welcomed};
 use crate::scheduler::Scheduler;
 
 /// Why a sync failed.
@@ -139,42 +138,18 @@ pub(crate) struct Activity {
     pushing: [Semaphore; SHARDS_MAX],
     /// One task at a time pulls a series of batches. Another one would download the same documents.
     streaming: Semaphore,
+    /// Why the core has held back new data in its last answer.
+    pub(crate) delay: watch::Sender<Option<String>>,
+    /// The moves of which the replica has been told.
+    moved: Mutex<Vec<(Option<Nonce>, u32)>>,
 }
 
 impl Default for Activity {
     fn default() -> Self {
         let pushing = std::array::from_fn(|_| Semaphore::new(1));
-        Self { has_pushed: AtomicBool::new(false), pushing, streaming: Semaphore::new(1) }
+        let (delay, moved) = Default::default();
+        Self { has_pushed: AtomicBool::new(false), pushing, streaming: Semaphore::new(1), delay, moved }
     }
-}
-
-/// How much of the answer to a pull was installed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum PullOutcome {
-    /// The answer was empty.
-    Nothing,
-    /// Not every batch, because the cursor has moved meanwhile.
-    Some,
-    /// Every batch.
-    All,
-}
-
-/// The result of one call of [`Exchange::pull`], which may send several requests.
-#[derive(Debug, Default)]
-pub(crate) struct Round {
-    /// The edge's cursors at the start.
-    from: Vec<Cursor>,
-    /// The cursors at the ends of the core's feeds. `None` if the last answer may lack changes.
-    ends: Option<Vec<Cursor>>,
-    /// Whether an answer had news, or documents are still joining the subscription.
-    has_news: bool,
-}
-
-/// The request that continues this answer, assuming that all of it is installed. `None` when the core has nothing more
-/// yet, or when the next cursors are not known yet.
-fn behind(pull: &Pull, pulled: &Pulled) -> Option<Pull> {
-    let cursors = cursors_after(pull, pulled).filter(|_| pulled.batches.iter().any(|batch| batch.more))?;
-    Some(Pull { wait_ms: 0, cursors, ..pull.clone() })
 }
 
 impl Exchange {
@@ -182,11 +157,15 @@ impl Exchange {
     pub(crate) async fn hello(&self) -> Result<(), Error> {
         let hello = self.owner.run(|replica| Ok(replica.hello())).await?;
         let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.counted_ms());
-        let welcome = match self.core.exchange(&Request::Hello(hello), Duration::ZERO).await? {
+        let welcome = match self.core.exchange(Request::Hello(hello)).await? {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
                 self.scheduler.sync([].into(), name, |replica, name| replica.leave_name(&name)).await?;
                 return Err(Error::NameTaken);
+            }
+            Answer::Refused(Refusal { kind, detail }) if kind == MOVE_WAITS => {
+                self.note_move().await?;
+                return Err(core_client::Error::Status { url: self.core.url(), status: 503, detail }.into());
             }
             Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
             Answer::Pushed(_) | Answer::Pulled(_) | Answer::Contained(_) | Answer::JointPushed(_) => {
@@ -195,6 +174,9 @@ impl Exchange {
         };
         if welcome.protocol < TREE_PROTOCOL {
             self.owner.run(|replica| Ok(replica.check_older_core())).await?.map_err(Error::Refused)?;
+        }
+        if welcome.is_move() {
+            self.note_move().await?;
         }
         if let Some(restored) = &welcome.restored {
             let welcomed_ms = self.clock.counted_ms();
@@ -223,12 +205,20 @@ impl Exchange {
         self.check_welcome(self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await?)
     }
 
+    async fn note_move(&self) -> Result<(), Stopped> {
+        let note = |replica: &mut Replica| {
+            replica.note_move();
+            Ok(())
+        };
+        self.owner.run(note).await
+    }
+
     /// Asks a restored core how far it has come with earlier incarnations and names of this edge.
     async fn probe(&self, welcome: Welcome) -> Result<Findings, Error> {
         let mut findings = Findings::default();
         for probe in self.owner.run(move |replica| replica.probes(&welcome)).await? {
             let chain = (probe.replica.clone(), probe.shard);
-            match self.core.exchange(&Request::Push(probe), Duration::ZERO).await {
+            match self.core.exchange(Request::Push(probe)).await {
                 Ok(Answer::Pushed(Pushed::Fork { runs, .. } | Pushed::Elsewhere { runs, .. })) => {
                     findings.runs.insert(chain, runs);
                 }
@@ -248,14 +238,18 @@ impl Exchange {
 
     /// Asks a restored core about the changes that its watermarks lack.
     async fn look_up(&self, replica: Origin, welcome: Welcome, findings: &mut Findings) -> Result<(), Error> {
-        let timeline = welcome.timeline;
+        let (timeline, is_move) = (welcome.timeline, welcome.is_move());
         let doubts = move |it: &mut Replica| {
-            Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, it.ended_epochs(welcome.is_move())?))
+            let epochs = (it.ended_epochs(is_move)?, if is_move { it.unanswered_epochs()? } else { BTreeMap::new() });
+            Ok((it.doubtful_changes(&welcome)?, it.doubtful_originals(&welcome)?, epochs))
         };
-        let (changes, originals, epochs) = self.owner.run(doubts).await?;
+        let (mut changes, originals, (epochs, unanswered)) = self.owner.run(doubts).await?;
         let empty = Lookup { replica, timeline, changes: Vec::new(), ended: Vec::new(), names_originals: true };
         findings.contained = self.contained(&empty, &changes, &epochs).await?;
         findings.original_contained = self.contained(&empty, &originals, &BTreeMap::new()).await?;
+        // With its epoch, a missing change counts as contained only if the core has no record of that epoch.
+        changes.retain(|(id, ..)| unanswered.contains_key(id) && !findings.contained.contains(id));
+        findings.forgotten = self.contained(&empty, &changes, &unanswered).await?;
         Ok(())
     }
 
@@ -271,7 +265,7 @@ impl Exchange {
             let ended = part.iter().enumerate().filter_map(|(at, (id, ..))| Some((at, *epochs.get(id)?))).collect();
             let changes = part.iter().map(|(_, at, version)| (at.clone(), version.clone())).collect();
             let lookup = Request::Lookup(Lookup { changes, ended, ..empty.clone() });
-            match self.core.exchange(&lookup, Duration::ZERO).await? {
+            match self.core.exchange(lookup).await? {
                 Answer::Contained(found) if found.len() == part.len() => {
                     contained.extend(part.iter().zip(found).filter(|(_, is_there)| *is_there).map(|((id, ..), _)| *id));
                 }
@@ -309,127 +303,6 @@ impl Exchange {
         let core = self.core.url();
         self.core.turn_away();
         Error::WentBack { core }
-    }
-
-    /// Pulls until the core has nothing more at the moment.
-    pub(crate) async fn pull(&self, wait_ms: u32) -> Result<Round, Error> {
-        drop(self.activity.streaming.acquire().await);
-        let Some(mut pull) = self.owner.run(move |replica| replica.pull_request(wait_ms)).await? else {
-            return Ok(Round::default());
-        };
-        let mut round = Round { from: pull.cursors.clone(), ..Round::default() };
-        let mut pulled = self.ask(&mut pull).await?;
-        let has_more = pulled.batches.iter().any(|batch| batch.more);
-        let Ok(_streaming) = has_more.then(|| self.activity.streaming.try_acquire()).transpose() else {
-            return Ok(Round { has_news: true, ..round });
-        };
-        loop {
-            round.ends = feed_ends(&pull, &pulled);
-            // While a new part of the subscription is copied, two feeds take turns, and nothing is requested ahead.
-            let is_alone = !self.owner.counts().borrow().joining;
-            let (taken, fetched) = match behind(&pull, &pulled).filter(|_| is_alone) {
-                // The next answer is requested while this one is installed.
-                Some(next) => {
-                    pull = next;
-                    let (taken, fetched) = tokio::join!(self.take(pulled), self.ask(&mut pull));
-                    (taken?, Some(fetched?))
-                }
-                None => (self.take(pulled).await?, None),
-            };
-            round.has_news |= taken != PullOutcome::Nothing;
-            pulled = match fetched {
-                Some(fetched) if taken == PullOutcome::All => fetched,
-                _ => break,
-            };
-        }
-        let counts = *self.owner.counts().borrow();
-        if !round.has_news && (counts.joining || counts.returning) {
-            // This node has not applied as much as the one where the copy began.
-            sleep(limits::COPY_PAUSE).await;
-        }
-        // While two feeds take turns, an empty answer of one says nothing about the other.
-        round.has_news |= counts.joining;
-        Ok(round)
-    }
-
-    /// Pauses before a pull while a long outbox is being sent. Pushed changes return through the feed, and the thread that
-    /// installs them also prepares the pushes.
-    async fn yield_to_pushes(&self) {
-        if !self.activity.has_pushed.swap(false, Ordering::Relaxed) {
-            return;
-        }
-        let is_short = |counts: &Counts| counts.unsent <= PUSH_CHANGES_MAX as u64 || counts.returning || !counts.copied;
-        let mut counts = self.owner.counts();
-        drop(timeout(limits::PULL_PAUSE_DURING_PUSHES, counts.wait_for(is_short)).await);
-    }
-
-    /// Adds the wanted size and the report to a pull, and sends it.
-    async fn ask(&self, pull: &mut Pull) -> Result<Pulled, Error> {
-        self.yield_to_pushes().await;
-        let waiting = Duration::from_millis(u64::from(pull.wait_ms));
-        let pace = self.line.down.bytes();
-        let Counts { unsent, stranded, documents, .. } = *self.owner.counts().borrow();
-        let report = Report { unsent, stranded, documents, version: env!("CARGO_PKG_VERSION").to_owned() };
-        (pull.bytes, pull.report) = (u32::try_from(pace).ok(), Some(report));
-        let began = Instant::now();
-        match self.core.exchange(&Request::Pull(pull.clone()), waiting).await {
-            Ok(Answer::Pulled(pulled)) => {
-                // If the core waited for news, the time says nothing about the connection.
-                if waiting.is_zero() {
-                    self.line.pulled(pace, &pulled.batches, began.elapsed());
-                }
-                Ok(pulled)
-            }
-            Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(Answer::Welcome(_) | Answer::Pushed(_) | Answer::Contained(_) | Answer::JointPushed(_)) => {
-                Err(Error::OutOfPlace { question: "pull" })
-            }
-            Err(error) => {
-                self.line.down.slow_down(pace);
-                Err(error.into())
-            }
-        }
-    }
-
-    async fn take(&self, pulled: Pulled) -> Result<PullOutcome, Error> {
-        if pulled.went_back {
-            return Err(self.leave_older_core());
-        }
-        let (timeline, catalog, too_old) = (pulled.timeline, pulled.catalog, pulled.too_old);
-        let news = catalog.is_some() || !too_old.is_empty() || !pulled.batches.is_empty();
-        let mut taken = if news { PullOutcome::All } else { PullOutcome::Nothing };
-        if let Some(catalog) = &catalog {
-            self.fetch_replacements(catalog.clone()).await?;
-        }
-        let taking = self.owner.run(move |replica| {
-            if replica.doubts_core() {
-                return Ok(None);
-            }
-            let taken = replica.pulled(timeline, catalog, &too_old)?;
-            Ok(Some((taken, replica.missing_components())))
-        });
-        // The documents would hide the lost changes. Only a push notices the loss once the core's log has passed the cursor.
-        let Some((is_ours, missing)) = taking.await? else {
-            sleep(limits::COPY_PAUSE).await;
-            return Ok(PullOutcome::Some);
-        };
-        if !is_ours {
-            return Err(Error::OtherTimeline { timeline });
-        }
-        self.fetch(missing).await?;
-        // Installed one by one, so that a local write need not wait for all of them.
-        for batch in pulled.batches {
-            let shard = batch.to.shard;
-            let collections = batch.documents.iter().map(|document| document.collection).collect();
-            let installed = self.scheduler.sync(collections, batch, Replica::install).await?;
-            tracing::debug!(shard = shard.get(), ?installed, "pulled");
-            match installed {
-                Installed::Taken { .. } => {}
-                Installed::Ignored => taken = PullOutcome::Some,
-                Installed::Diverged => return Err(Error::Diverged { shard }),
-            }
-        }
-        Ok(taken)
     }
 
     /// Fetches the plugins that the catalog names and this edge lacks. If one cannot be fetched, views do without it,
@@ -541,26 +414,6 @@ impl Exchange {
             }
         }
         self.catch_up().await
-    }
-
-    /// Pulls until an answer is empty, or until the edge's cursors reach a goal: the ends of the feeds in the first complete
-    /// answer. The goal is needed because a busy core never gives an empty answer.
-    async fn catch_up(&self) -> Result<(), Error> {
-        let mut goal: Option<Vec<Cursor>> = None;
-        loop {
-            // While documents join the subscription, a pull reads only one of two feeds.
-            let is_joining = self.owner.counts().borrow().joining;
-            let Round { from, ends, has_news } = self.pull(0).await?;
-            let all = |goal: &[Cursor], holds: fn(&Cursor, &Cursor) -> bool| {
-                from.iter().zip(goal).all(|(from, end)| holds(from, end))
-            };
-            let is_reached = goal.as_ref().is_some_and(|goal| all(goal, Cursor::has_reached));
-            if !is_joining && (is_reached || !has_news) {
-                return Ok(());
-            }
-            // A goal is useless once the subscription has changed.
-            goal = goal.filter(|goal| all(goal, Cursor::is_of_same_feed)).or(ends).filter(|_| !is_joining);
-        }
     }
 }
 

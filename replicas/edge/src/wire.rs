@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 pub use skerry_api::transport::{HttpRequest, NetworkError};
+use skerry_channel::envelope::AnswerEnvelope;
 use skerry_channel::message::Answer;
 use skerry_model::{PluginDigest, PluginName};
 
@@ -34,6 +35,12 @@ pub trait Wire: Debug + Send + Sync + 'static {
     /// `silence`.
     fn exchange<'a>(&'a self, url: &'a str, frame: Bytes, silence: Duration) -> BoxFuture<'a, Result<Answer, Error>>;
 
+    /// `None` if this wire drops the additions of answers. The edge then asks for none.
+    #[doc(hidden)]
+    fn envelopes(&self) -> Option<&dyn EnvelopeWire> {
+        None
+    }
+
     /// Downloads the component of a plugin from the node at `url`. The caller has to check its digest.
     fn component<'a>(
         &'a self,
@@ -41,4 +48,16 @@ pub trait Wire: Debug + Send + Sync + 'static {
         name: &'a PluginName,
         digest: &'a PluginDigest,
     ) -> BoxFuture<'a, Result<Bytes, Error>>;
+}
+
+/// A [`Wire`] that carries the additions of protocol 3.
+#[doc(hidden)]
+pub trait EnvelopeWire: Send + Sync {
+    /// Like [`Wire::exchange`].
+    fn exchange_envelope<'a>(
+        &'a self,
+        url: &'a str,
+        frame: Bytes,
+        silence: Duration,
+    ) -> BoxFuture<'a, Result<AnswerEnvelope, Error>>;
 }

@@ -11,8 +11,8 @@ export async function batch(client: Client, writes: BatchWrite[], options: Batch
   refuseUnknown(unknown, "read or idempotencyKey");
   const body = encode({ read, write: writes.map(inHttpForm) }, "the write");
   const id = idempotencyKey ?? client.newIdempotencyKey();
-  const { documents } = await client.call<BatchResult>({ op: "transact", id }, body);
-  return { documents };
+  const { documents, complete } = await client.call<BatchResult>({ op: "transact", id }, body);
+  return complete === false ? { documents, complete } : { documents };
 }
 
 function inHttpForm({ ifMatch, ifNoneMatch, ...write }: BatchWrite): object {

@@ -142,6 +142,8 @@ export interface BatchOptions {
 export interface BatchResult {
   /** By `"COLLECTION/KEY"`. Written documents have `change`, and those in `read` have `value` if they exist. */
   documents: Record<string, { etag: string | null; change?: Written["change"]; value?: JsonObject }>;
+  /** Only if the documents in `read` may be of several moments of the core, as for a query. */
+  complete?: false;
 }
 
 /** A field of `T`, a path such as `"lines.sku"`, or `"$key"`. */

@@ -31,7 +31,7 @@ pub struct FoundPage {
     pub documents: Vec<Found>,
     /// The cursor to request the next page with; `None` on the last page.
     pub cursor: Option<String>,
-    /// False if an edge may lack matching documents, because it is still copying or does not subscribe to them.
+    /// False if the answer may lack matching documents or have a part of a transaction, for example while an edge copies.
     pub complete: bool,
 }
 

@@ -1,9 +1,13 @@
 //! A core without network and without Raft: the real code for evaluation, records, applying and the feed over a
 //! simulated disk, with one log per shard.
 
+mod links;
+
 use std::sync::Arc;
 
+use skerry_channel::envelope::Wholeness;
 use skerry_channel::message::{Pull, Pulled, Push, Pushed, Welcome, newest_protocol};
+use skerry_channel::pull::Cursor;
 use skerry_channel::push::receiver::{Judgement, judge};
 use skerry_channel::rights::Rights;
 use skerry_host::consensus::state_machine::Progress;
@@ -21,6 +25,7 @@ use skerry_host::shard::keys::horizon::Horizon;
 use skerry_host::shard::read;
 use skerry_host::shard::record::{Applied, Documents, Effect, Record};
 use skerry_host::sync::feed::Feed;
+use skerry_host::sync::moment::CutReader;
 use skerry_model::document::View;
 use skerry_model::engine::{Author, Write};
 use skerry_model::ids::shard_of;
@@ -32,12 +37,14 @@ use skerry_store::{Batch, Direction, KeyRange, Keyspace, Limit, StateDb};
 
 /// Documents begin a new epoch after a few dozen changes, or if most of their writers have been silent for a moment.
 const RENEWAL: RenewalRule = RenewalRule { history_bytes: 3_000, writers: 2, silence_ms: 10 };
-const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
-const TIMELINE: Timeline = Timeline::from_bytes([2; 16]);
 
 pub struct Core {
     /// Its clock, in milliseconds since 1970.
     pub now_ms: u64,
+    cluster: ClusterId,
+    timeline: Timeline,
+    /// How often it was started before.
+    starts: u8,
     shards: Vec<Shard>,
     resolvers: Arc<dyn Resolvers>,
 }
@@ -61,7 +68,8 @@ impl Core {
             index: 0,
             logged_bytes: 0,
         });
-        Self { now_ms: 1_700_000_000_000, shards: shards.collect(), resolvers }
+        let (cluster, timeline) = (ClusterId::from_bytes([1; 16]), Timeline::from_bytes([2; 16]));
+        Self { now_ms: 1_700_000_000_000, cluster, timeline, starts: 0, shards: shards.collect(), resolvers }
     }
 
     /// Applies a step of the catalog on every shard.
@@ -130,8 +138,8 @@ impl Core {
     pub fn welcome(&self) -> Welcome {
         Welcome {
             protocol: newest_protocol(),
-            cluster: CLUSTER,
-            timeline: TIMELINE,
+            cluster: self.cluster,
+            timeline: self.timeline,
             shards: self.count(),
             now_ms: self.now_ms,
             catalog: self.shards[0].catalog.for_edges(),
@@ -194,33 +202,49 @@ impl Core {
         Ok(completed(&*shard.rows, effect.watermark.judged()))
     }
 
-    /// The answer to an edge's pull.
+    /// The answer to the pull of an edge that takes no cuts.
     #[must_use]
     pub fn pull(&self, pull: &Pull) -> Pulled {
-        let (mut batches, mut too_old) = (Vec::new(), Vec::new());
-        for (shard, cursor) in self.shards.iter().zip(&pull.cursors) {
-            let (index, header, catalog) = (shard.index, &shard.header, shard.catalog.version);
-            let progress = Progress {
-                index,
-                scn: header.scn,
-                resolved: header.scn,
-                content: header.scn,
-                catalog,
-                effects: header.effects,
-            };
-            let mut feed = Feed::new(&*shard.rows, &shard.catalog, progress);
-            feed.takes_patches = pull.takes_patches;
-            (feed.takes_compact, feed.echoes_to) = (pull.takes_compact, pull.takes_echoes.then_some(&pull.replica));
-            let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
-            if feed.reaches(cursor).expect("simulated storage works") {
-                batches.extend(feed.batch(cursor, &pull.subscription, manifest).expect("simulated storage works"));
-            } else {
-                too_old.push(cursor.clone());
+        self.answer(pull, None).0
+    }
+
+    /// The answer to an edge that has `shown` a whole cut or pieces, and what it shows afterwards.
+    #[must_use]
+    pub fn pull_cut(&self, pull: &Pull, shown: Wholeness) -> (Pulled, Wholeness) {
+        self.answer(pull, Some(shown))
+    }
+
+    fn answer(&self, pull: &Pull, shown: Option<Wholeness>) -> (Pulled, Wholeness) {
+        let is_cut = shown.is_some() && pull.cursors.iter().all(|cursor| cursor.in_feed().is_some());
+        let feed = |shard| self.feed(shard, pull, is_cut);
+        let (feeds, mut too_old): (Vec<_>, _) = (self.shards.iter().map(feed).collect(), pull.cursors.clone());
+        too_old
+            .retain(|cursor| !feeds[usize::from(cursor.shard.get())].reaches(cursor).expect("simulated storage works"));
+        let read = match shown.zip(CutReader::new(&feeds, pull)).filter(|_| too_old.is_empty()) {
+            Some((shown, reader)) => reader.read(shown, true),
+            None => {
+                let batch = |(feed, cursor): (&Feed<'_>, &Cursor)| {
+                    let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
+                    feed.batch(cursor, &pull.subscription, manifest).transpose()
+                };
+                let reached = feeds.iter().zip(&pull.cursors).filter(|(_, cursor)| !too_old.contains(cursor));
+                reached.filter_map(batch).collect::<Result<_, _>>().map(|batches| (batches, Wholeness::Pieces))
             }
-        }
+        };
+        let (batches, shows) = read.expect("simulated storage works");
         let catalog = &self.shards[0].catalog;
         let catalog = (catalog.version > pull.catalog).then(|| catalog.for_edges());
-        Pulled { batches, too_old, catalog, timeline: TIMELINE, went_back: false }
+        (Pulled { batches, too_old, catalog, timeline: self.timeline, went_back: false }, shows)
+    }
+
+    /// For a cut, idle shards count as having logged an empty record.
+    fn feed<'a>(&self, shard: &'a Shard, pull: &'a Pull, is_cut: bool) -> Feed<'a> {
+        let (index, catalog, effects) = (shard.index, shard.catalog.version, shard.header.effects);
+        let scn = if is_cut { self.scn() } else { shard.header.scn };
+        let progress = Progress { index, scn, resolved: scn, content: scn, catalog, effects };
+        let mut feed = Feed::new(&*shard.rows, &shard.catalog, progress).for_pull(pull);
+        feed.takes_saved = false;
+        feed
     }
 
     /// Deletes the changes of epochs that have ended.
@@ -259,7 +283,7 @@ impl Core {
         let shard = &self.shards[usize::from(shard_of(&at.collection, &at.key, self.count()).get())];
         let collection = shard.catalog.collection(&at.collection).expect("the collection exists");
         let newest = read::newest(&*shard.rows, collection.id, &at.key).expect("simulated storage works");
-        newest.map(|(_, seen)| etag(TIMELINE, seen.id, seen.version.plugin))
+        newest.map(|(_, seen)| etag(self.timeline, seen.id, seen.version.plugin))
     }
 
     /// The document as readers see it, and its number of open conflicts.
@@ -283,18 +307,19 @@ impl Core {
     }
 
     fn context(&self) -> Context {
-        let incarnation = Incarnation { number: 1, nonce: Nonce::from_bytes(*TIMELINE.as_bytes()) };
+        let nonce = Nonce::from_bytes(self.timeline.as_bytes().map(|byte| byte + 16 * self.starts));
+        let incarnation = Incarnation { number: 1 + u32::from(self.starts), nonce };
         Context {
             catalog: Arc::new(self.shards[0].catalog.clone()),
-            cluster: CLUSTER,
+            cluster: self.cluster,
             shards: self.count(),
-            timeline: TIMELINE,
-            core: Author::new(Writer::core(CLUSTER, TIMELINE), &incarnation),
+            timeline: self.timeline,
+            core: Author::new(Writer::core(self.cluster, self.timeline), &incarnation),
             now_ms: self.now_ms,
             resolvers: Arc::clone(&self.resolvers),
             health: Arc::default(),
             renewal: RENEWAL,
-            has_current_links: false,
+            has_current_links: true,
         }
     }
 

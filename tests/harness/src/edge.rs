@@ -3,16 +3,18 @@
 
 use std::sync::Arc;
 
-use skerry_channel::message::{Document, Push, Pushed};
+use skerry_channel::envelope::Wholeness;
+use skerry_channel::message::{Document, Pull, Push, Pushed};
 use skerry_channel::subscription::Subscription;
 use skerry_edge::replica::{Installed, Options, Replica, Resolvers};
-use skerry_model::ShardId;
+use skerry_edge::{Find, Query};
 use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::env::Clock as _;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, WriteRequest};
 use skerry_model::testing::{CountingRandom, ManualClock};
+use skerry_model::{CollectionName, ShardId};
 use skerry_store::simulated::Disk;
 
 use crate::core::Core;
@@ -28,6 +30,8 @@ pub struct Edge {
     sent: Option<Push>,
     /// The size of a batch, in bytes.
     pub push_bytes: usize,
+    /// The size of an answer that it asks for, in bytes.
+    pub pull_bytes: Option<u32>,
     /// How many documents pulls have brought.
     pub received: usize,
     /// The size of their content without the echoed parts, in bytes.
@@ -47,6 +51,7 @@ impl Edge {
             replica: None,
             sent: None,
             push_bytes: skerry_channel::limits::PUSH_BYTES_TARGET,
+            pull_bytes: None,
             received: 0,
             received_bytes: 0,
         };
@@ -66,6 +71,7 @@ impl Edge {
             replica: None,
             sent: None,
             push_bytes: self.push_bytes,
+            pull_bytes: self.pull_bytes,
             received: 0,
             received_bytes: 0,
         };
@@ -157,6 +163,22 @@ impl Edge {
         self.commit();
     }
 
+    /// Moves to a linked cluster, and copies its documents. All doubtful changes must belong to one document.
+    pub fn move_to(&mut self, core: &Core) {
+        self.restart();
+        let (welcome, sent_ms) = (core.welcome_moving(), self.clock.counted_ms());
+        let replica = self.replica();
+        let [changes, originals] =
+            [replica.doubtful_changes(&welcome), replica.doubtful_originals(&welcome)].map(|it| {
+                let doubtful = it.expect("simulated storage works");
+                let versions: Vec<_> = doubtful.iter().map(|(.., version)| version.clone()).collect();
+                let found = doubtful.first().map(|(_, at, _)| core.contains(at, &versions)).unwrap_or_default();
+                doubtful.iter().zip(found).filter_map(|((id, ..), is_found)| is_found.then_some(*id)).collect()
+            });
+        replica.welcomed_after_lookups(welcome, sent_ms, changes, originals).expect("simulated storage works");
+        while self.pull(core, false, false) {}
+    }
+
     /// Sends the next batch of each shard. With `lose` the core's answers are lost. With `repeat` the last batch
     /// arrives once more afterwards.
     pub fn push(&mut self, core: &mut Core, lose: bool, repeat: bool) {
@@ -185,7 +207,8 @@ impl Edge {
     /// are installed twice.
     pub fn pull(&mut self, core: &Core, lose: bool, repeat: bool) -> bool {
         let Some(request) = self.replica().pull_request(0).expect("simulated storage works") else { return false };
-        let pulled = core.pull(&request);
+        let (shown, request) = (self.replica().shows(&request.cursors), Pull { bytes: self.pull_bytes, ..request });
+        let (pulled, shows) = core.pull_cut(&request, shown);
         if lose {
             return true;
         }
@@ -197,10 +220,15 @@ impl Edge {
         self.replica().pulled(pulled.timeline, pulled.catalog, &pulled.too_old).expect("simulated storage works");
         let rounds = if repeat { 2 } else { 1 };
         for _ in 0..rounds {
-            for batch in pulled.batches.clone() {
-                let installed = self.replica().install(batch).expect("simulated storage works");
-                assert!(!matches!(installed, Installed::Diverged), "an edge's version differs from the core's");
-            }
+            let (replica, batches) = (self.replica(), pulled.batches.clone());
+            let installed: Result<Vec<_>, _> = match shows {
+                Wholeness::Whole => {
+                    replica.install_cut(&request.cursors, batches).map(|it| it.into_iter().map(|it| it.1).collect())
+                }
+                Wholeness::Pieces => batches.into_iter().map(|batch| replica.install_piece(batch)).collect(),
+            };
+            let has_diverged = installed.expect("simulated storage works").contains(&Installed::Diverged);
+            assert!(!has_diverged, "an edge's version differs from the core's");
             self.commit();
         }
         self.upkeep();
@@ -224,6 +252,12 @@ impl Edge {
         let read = self.replica().reader().get(at);
         let read = read.map_err(|error| error.refusal().expect("simulated storage works"));
         read.ok().map(|read| (read.view, read.conflicts))
+    }
+
+    /// Whether a query of the collection calls its result complete.
+    pub fn is_complete(&mut self, collection: &CollectionName) -> bool {
+        let query = Query::new(collection, &Find::default().count()).expect("it is valid");
+        self.replica().reader().query(&query).is_ok_and(|answer| answer.into_count().is_ok_and(|count| count.complete))
     }
 
     /// The open conflicts of a document.

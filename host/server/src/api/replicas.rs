@@ -54,6 +54,7 @@ pub(super) fn routes(services: Services) -> Router {
         .route("/v1/replicas/{name}/pause", steering(Command::Pause))
         .route("/v1/replicas/{name}/resume", steering(Command::Resume))
         .route("/v1/replicas/{name}/recopy", steering(Command::Recopy))
+        .route("/v1/replicas/{name}/retire", post(retire))
         .route("/v1/replicas/{name}/block", blocking(true))
         .route("/v1/replicas/{name}/unblock", blocking(false))
         .with_state(services)
@@ -67,6 +68,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get("/v1/replicas/{name}", "Describes a replica").answers::<Replica>(200).problems(NOT_FOUND);
     let mut remove = api.delete("/v1/replicas/{name}", "Removes a replica");
     remove.query::<RemoveParameters>().answers_empty(204).problems(NOT_FOUND);
+    api.post("/v1/replicas/{name}/retire", "Gives up a removed cluster for good").answers_empty(204);
     for (path, summary) in [
         ("/v1/replicas/{name}/pause", "Pauses the replication with an edge or a cluster, or drains a node"),
         ("/v1/replicas/{name}/resume", "Ends a pause"),
@@ -172,6 +174,11 @@ async fn remove(
             node.change_catalog(CatalogStep::Edge { name, command: EdgeCommand::Remove }).await
         }
     }?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn retire(State(services): State<Services>, Named(name): Named<Origin>) -> Result<StatusCode, ProblemResponse> {
+    services.links.retire(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -26,7 +26,8 @@ pub(super) fn routes(transactions: TransactionService) -> Router {
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    const REFUSALS: &[ProblemKind] = &[ProblemKind::CollectionNotFound, ProblemKind::NotWritableHere];
+    const REFUSALS: &[ProblemKind] =
+        &[ProblemKind::CollectionNotFound, ProblemKind::NotWritableHere, ProblemKind::Refused];
     api.get(RESTORES, "Lists the collections that are being restored").answers::<OpenRestores>(200);
     let mut show = api.get(RESTORE, "Shows the open restore of a collection, or why none can begin here");
     show.answers::<OpenRestore>(200).problems(REFUSALS);

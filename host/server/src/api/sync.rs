@@ -13,6 +13,7 @@ use skerry_api::memory::Reserved;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
 use skerry_channel::message::{Answer, Hello, OLDEST_PROTOCOL, Pull, Push, Refusal, Request};
@@ -76,11 +77,11 @@ async fn sync(
     RawBody(body): RawBody,
 ) -> Result<Response, ProblemResponse> {
     let answered = answer(&node, &service, (&sender, tenure), &headers, body).await;
-    match &answered {
-        Ok((Answer::Pushed(pushed), _)) => metrics.pushed(pushed),
-        Ok((Answer::JointPushed(parts), _)) => parts.iter().flatten().for_each(|pushed| metrics.pushed(pushed)),
-        Ok((Answer::Refused(refusal), _)) => metrics.refused(&refusal.kind),
-        Ok((Answer::Welcome(_) | Answer::Pulled(_) | Answer::Contained(_), _)) => {}
+    match answered.as_ref().map(|(answer, _)| &answer.message) {
+        Ok(Answer::Pushed(pushed)) => metrics.pushed(pushed),
+        Ok(Answer::JointPushed(parts)) => parts.iter().flatten().for_each(|pushed| metrics.pushed(pushed)),
+        Ok(Answer::Refused(refusal)) => metrics.refused(&refusal.kind),
+        Ok(Answer::Welcome(_) | Answer::Pulled(_) | Answer::Contained(_)) => {}
         Err(problem) => metrics.refused(problem.kind.name()),
     }
     let (answer, reserved) = answered?;
@@ -103,17 +104,15 @@ async fn answer(
     (sender, tenure): (&Principal, Option<Extension<Tenure>>),
     headers: &HeaderMap,
     body: Bytes,
-) -> Result<(Answer, Option<Reserved>), Problem> {
-    let (mut request, mut turn) = frames::decode(node, body, REQUEST_BYTES_MAX).await?;
-    if is_of_first_release(headers, &request) {
+) -> Result<(AnswerEnvelope, Option<Reserved>), Problem> {
+    let (mut request, mut turn) = frames::decode::<RequestEnvelope>(node, body, REQUEST_BYTES_MAX).await?;
+    if is_of_first_release(headers, &request.message) {
         let detail = "this edge runs release 0.1.0: upgrade it, which keeps its unsent changes (another client must send a \
                       secret or a User-Agent)";
-        return Ok((
-            Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail: detail.to_owned() }),
-            None,
-        ));
+        let refusal = Refusal { kind: ProblemKind::Refused.name().to_owned(), detail: detail.to_owned() };
+        return Ok((Answer::Refused(refusal).into(), None));
     }
-    if let Request::Pull(pull) = &mut request {
+    if let Request::Pull(pull) = &mut request.message {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
         if is_small(pull) {
             turn = None;
@@ -121,8 +120,8 @@ async fn answer(
             pull.wait_ms = 0;
         }
     }
-    let waits = matches!(request, Request::Pull(_));
-    let answering = service.sync(request, sender);
+    let waits = matches!(request.message, Request::Pull(_));
+    let answering = service.sync_envelope(request, sender);
     let answered = match tenure.filter(|_| waits) {
         // The token may be revoked while a pull waits for changes.
         Some(Extension(tenure)) => tokio::select! {

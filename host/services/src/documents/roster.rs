@@ -146,13 +146,37 @@ impl Roster for ShardRoster {
     }
 }
 
+/// The roster of a collection's home, which alone takes over the shares of retired clusters.
+struct HomeRoster(Arc<ShardRoster>);
+
+impl Roster for HomeRoster {
+    fn is_removed(&self, replica: &Writer) -> Result<bool, Error> {
+        let links = &self.0.shard().state.catalog().links;
+        let mut retired = links.members.iter().filter(|(_, member)| member.is_retired());
+        // Until then, another cluster may still bring an operation that has used the share.
+        let is_gone =
+            |cluster| *replica == Writer::edge(&replica.name(), cluster) && links.check_heard_of(cluster).is_ok();
+        Ok(retired.any(|(cluster, _)| is_gone(*cluster)) || self.0.is_removed(replica)?)
+    }
+
+    fn check_recipient(&self, replica: &Writer) -> Result<(), Error> {
+        self.0.check_recipient(replica)
+    }
+}
+
 fn unavailable(error: read::Error) -> Error {
     Error::Unavailable { reason: storage_problem(&error).detail }
 }
 
 pub(super) struct WithRoster {
-    pub(super) plugins: Arc<dyn Resolvers>,
-    pub(super) roster: Arc<ShardRoster>,
+    plugins: Arc<dyn Resolvers>,
+    roster: Arc<HomeRoster>,
+}
+
+impl WithRoster {
+    pub(super) fn new(plugins: Arc<dyn Resolvers>, roster: &Arc<ShardRoster>) -> Self {
+        Self { plugins, roster: Arc::new(HomeRoster(Arc::clone(roster))) }
+    }
 }
 
 impl Resolvers for WithRoster {
@@ -165,6 +189,10 @@ impl Resolvers for WithRoster {
     }
 
     fn roster(&self) -> Option<Weak<dyn Roster>> {
+        Some(Arc::downgrade(&self.roster.0) as _)
+    }
+
+    fn home_roster(&self) -> Option<Weak<dyn Roster>> {
         Some(Arc::downgrade(&self.roster) as _)
     }
 }

@@ -6,12 +6,13 @@ use skerry_channel::limits::PULL_DOCUMENTS_MAX;
 use skerry_channel::pull::Position;
 use skerry_model::engine::Delta;
 use skerry_model::policy::EngineKind;
+use skerry_model::request::Address;
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Epoch, Origin, Scn, Timeline, VersionId};
-use skerry_store::Direction;
+use skerry_store::{Direction, OrderedStore};
 
-use super::cut::Cut;
 use super::message::{AnnouncedKey, LinkedKey, Want};
 use super::stored::{StoredDocument, StoredVersion};
+use crate::consensus::state_machine::Progress;
 use crate::links::limits::{LINK_GROUP_BYTES_MAX, LINK_READ_BYTES_MAX, LINKED_AT_ONCE_BYTES_MAX, RELAYED_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument};
 use crate::shard::DocumentId;
@@ -22,6 +23,7 @@ use crate::shard::keys::head;
 use crate::shard::limits::FEED_STEP;
 use crate::shard::mistake::Mistake;
 use crate::shard::read::Error;
+use crate::sync::cut::Cut;
 
 /// The documents of one answer.
 pub(super) struct LinkFeed<'a> {
@@ -401,4 +403,18 @@ struct Entries {
     units: Vec<Vec<(VersionId, Entry)>>,
     more: bool,
     awaits_shards: bool,
+}
+
+/// A document with its whole history, as a cluster of one shard sends it. For scripts that merge without a network.
+#[doc(hidden)]
+pub fn whole_document(
+    rows: &dyn OrderedStore,
+    catalog: &Catalog,
+    timeline: Timeline,
+    at: Address,
+) -> Result<Option<LinkedDocument>, Error> {
+    let (shards, own_name) = ([(Progress::default(), rows)], catalog.links.name.clone().unwrap_or_else(Origin::core));
+    let (cut, reader, budget) = (Cut(&shards), timeline, Budget::new(LINKED_AT_ONCE_BYTES_MAX));
+    let mut feed = LinkFeed { cut, catalog, own_name, timeline, reader, now_ms: 0, compared: Scn::ZERO, budget };
+    Ok(feed.wanted_as_of(&[Want::new(at, VersionId::ZERO)], None)?.0.documents.pop())
 }

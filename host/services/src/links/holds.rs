@@ -44,6 +44,11 @@ enum NextStep {
 }
 
 impl TakenDocument {
+    fn has_all_changes(&self) -> bool {
+        let has_history = self.want.as_ref().is_some_and(|want| want.is_whole);
+        self.outcome.as_ref().is_some_and(|it| it.is_merged() || (*it == MergeOutcome::Incomplete && has_history))
+    }
+
     /// The reader has the changes of the document up to `after`.
     fn next_step(&self, after: VersionId) -> NextStep {
         let (at, rest) = (self.document.address(), self.document.changes.as_ref().and_then(|changes| changes.rest));
@@ -116,6 +121,7 @@ impl Update {
             let key = (at.collection.clone(), Some(at.key.clone()));
             let reason = match (step, cause) {
                 (NextStep::Done, _) => {
+                    assert!(taken.has_all_changes(), "no cursor passes a document that is neither merged nor held");
                     self.holds.extend(taken.held.map(|_| (key, None)));
                     continue;
                 }

@@ -127,7 +127,8 @@ impl LinkService {
         let joins = |(id, member): (ClusterId, Member)| {
             let known = catalog.links.members.get(&id);
             let is_new = member.is_linked() && known.is_none_or(|known| again && !known.is_linked());
-            (id != self.own_id() && (id == other || is_new)).then(|| (id, linked(member, known)))
+            let may_join = id != self.own_id() && !known.is_some_and(Member::is_retired);
+            (may_join && (id == other || is_new)).then(|| (id, linked(member, known)))
         };
         theirs.into_iter().filter_map(joins).collect()
     }
@@ -135,6 +136,7 @@ impl LinkService {
     /// Links a cluster that has asked for it, and the clusters that are linked with that one.
     pub(super) async fn admit(&self, cluster: ClusterId, members: Members) -> Result<Introduction, Problem> {
         let (catalog, _) = self.introduce().await?;
+        check_not_retired(catalog.links.members.get(&cluster))?;
         let members = self.joining(&catalog, cluster, members, false);
         if !members.contains_key(&cluster) {
             return Err(malformed("the cluster that wants to join has this cluster's id, or does not describe itself"));
@@ -144,6 +146,23 @@ impl LinkService {
         self.begin().await?;
         self.step(step).await?;
         Ok(self.introduce().await?.1)
+    }
+
+    /// Gives up the removed clusters with this name for good.
+    #[doc(hidden)]
+    pub async fn retire(&self, name: &Origin) -> Result<(), Problem> {
+        let catalog = self.node.newest_catalog().await?;
+        let removed = catalog.links.members.iter().filter(|(_, it)| it.description.name == *name && !it.is_linked());
+        let removed: Vec<_> = removed.filter(|(id, _)| **id != self.own_id()).collect();
+        if removed.is_empty() {
+            let detail =
+                format!("{name} is no removed cluster: only a cluster is retired, after `skerry replica remove`");
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+        for (cluster, member) in removed {
+            self.step(LinkStep::Member(*cluster, Box::new(member.retired()))).await?;
+        }
+        Ok(())
     }
 
     pub async fn step(&self, step: LinkStep) -> Result<(), Problem> {
@@ -199,6 +218,10 @@ fn check_new(
         ));
     }
     let known = [own.catalog.members.get(&theirs.cluster), theirs.catalog.members.get(&own.cluster)];
+    known.into_iter().try_for_each(check_not_retired)?;
+    if !known.iter().all(|member| member.is_some_and(Member::is_linked)) {
+        check_no_retired_writes(own, theirs).and(check_no_retired_writes(theirs, own))?;
+    }
     if known.iter().flatten().any(|member| !member.is_linked()) && !again {
         return refused(format!(
             "the link with {name} was removed: use --again to merge what both sides have written since, and \
@@ -214,6 +237,27 @@ fn check_new(
         return refused(format!("{name} is linked already: `skerry replica show {name}` says how it is doing"));
     }
     Ok(())
+}
+
+fn check_not_retired(member: Option<&Member>) -> Result<(), Problem> {
+    let Some(retired) = member.filter(|member| member.is_retired()) else { return Ok(()) };
+    let name = &retired.description.name;
+    let detail = format!("{name} was retired, and others may have used its rights since: export its documents instead");
+    Err(Problem::new(ProblemKind::Refused, detail))
+}
+
+/// Checks that `other` cannot relay the writes of a cluster that `keeper` has retired.
+fn check_no_retired_writes(keeper: &Introduction, other: &Introduction) -> Result<(), Problem> {
+    let is_known = |id| other.catalog.members.get(id).is_some_and(|member| !member.is_retired());
+    let Some((_, retired)) = keeper.catalog.members.iter().find(|(id, it)| it.is_retired() && is_known(*id)) else {
+        return Ok(());
+    };
+    let (retired, other) = (&retired.description.name, &other.catalog.members[&other.cluster].description.name);
+    let detail = format!(
+        "{other} may have writes of the retired cluster {retired}, which could take bounded counters below zero: export its \
+         documents instead, or accept that by removing and retiring {retired} there too"
+    );
+    Err(Problem::new(ProblemKind::Refused, detail))
 }
 
 /// Checks that `other` has not deleted a collection that `keeper` has meanwhile kept under a new home.

@@ -4,10 +4,10 @@
 //! # Pulling
 //!
 //! Each cluster pulls the *merged feed* of each other cluster: the versions of all its shards, in the order of their SCNs
-//! (`cut.rs`). Before format 15, each shard has a feed of its own. The *reader* asks a
+//! (`sync/cut.rs`). Before format 15, each shard has a feed of its own. The *reader* asks a
 //! [`Question`](message::Question), the *source*
 //! answers it from its rows (`source.rs`, `feed.rs`), and the reader merges the answer and asks the next question
-//! (`reader.rs`). A question contains all that the reader must remember, so any node can take the answer to it.
+//! (`reader/`). A question contains all that the reader must remember, so any node can take the answer to it.
 //!
 //! Only one of two clusters connects to the other (`connect.rs`). It sends `Pull` with its own questions, and `Bring` with its
 //! answers to the other side's questions. The reply to a `Bring` is the next question.
@@ -56,7 +56,6 @@
 //! lag and wait for a majority (`majority.rs`). `host/services/src/sync/moves.rs` explains how an edge moves to another cluster.
 
 mod connect;
-mod cut;
 mod epochs;
 mod feed;
 mod follow;
@@ -90,6 +89,8 @@ use skerry_model::env::Random;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{ClusterId, ShardId};
 
+#[doc(hidden)]
+pub use self::feed::whole_document;
 pub use self::majority::is_majority;
 use self::reports::Reports;
 pub use self::status::TORN_ADVICE;

@@ -5,13 +5,13 @@ use skerry_channel::pull::Position;
 use skerry_model::ClusterId;
 use skerry_model::problem::Problem;
 
-use super::cut::Cut;
 use super::{LinkService, count};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::keys::link::{LinkCursor, MergedCursor};
 use crate::shard::keys::{self, feed, landmark};
 use crate::shard::mistake::Mistake;
 use crate::shard::read::Error;
+use crate::sync::cut::Cut;
 
 /// A hash of the landmarks that the shards have at these indexes of their logs.
 pub(super) fn landmarks(cut: Cut<'_>, indexes: &[u64]) -> Result<u64, Error> {

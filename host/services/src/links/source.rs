@@ -11,7 +11,6 @@ use skerry_model::{CatalogVersion, ClusterId, PluginDigest, Scn, VersionId};
 use skerry_store::OrderedStore;
 use tokio::time::{Instant, timeout_at};
 
-use super::cut::Cut;
 use super::feed::{Budget, Delivery, LinkBatch, LinkFeed};
 use super::message::{Answer, Question, Reach, Then, Urgency, Want, Wish};
 use super::{LinkService, count, reverts, verify};
@@ -25,6 +24,7 @@ use crate::shard::keys::link::{LinkCursor, MergedCursor, Round};
 use crate::shard::keys::{edge_control, plugin};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
+use crate::sync::cut::Cut;
 use crate::sync::read_ahead::ReadAhead;
 
 impl LinkService {

@@ -9,7 +9,6 @@ use skerry_model::{CollectionName, DocumentKey, VersionId};
 use skerry_store::Direction;
 
 use super::LinkService;
-use super::cut::Cut;
 use super::limits::{LINK_READ_BYTES_MAX, VERIFICATION_PAUSE, VERIFIED_DOCUMENTS_STEP, VERIFIED_EVERY};
 use super::message::{Question, RangeDigest, Reach, Urgency, Wish};
 use super::stored::StoredDocument;
@@ -19,6 +18,7 @@ use crate::shard::keys::link::{RemoteShard, Verification};
 use crate::shard::keys::{self, head};
 use crate::shard::mistake::Mistake;
 use crate::shard::read::Error;
+use crate::sync::cut::Cut;
 
 /// Names the first documents of a range, each with its newest version. Shortens the range to them, and sets its digest.
 fn summarize(

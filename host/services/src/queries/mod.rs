@@ -81,6 +81,7 @@ impl QueryService {
     /// Without a `consistency`, it reads the last cut.
     async fn answer(&self, query: Query, consistency: Option<Consistency>) -> Result<Answer, Problem> {
         for _ in 0..QUERY_ATTEMPTS_MAX {
+            let was_whole = self.is_whole(query.collection());
             let (moment, is_past) = self.moment(&query, consistency.as_ref()).await?;
             let collection = self.collection(query.collection(), moment.filter(|_| is_past))?;
             let reader = match self.read(query.clone(), collection, moment).await {
@@ -90,7 +91,8 @@ impl QueryService {
             let exists =
                 |id| self.node.shards().iter().all(|shard| shard.state.catalog().index(collection, id).is_some());
             if reader.used_index().is_none_or(exists) {
-                return Ok(reader.finish(moment.map(|scn| format!("{}.{scn}", self.node.timeline())).as_deref()));
+                let moment = moment.map(|scn| format!("{}.{scn}", self.node.timeline()));
+                return Ok(reader.finish_as(was_whole && self.is_whole(query.collection()), moment.as_deref()));
             }
         }
         Err(Problem::unavailable(
@@ -99,8 +101,8 @@ impl QueryService {
         ))
     }
 
-    /// Waits for all shards. Returns the SCN that the query reads, and whether the client has named it. Without one, each shard shows
-    /// what it has. All pages show the moment of the first one.
+    /// Waits for all shards. Returns the SCN that the query reads, and whether the client has named it. Without an SCN, each shard
+    /// shows its newest versions. All pages show the moment of the first page.
     async fn moment(&self, query: &Query, consistency: Option<&Consistency>) -> Result<(Option<Scn>, bool), Problem> {
         let shards = self.node.shards();
         let scn = match (query.moment(), consistency) {
@@ -117,6 +119,12 @@ impl QueryService {
         };
         let waits: Vec<_> = shards.iter().map(|shard| self.node.await_scn(shard, scn)).collect();
         try_join_all(waits).await.map(|_| (Some(scn), true))
+    }
+
+    /// `false` while a linked cluster's transactions arrive in pieces.
+    fn is_whole(&self, name: &CollectionName) -> bool {
+        let catalog = self.node.catalog_shard().state.catalog();
+        catalog.collection(name).is_none_or(|collection| catalog.links.check_whole(collection).is_ok())
     }
 
     fn collection(&self, name: &CollectionName, as_of: Option<Scn>) -> Result<CollectionId, Problem> {

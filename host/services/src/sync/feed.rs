@@ -5,7 +5,7 @@ use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::limits::{DELTAS_BYTES_MAX, DOCUMENT_CONTENT_BYTES_MAX, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX};
-use skerry_channel::message::{Batch, Document, Manifest, MergeState, SavedDocument, StatePatch};
+use skerry_channel::message::{Batch, Document, Manifest, MergeState, Pull, SavedDocument, StatePatch};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::json::JsonEngine;
@@ -23,7 +23,7 @@ use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::Head;
 use crate::shard::keys::{feed, head, version};
 use crate::shard::limits::{FEED_STEP, FOLD_DELTAS_MIN};
-use crate::shard::read::{self, Deleted, Error, NewestState, StoredHead};
+use crate::shard::read::{self, Deleted, Error, NewestState, StoredHead, VersionedView};
 use crate::sync::limits::{COPY_COUNTED_MAX, PULL_STEPS_MAX};
 
 /// Reads the feed of one shard.
@@ -64,6 +64,20 @@ impl<'a> Feed<'a> {
             echoes_to: None,
             engines,
             folds,
+        }
+    }
+
+    /// Sends what the edge of this pull can read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_pull(self, pull: &'a Pull) -> Self {
+        let Pull { takes_saved, takes_patches, takes_compact, .. } = *pull;
+        Self {
+            takes_saved,
+            takes_patches,
+            takes_compact,
+            echoes_to: pull.takes_echoes.then_some(&pull.replica),
+            ..self
         }
     }
 
@@ -123,9 +137,13 @@ impl Feed<'_> {
     }
 
     fn has_more_after(&self, after: VersionId) -> Result<bool, Error> {
+        self.has_more_between(after, self.progress.resolved)
+    }
+
+    pub(super) fn has_more_between(&self, after: VersionId, up_to: Scn) -> Result<bool, Error> {
         let next = self.rows.scan(&feed::after(after), Limit::rows(1), Direction::Forward)?;
         let next = next.first().map(|(key, _)| feed::decode_key(key)).transpose()?;
-        Ok(next.is_some_and(|next| next.scn <= self.progress.resolved))
+        Ok(next.is_some_and(|next| next.scn <= up_to))
     }
 
     /// Reads the batch after the cursor `from`; `None` if there is nothing new. With a manifest, a copy has only the
@@ -203,7 +221,7 @@ impl Feed<'_> {
                 let wanted = (head.live || head.version > feed_after || self.delta_is_everything(collection))
                     && self.covers(subscription, collection, &place.1);
                 if held.differs(&place, head.version, wanted) && wanted {
-                    batch.add(self.document(&stored, VersionId::ZERO, None)?);
+                    batch.add(self.document(&stored, stored.newest(self.rows)?, VersionId::ZERO, None)?);
                 }
                 last = Some(place);
                 if let (true, Some(after)) = (batch.is_full(), last.clone()) {
@@ -267,8 +285,8 @@ impl Feed<'_> {
             let is_last = entries.len() < FEED_STEP;
             for (version, feed::Entry { collection, key, .. }) in entries {
                 let wanted = self.covers(subscription, collection, &key) && seen.insert((collection, key.clone()));
-                if wanted && let Some(stored) = read::stored_head(self.rows, collection, &key)? {
-                    batch.add(self.document(&stored, after, self.echoes_to)?);
+                if wanted && let Some(document) = self.changed(&(collection, key), after, None)? {
+                    batch.add(document);
                 }
                 to = version;
                 if batch.is_full() {
@@ -287,9 +305,29 @@ impl Feed<'_> {
         Ok(Some(batch.finish(from, Position::Feed { after: to }, more)))
     }
 
+    /// A document for a receiver at `after`, as of an SCN. It is the newest version without one, or if the document has begun an
+    /// epoch since, because the changes of ended epochs are deleted soon.
+    pub(super) fn changed(
+        &self,
+        (collection, key): &DocumentId,
+        after: VersionId,
+        as_of: Option<Scn>,
+    ) -> Result<Option<Document>, Error> {
+        let Some(stored) = read::stored_head(self.rows, *collection, key)? else { return Ok(None) };
+        let past = match as_of.filter(|scn| stored.head.version.scn > *scn) {
+            Some(scn) => read::version_at(self.rows, *collection, key, VersionId::last_of(scn))?,
+            None => None,
+        };
+        let seen = match past.filter(|past| past.version.epoch == stored.head.epoch) {
+            Some(past) => past,
+            None => stored.newest(self.rows)?,
+        };
+        self.document(&stored, seen, after, self.echoes_to).map(Some)
+    }
+
     /// Whether a subscription covers a document. Documents of deleted collections are never sent, because edges learn
     /// from the catalog that the collection was deleted.
-    fn covers(&self, subscription: &Subscription, collection: CollectionId, key: &DocumentKey) -> bool {
+    pub(super) fn covers(&self, subscription: &Subscription, collection: CollectionId, key: &DocumentKey) -> bool {
         self.catalog.collection_by_id(collection).is_some_and(|(name, _)| subscription.covers(name, key))
     }
 
@@ -318,14 +356,14 @@ impl Feed<'_> {
         }
     }
 
-    /// The history of a merge document that a receiver at `after` lacks; `None` if it is too long to be sent.
+    /// The history of a merge document up to `seen` that a receiver at `after` lacks; `None` if it is too long to be sent.
     fn lacking(
         &self,
-        collection: CollectionId,
-        key: &DocumentKey,
-        head: &Head,
+        stored: &StoredHead,
+        seen: &VersionedView,
         after: VersionId,
     ) -> Result<Option<MissingHistory>, Error> {
+        let (collection, key, head) = (stored.collection, &stored.key, &head_at(stored, seen));
         let lacking = |saved, deltas, are_all| Ok(Some(MissingHistory { saved, patches: Vec::new(), deltas, are_all }));
         if self.delta_is_everything(collection) {
             if self.takes_patches
@@ -333,6 +371,10 @@ impl Feed<'_> {
                 && let Some(patches) = read::patches_since(self.rows, collection, key, head, after)?
             {
                 return Ok(Some(MissingHistory { saved: None, patches, deltas: Vec::new(), are_all: false }));
+            }
+            if seen.id != stored.head.version {
+                let state = read::state_at(self.rows, collection, key, &stored.head, seen)?;
+                return lacking(None, Vec::from_iter(state), false);
             }
             let newest = read::newest_state(self.rows, collection, key, head)?;
             if let Some(NewestState { state, patches: FOLD_DELTAS_MIN.. }) = &newest {
@@ -396,13 +438,19 @@ impl Feed<'_> {
         self.engines(id).get(&id)?.as_ref()?.version_of(None, deltas)
     }
 
-    /// A document at its newest version, with the history that a receiver at `after` lacks.
-    fn document(&self, stored: &StoredHead, after: VersionId, echoes_to: Option<&Origin>) -> Result<Document, Error> {
-        let (collection, key, head, seen) = (stored.collection, &stored.key, &stored.head, stored.newest(self.rows)?);
+    /// A document at the version `seen`, with the history that a receiver at `after` lacks.
+    fn document(
+        &self,
+        stored: &StoredHead,
+        seen: VersionedView,
+        after: VersionId,
+        echoes_to: Option<&Origin>,
+    ) -> Result<Document, Error> {
+        let (collection, key, head) = (stored.collection, &stored.key, &head_at(stored, &seen));
         let has_deltas = !self.delta_is_everything(collection);
         let is_creation = has_deltas && seen.version.previous.is_none();
         let is_merged = seen.version.seen.is_some();
-        let merge = match seen.version.seen {
+        let merge = match seen.version.seen.clone() {
             Some(version) => {
                 let lacking = match is_creation {
                     // The document has only one version, so its deltas can be read by key, which is faster than a scan.
@@ -410,7 +458,7 @@ impl Feed<'_> {
                         let deltas = read::deltas_of(self.rows, collection, key, head)?;
                         Some(MissingHistory { saved: None, patches: Vec::new(), deltas, are_all: true })
                     }
-                    false => self.lacking(collection, key, head, after)?,
+                    false => self.lacking(stored, &seen, after)?,
                 };
                 lacking.map(|MissingHistory { saved, patches, deltas, are_all }| {
                     // The state engine's versions are only in its deltas.
@@ -450,6 +498,11 @@ impl Feed<'_> {
         }
         Ok(document)
     }
+}
+
+/// The head that a document had at a version of its present epoch. The sizes stay those of the newest version.
+fn head_at(stored: &StoredHead, seen: &VersionedView) -> Head {
+    Head { version: seen.id, live: seen.view.is_some(), ..stored.head }
 }
 
 /// The history of a merge document that a receiver lacks.

@@ -25,6 +25,7 @@ pub const PUSH_OPERATIONS_MAX: usize = 1 << 21;
 /// Plans that a node tries for one joint push. Ten of them can halve it down to one transaction.
 pub const JOINT_ROUNDS_MAX: usize = 16;
 /// After each late attempt of a joint push, the time until the deadline triples up to this.
+#[deprecated(note = "all two-phase commits have this limit now")]
 pub const JOINT_DEADLINE_MAX: Duration = crate::transactions::limits::ATTEMPT_DEADLINE_MAX;
 /// How long a batch that was sent ahead waits for the previous one.
 pub const PUSH_AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,6 +47,8 @@ pub const TRANSIENT_CONTACT_KEPT_MS: u64 = 60_000;
 pub const COPY_COUNTED_MAX: usize = 100_000;
 /// Steps that one batch of a pull reads. If they find little, the batch tells the edge where to continue.
 pub const PULL_STEPS_MAX: usize = 16;
+/// How long a pull waits for a cut. Then the edge gets what is before the last one, and the reason for the delay.
+pub(crate) const CUT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// If only documents of other subscriptions change, a long poll is held this long for each poll that waits at the node. So a
 /// node sends about 100 answers a second that only move a cursor.
 pub const HELD_FOR_EACH_POLL: Duration = Duration::from_millis(10);

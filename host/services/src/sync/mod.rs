@@ -3,14 +3,18 @@
 pub mod automerge;
 mod contacts;
 mod control;
+pub(crate) mod cut;
 pub mod feed;
 pub mod frames;
 mod joint;
 pub mod limits;
 pub(crate) mod link_requests;
 mod lookup;
+#[doc(hidden)]
+pub mod moment;
 mod moves;
 mod pipeline;
+mod pull;
 mod push;
 pub(crate) mod read_ahead;
 pub(crate) mod reissue;
@@ -26,6 +30,7 @@ use std::sync::atomic::AtomicUsize;
 use parking_lot::Mutex;
 use skerry_api::memory::Memory;
 use skerry_model::{ShardId, VersionId};
+use tokio::sync::Semaphore;
 
 use contacts::Contacts;
 use pipeline::Pipelines;
@@ -48,6 +53,8 @@ pub struct SyncService {
     watchers: Arc<Watchers>,
     /// For each shard, a log index and a position. At that index, the feed had no complete entry after that position.
     feed_ends: Arc<Mutex<BTreeMap<ShardId, (u64, VersionId)>>>,
+    /// One pull at a time takes idle shards to a cut. The others then find it reached.
+    cutting: Arc<Semaphore>,
 }
 
 impl SyncService {
@@ -61,6 +68,7 @@ impl SyncService {
             pipelines: Arc::default(),
             watchers: Arc::default(),
             feed_ends: Arc::default(),
+            cutting: Arc::new(Semaphore::new(1)),
         }
     }
 }

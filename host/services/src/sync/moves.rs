@@ -9,6 +9,9 @@
 //!
 //! If the old cluster was removed, the new one must instead get everything that the other clusters have once they
 //! know of the removal. From then on they merge nothing of the removed cluster, not even a batch that has already arrived.
+//!
+//! A copy of the edge's folder may stay at the old cluster, with the same unsent changes. The answers to its pulls tell it of the
+//! move, and it strands them.
 
 use skerry_api::access::Principal;
 use skerry_channel::message::{Hello, Push, owner};
@@ -25,17 +28,28 @@ use crate::shard::catalog::links::{self, ClosedChains, LinkStep, MovingEdge};
 use crate::shard::mistake::Mistake;
 use crate::sync::limits::ARRIVAL_TIMEOUT;
 
+/// Where the edge of a hello comes from.
+#[derive(PartialEq, Eq)]
+pub(super) enum Arrival {
+    /// From this cluster, or from an unknown one.
+    NoMove,
+    Moves,
+    /// From a linked cluster, but it cannot move here yet.
+    Waits(links::Error),
+}
+
 impl SyncService {
-    /// Whether an edge comes from a linked cluster. Fails while it cannot move here yet.
-    pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<bool, Problem> {
+    pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<Arrival, Problem> {
         let own = self.node.peers().founding().cluster;
-        let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(false) };
+        let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(Arrival::NoMove) };
         self.check_restored()?;
         let catalog = self.node.newest_catalog().await?;
         match catalog.links.members.get(&from) {
-            None => return Ok(false),
-            Some(member) if !member.is_linked() => return Ok(catalog.links.check_heard_of(from).map(|()| true)?),
-            Some(_) if Mistake::MovesAtOnce.is_made() => return Ok(true),
+            None => return Ok(Arrival::NoMove),
+            Some(member) if !member.is_linked() => {
+                return Ok(catalog.links.check_heard_of(from).map_or_else(Arrival::Waits, |()| Arrival::Moves));
+            }
+            Some(_) if Mistake::MovesAtOnce.is_made() => return Ok(Arrival::Moves),
             Some(_) if !may_leave_rows(sender) => return Err(sender.lacks(&"write")),
             Some(_) => {}
         }
@@ -46,9 +60,9 @@ impl SyncService {
         let has_arrived = || state.catalog().links.other(from).is_ok_and(|(_, link)| link.arrived.contains(&edge));
         let mut progress = state.watch();
         if matches!(timeout(ARRIVAL_TIMEOUT, progress.wait_for(|_| has_arrived())).await, Ok(Ok(_))) {
-            return Ok(true);
+            return Ok(Arrival::Moves);
         }
-        Err(links::Error::MoveWaits(catalog.links.name_of(from)).into())
+        Ok(Arrival::Waits(links::Error::MoveWaits(catalog.links.name_of(from))))
     }
 }
 

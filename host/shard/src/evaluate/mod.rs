@@ -61,6 +61,12 @@ pub trait Resolvers: Send + Sync {
     fn roster(&self) -> Option<Weak<dyn Roster>> {
         None
     }
+
+    /// The same for a collection whose home is this cluster. It also counts the replicas of retired clusters as removed.
+    #[doc(hidden)]
+    fn home_roster(&self) -> Option<Weak<dyn Roster>> {
+        self.roster()
+    }
 }
 
 /// Everything that an evaluation needs to know besides the rows.

@@ -30,6 +30,9 @@ impl Context {
     pub(super) fn roster(&self, collection: &Collection) -> Option<Weak<dyn Roster>> {
         static CATCHING_UP: LazyLock<Arc<dyn Roster>> = LazyLock::new(|| Arc::new(CatchingUp));
         let waits = collection.shared().is_some() && self.catalog.links.check_restored(self.timeline).is_err();
-        self.resolvers.roster().map(|roster| if waits { Arc::downgrade(&CATCHING_UP) } else { roster })
+        // As with epochs, a new home must first get all that the previous one has done.
+        let is_home = collection.shared().is_some() && self.catalog.may_renew(collection);
+        let roster = if is_home { self.resolvers.home_roster() } else { self.resolvers.roster() };
+        roster.map(|roster| if waits { Arc::downgrade(&CATCHING_UP) } else { roster })
     }
 }

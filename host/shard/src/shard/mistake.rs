@@ -64,6 +64,8 @@ pub enum Mistake {
     ChangesUnmerged,
     /// Live queries do not hear of deletes.
     DeletesUnreported,
+    /// Edges get the newest version of each document, and not that of one cut.
+    EdgesGetHeads,
 }
 
 thread_local! {

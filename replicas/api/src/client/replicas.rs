@@ -68,6 +68,15 @@ impl Client {
         self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
     }
 
+    /// Gives up a removed cluster for good. It cannot be linked again, and the homes of collections take over its rights.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn retire_cluster(&self, name: &Origin) -> Result<(), Error> {
+        let request = Request::new(Method::POST, format!("/v1/replicas/{name}/retire"));
+        self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
+    }
+
     /// Links this cluster with another one, and with all that are linked with that one.
     ///
     /// # Errors

@@ -129,7 +129,7 @@ fn bytes_of(page: &FoundPage) -> usize {
 struct Registered {
     queries: Arc<dyn Queries>,
     query: Query,
-    /// Whether the first result had whole transactions. Otherwise a result with whole transactions could be older.
+    /// Whether the query is linearizable, so that each result reads a cut. A local query reads the newest versions.
     is_whole: bool,
     session: Arc<Session>,
     id: LiveId,

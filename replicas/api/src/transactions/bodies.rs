@@ -159,10 +159,28 @@ pub struct CommittedBody {
     pub documents: BTreeMap<String, DocumentBody>,
 }
 
+/// The result of a transaction in one request.
+#[cfg(feature = "http")]
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it describes the JSON that `CommittedBody::json_with` writes")]
+pub(crate) struct TransactionResult {
+    #[serde(flatten)]
+    committed: CommittedBody,
+    /// Only at an edge, and only if it is `false`: the documents that were read may be of several moments of the core.
+    complete: Option<bool>,
+}
+
 impl CommittedBody {
     /// The JSON of this body. The stored bytes of each document are copied without parsing them.
     #[must_use]
-    pub fn json_of(Committed { scn, documents }: &Committed) -> Vec<u8> {
+    pub fn json_of(committed: &Committed) -> Vec<u8> {
+        Self::json_with(committed, true)
+    }
+
+    /// The same, with `"complete": false` if an edge says so.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn json_with(Committed { scn, documents }: &Committed, is_complete: bool) -> Vec<u8> {
         let mut body = b"{\"scn\":".to_vec();
         push_json(&mut body, scn);
         body.extend_from_slice(b",\"documents\":{");
@@ -183,7 +201,7 @@ impl CommittedBody {
             }
             body.push(b'}');
         }
-        body.extend_from_slice(b"}}");
+        body.extend_from_slice(if is_complete { b"}}" } else { b"},\"complete\":false}" });
         body
     }
 }

@@ -13,7 +13,7 @@ use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::transaction::{Action, Committed, IdempotencyKey, Transaction, TransactionId};
 
-use super::bodies::addresses;
+use super::bodies::{TransactionResult, addresses};
 use super::{BeginBody, BegunBody, CommittedBody, Locking, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
@@ -64,7 +64,7 @@ pub(crate) fn describe_routes(api: &mut OpenApi) {
     let mut run = api.post(RUN, "Reads and writes several documents together");
     run.query::<WaitParameters>().header("Idempotency-Key", KEY).takes::<TransactionBody>().takes_as(media::CBOR);
     run.problems(OF_WRITES).problems(&[ProblemKind::Locked, ProblemKind::KeyReused]);
-    run.answers::<CommittedBody>(200).answers_headers(200, SCN);
+    run.answers::<TransactionResult>(200).answers_headers(200, SCN);
     let mut begin = api.post(BEGIN, "Begins a transaction in several requests, at a core node");
     begin.takes::<BeginBody>().without_body().problems(&[ProblemKind::NotWritableHere]).answers::<BegunBody>(200);
     let mut commit = api.post(COMMIT, "Commits a transaction; can be repeated");
@@ -93,9 +93,9 @@ async fn run(
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
     let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;
     let response = async {
-        let done = result?;
+        let (done, is_complete) = result?;
         waiter.wait().await?;
-        committed(&done).await
+        committed(&done, is_complete).await
     };
     Ok(Marked { result: response.await, is_repeated }.into_response())
 }
@@ -147,7 +147,7 @@ async fn commit(
     let written = done.documents.iter().filter(|(_, document)| document.change.is_some()).map(|(at, _)| at);
     let waiter = waiter.with(written);
     waiter.wait().await?;
-    Ok(Marked { result: committed(&done).await, is_repeated }.into_response())
+    Ok(Marked { result: committed(&done, true).await, is_repeated }.into_response())
 }
 
 async fn abort(
@@ -169,8 +169,8 @@ pub(crate) fn idempotency_key(all: &HeaderMap) -> Result<Option<IdempotencyKey>,
     Ok(Some(String::from_utf8_lossy(value.as_bytes()).parse()?))
 }
 
-async fn committed(done: &Committed) -> Result<Response, ProblemResponse> {
-    let (body, scn) = (after_write(CommittedBody::json_of(done)).await, &done.scn);
+async fn committed(done: &Committed, is_complete: bool) -> Result<Response, ProblemResponse> {
+    let (body, scn) = (after_write(CommittedBody::json_with(done, is_complete)).await, &done.scn);
     let scn = (!scn.is_empty()).then_some([(headers::SCN, header_value(&headers::SCN, scn)?)]);
     Ok(([(CONTENT_TYPE, media::JSON)], scn, body).into_response())
 }

@@ -107,6 +107,18 @@ pub trait EdgeTransactions: Send + Sync + 'static {
         waits_for_core: bool,
     ) -> BoxFuture<'a, Marked<Result<Committed, Problem>>>;
 
+    /// Like [`Self::run`], and says whether the documents that it has read are of one moment of the core.
+    #[doc(hidden)]
+    fn run_with_completeness<'a>(
+        &'a self,
+        sender: &'a Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+        waits_for_core: bool,
+    ) -> BoxFuture<'a, Marked<Result<(Committed, bool), Problem>>> {
+        Box::pin(async move { complete(self.run(sender, transaction, key, waits_for_core).await) })
+    }
+
     /// Carries out independent writes, and returns a result for each after the verdicts of the core.
     fn write_through(&self, writes: Vec<(Address, WriteRequest)>) -> BoxFuture<'_, Vec<Result<Written, Problem>>>;
 }
@@ -143,18 +155,21 @@ impl MaybeTransactions {
         }
     }
 
-    /// Runs a transaction in one request.
+    /// Runs a transaction in one request. Also says whether its reads are of one moment of the core.
     pub(crate) async fn run(
         &self,
         sender: &Principal,
         transaction: Transaction,
         key: Option<IdempotencyKey>,
         wait: Option<Wait>,
-    ) -> Result<Marked<Result<Committed, Problem>>, Problem> {
-        let running = match self {
-            Self::Edge(edge) => edge.run(sender, transaction, key, wait == Some(Wait::Core)),
-            Self::Core(_) | Self::None => self.at_core()?.run_marked(sender, transaction, key),
-        };
-        Ok(running.await)
+    ) -> Result<Marked<Result<(Committed, bool), Problem>>, Problem> {
+        Ok(match self {
+            Self::Edge(edge) => edge.run_with_completeness(sender, transaction, key, wait == Some(Wait::Core)).await,
+            Self::Core(_) | Self::None => complete(self.at_core()?.run_marked(sender, transaction, key).await),
+        })
     }
+}
+
+fn complete(done: Marked<Result<Committed, Problem>>) -> Marked<Result<(Committed, bool), Problem>> {
+    done.map(|result| result.map(|committed| (committed, true)))
 }

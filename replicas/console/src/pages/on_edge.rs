@@ -53,6 +53,8 @@ fn check(status: &SyncStatus) -> Findings {
     if !status.connected {
         let cause = status.error.as_deref().unwrap_or("If it was taken offline, run `skerry-edge online`");
         findings.add(Warning, "This edge is offline", format!("{cause}. Reads and writes still work here"));
+    } else if let Some(delay) = &status.error {
+        findings.add(Warning, "This edge may show older documents", format!("The core says: {delay}"));
     }
     if status.withheld > 0 {
         let fact = format!("This edge cannot write {}", count(status.withheld, "document"));

@@ -12,8 +12,8 @@ pub struct Feed {
     commits: watch::Receiver<u64>,
     /// The count of commits at which nothing was left to read.
     idle_at: Option<u64>,
-    /// Of the last page that was returned.
-    was_caught_up: Option<bool>,
+    /// `caught_up` and `complete` of the last page that was returned.
+    reported: Option<(bool, bool)>,
 }
 
 impl Edge {
@@ -34,7 +34,7 @@ impl Edge {
         let commits = self.owner.commits();
         let request =
             self.read(move |reader| Ok(FeedRequest { since: Since::Cursor(reader.feed_cursor(&request)?), ..request }));
-        Ok(Feed { edge: self.clone(), request: request.await?, commits, idle_at: None, was_caught_up: None })
+        Ok(Feed { edge: self.clone(), request: request.await?, commits, idle_at: None, reported: None })
     }
 }
 
@@ -66,15 +66,16 @@ impl Feed {
         let since = Since::Cursor(page.cursor.clone());
         self.idle_at = (page.caught_up || since == self.request.since).then_some(commits);
         self.request.since = since;
-        let is_news = !page.changes.is_empty() || self.was_caught_up.is_none_or(|was| page.caught_up && !was);
+        let state = (page.caught_up, page.complete);
+        let is_news = !page.changes.is_empty() || self.reported.is_none_or(|last| page.caught_up && state != last);
         Ok(is_news.then(|| {
-            self.was_caught_up = Some(page.caught_up);
+            self.reported = Some(state);
             page
         }))
     }
 
     /// Makes the next page come at once, even if it is empty. The cursor of a quiet feed would otherwise become too old.
     pub fn request_cursor(&mut self) {
-        (self.idle_at, self.was_caught_up) = (None, None);
+        (self.idle_at, self.reported) = (None, None);
     }
 }

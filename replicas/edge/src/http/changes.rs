@@ -120,7 +120,7 @@ impl OpenFeed {
     }
 }
 
-fn encode(FeedPage { changes, cursor, caught_up }: &FeedPage, as_events: bool) -> Vec<u8> {
+fn encode(FeedPage { changes, cursor, caught_up, complete }: &FeedPage, as_events: bool) -> Vec<u8> {
     let (change, position, end) = match as_events {
         true => ("event: change\ndata: ", format!("event: position\nid: {cursor}\ndata: "), "\n\n"),
         false => ("", String::new(), "\n"),
@@ -131,7 +131,8 @@ fn encode(FeedPage { changes, cursor, caught_up }: &FeedPage, as_events: bool) -
         write_change(&mut body, at, document);
         body.extend_from_slice(end.as_bytes());
     }
-    body.extend_from_slice(format!(r#"{position}{{"cursor":"{cursor}","caught_up":{caught_up}}}{end}"#).as_bytes());
+    let state = format!(r#""cursor":"{cursor}","complete":{complete},"caught_up":{caught_up}"#);
+    body.extend_from_slice(format!("{position}{{{state}}}{end}").as_bytes());
     body
 }
 

@@ -21,13 +21,24 @@ impl EdgeTransactions for Edge {
         key: Option<IdempotencyKey>,
         waits_for_core: bool,
     ) -> BoxFuture<'a, Marked<Answer<Committed>>> {
+        let running = self.run_with_completeness(sender, transaction, key, waits_for_core);
+        Box::pin(async move { running.await.map(|result| result.map(|(committed, _)| committed)) })
+    }
+
+    fn run_with_completeness<'a>(
+        &'a self,
+        sender: &'a Principal,
+        transaction: Transaction,
+        key: Option<IdempotencyKey>,
+        waits_for_core: bool,
+    ) -> BoxFuture<'a, Marked<Answer<(Committed, bool)>>> {
         Box::pin(async move {
             let (mut result, is_repeated) = self.transact_as(sender.owner_name(), transaction, key).await;
             if waits_for_core {
                 result = accepted(self, result, Instant::now()).await;
             }
             Marked {
-                result: result.map(|done| Committed { scn: String::new(), documents: done.documents }),
+                result: result.map(|done| (Committed { scn: String::new(), documents: done.documents }, done.complete)),
                 is_repeated,
             }
         })

@@ -26,12 +26,36 @@ pub(crate) struct FeedPosition {
     /// this edge has caught up, it may lack documents that changed before its cursor and again after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_behind: bool,
+    /// Set while the feed has brought pieces that no cut has followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tear: Option<Tear>,
+    /// The outbox position of the last unsent change whose view is only a guess. The core's verdict ends the doubt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guessed_up_to: Option<u64>,
+}
+
+/// Why the documents of an edge may be of several moments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Tear {
+    Backlog,
+    /// A copy ends only with the next cut.
+    Copy,
 }
 
 impl FeedPosition {
     /// A position without any work that waits for the feed.
     pub(crate) fn new(cursor: Cursor, copying: CopyMode) -> Self {
-        Self { cursor, copying, returning: false, reapply_after: None, accepted: None, is_behind: false }
+        let (returning, is_behind) = (false, false);
+        Self {
+            cursor,
+            copying,
+            returning,
+            reapply_after: None,
+            accepted: None,
+            is_behind,
+            tear: None,
+            guessed_up_to: None,
+        }
     }
 
     /// Whether the feed has brought everything up to this version.

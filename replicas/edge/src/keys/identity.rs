@@ -55,6 +55,12 @@ pub(crate) struct Identity {
     /// The last incarnation under release 0.1.0, if the folder belonged to a cluster then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) migrated: Option<u32>,
+    /// The outbox position from which on this folder has sent no change. `None` while it pushes, so that a push needs no commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unsent_from: Option<u64>,
+    /// The last incarnation under which this folder has asked a linked cluster to take it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) asked_to_move: Option<u32>,
 }
 
 /// An earlier name of the folder.
@@ -104,6 +110,11 @@ impl Identity {
     pub(crate) fn author(&self) -> Writer {
         let name = || self.replica.clone().into();
         self.home.map_or_else(name, |home| Writer::edge(&self.replica, home.cluster))
+    }
+
+    /// Whether the change at an outbox position can have reached a core from this folder.
+    pub(crate) fn may_have_sent(&self, position: u64) -> bool {
+        self.unsent_from.is_none_or(|first| position < first)
     }
 
     /// Whether release 0.1.0 has written the changes of an incarnation.
@@ -187,6 +198,8 @@ mod tests {
             moved_from: Vec::new(),
             secret: None,
             migrated: None,
+            unsent_from: None,
+            asked_to_move: None,
             may: None,
             asked: None,
             protocol: None,

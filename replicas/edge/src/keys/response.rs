@@ -24,6 +24,8 @@ pub(crate) struct StoredResponse {
     /// In the order of the transaction's addresses.
     pub(crate) documents: Vec<(Option<Stamp>, Option<DocumentChange>, Option<View>)>,
     pub(crate) receipt: Vec<Positions>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_incomplete: bool,
 }
 
 /// By a hash of the name.
@@ -42,7 +44,8 @@ mod tests {
         check_golden(&ROWS.key(name), &format!("48{digits}"));
         check_golden(&AGES.key((1000, name)), &format!("4900000000000003e8{digits}"));
         let documents = vec![(None, Some(DocumentChange::Deleted), None)];
-        let result = Ok(StoredResponse { documents, receipt: vec![Positions { first: 1, last: 2 }] });
+        let result =
+            Ok(StoredResponse { documents, receipt: vec![Positions { first: 1, last: 2 }], is_incomplete: false });
         let row = Remembered::Response { request: name, result };
         check_golden(
             &ROWS.encode(&row),

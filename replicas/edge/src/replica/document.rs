@@ -284,7 +284,16 @@ impl Replica {
         let mut waiting = self.pending_of(place)?.into_iter();
         let unconditional = waiting.len() - up_to_last_creation(waiting.as_slice());
         while let Some((pending, entry)) = waiting.next() {
-            match self.merge_pending((&mut document, epoch), place, pending, &entry, &mut is_key_taken)? {
+            let merged = self.merge_pending((&mut document, epoch), place, pending, &entry, &mut is_key_taken)?;
+            let is_guess = match merged {
+                PendingMerge::Added => false,
+                PendingMerge::Had => self.may_be_of_copy(document.as_ref(), place, pending, &entry),
+                _ => entry.ties.transaction.is_some() && !entry.is_placeholder(),
+            };
+            if is_guess {
+                self.note_guessed_view(place);
+            }
+            match merged {
                 PendingMerge::Added => {
                     adds = true;
                     // The core publishes pending changes in their order, so it seldom has one behind the first that is

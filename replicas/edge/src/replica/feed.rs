@@ -56,6 +56,8 @@ pub struct FeedPage {
     pub cursor: String,
     /// Whether the pages so far show the edge at one moment, between two commits.
     pub caught_up: bool,
+    /// Whether that moment is also one of the core, so that it has whole transactions. `false` unless `caught_up`.
+    pub complete: bool,
 }
 
 /// A document in a change feed.
@@ -112,7 +114,8 @@ impl Reader {
             Stage::Log => cursor.read = page.follow_log(cursor.read)?,
         }
         let caught_up = matches!(cursor.stage, Stage::Log) && Some(cursor.read) == end;
-        Ok(FeedPage { changes: page.changes, cursor: cursor.encode(), caught_up })
+        let complete = caught_up && page.known.complete.as_ref() == Some(&page.known.subscription);
+        Ok(FeedPage { changes: page.changes, cursor: cursor.encode(), caught_up, complete })
     }
 
     /// Checks a request, and returns the cursor at which its feed begins.

@@ -62,11 +62,11 @@ impl Replica {
             let detail = "this Idempotency-Key was used for another request at this edge: use a new key";
             return Err(Problem::new(ProblemKind::KeyReused, detail).into());
         }
-        Ok(Some(result.map(|StoredResponse { documents, receipt }| {
+        Ok(Some(result.map(|StoredResponse { documents, receipt, is_incomplete }| {
             let documents =
                 documents.into_iter().map(|(stamp, change, view)| CommittedDocument { stamp, change, view });
             let documents = transaction.actions().keys().cloned().zip(documents).collect();
-            Transacted { documents, receipt: Receipt(receipt), is_repeated: true }
+            Transacted { documents, receipt: Receipt(receipt), is_repeated: true, complete: !is_incomplete }
         })))
     }
 
@@ -79,9 +79,9 @@ impl Replica {
         let outcome = self.transact(transaction);
         let result = match &outcome {
             _ if !has_writes(transaction) => return outcome,
-            Ok(Transacted { documents, receipt, .. }) => {
+            Ok(Transacted { documents, receipt, complete, .. }) => {
                 let documents = documents.values().cloned().map(|it| (it.stamp, it.change, it.view)).collect();
-                Ok(StoredResponse { documents, receipt: receipt.0.clone() })
+                Ok(StoredResponse { documents, receipt: receipt.0.clone(), is_incomplete: !complete })
             }
             Err(RequestError::Refused(problem)) if !is_temporary(problem) => Err(problem.clone()),
             Err(_) => return outcome,

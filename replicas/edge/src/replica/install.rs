@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_channel::clock::ClockOffset;
+use skerry_channel::envelope::Wholeness;
 use skerry_channel::limits::MANIFEST_ENTRIES_MAX;
 use skerry_channel::message::{Batch, Catalog, Collection, Document, Manifest, MergeState, Pull, Welcome};
 use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
@@ -16,7 +17,7 @@ use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
 use super::echo::PendingDeltas;
 use super::stored::StoredDocument;
 use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica, stored_value};
-use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
+use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition, Tear};
 use crate::keys::head::Head;
 use crate::keys::history::History;
 use crate::keys::identity::KnownCluster;
@@ -61,6 +62,21 @@ pub enum Installed {
     /// A document does not merge to the version that the core has. Nothing of the batch was installed, and the shard is
     /// copied again.
     Diverged,
+}
+
+/// A batch whose documents have been evaluated, but not staged.
+pub(super) struct EvaluatedBatch {
+    batch: Batch,
+    role: CursorRole,
+    documents: Vec<EvaluatedDocument>,
+}
+
+/// What is left to do after a batch has been staged.
+struct StagedBatch {
+    shard: ShardId,
+    ends_copy: bool,
+    /// Whether it has brought the content for which the unsent changes of its shard have waited.
+    reapplies: bool,
 }
 
 /// A document of a batch that has been evaluated, but not staged.
@@ -169,7 +185,22 @@ impl Replica {
         sent_ms: u64,
         contained: &BTreeSet<ChangeId>,
     ) -> Result<Welcomed, Error> {
-        self.welcomed_with(welcome, sent_ms, &Findings { contained: contained.clone(), ..Findings::default() })
+        self.welcomed_after_lookups(welcome, sent_ms, contained.clone(), BTreeSet::new())
+    }
+
+    /// The same, with the contained [`Self::doubtful_originals`].
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[doc(hidden)]
+    pub fn welcomed_after_lookups(
+        &mut self,
+        welcome: Welcome,
+        sent_ms: u64,
+        contained: BTreeSet<ChangeId>,
+        original_contained: BTreeSet<ChangeId>,
+    ) -> Result<Welcomed, Error> {
+        self.welcomed_with(welcome, sent_ms, &Findings { contained, original_contained, ..Findings::default() })
     }
 
     /// Like [`Self::welcomed_after_lookup`], and with the responses to [`Self::probes`].
@@ -353,29 +384,65 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn install(&mut self, batch: Batch) -> Result<Installed, Error> {
-        let id = batch.to.shard;
-        let Some((role, standing)) = self.feed_at(&batch.from) else { return Ok(Installed::Ignored) };
-        if pull::step(&standing.cursor, &batch) == BatchDecision::Ignore {
-            return Ok(Installed::Ignored);
-        }
-        let source = BatchSource::new(role, &standing);
-        let is_copy = source != BatchSource::Feed;
-        let evaluated = match self.evaluate_batch(&batch.documents, source) {
+        self.install_one(batch, Wholeness::Whole)
+    }
+
+    pub(super) fn install_one(&mut self, batch: Batch, shows: Wholeness) -> Result<Installed, Error> {
+        let evaluated = match self.evaluate_for_install(batch)? {
             Ok(evaluated) => evaluated,
-            Err(InstallError::Stop(error)) => return Err(error),
+            Err(refused) => return Ok(refused),
+        };
+        let taken = Installed::Taken { documents: evaluated.documents.len(), more: evaluated.batch.more };
+        self.install_evaluated(vec![evaluated], shows).map(|()| taken)
+    }
+
+    /// Stages no document. The inner error says why the batch cannot be installed.
+    pub(super) fn evaluate_for_install(&mut self, batch: Batch) -> Result<Result<EvaluatedBatch, Installed>, Error> {
+        let id = batch.to.shard;
+        let found = self.feed_at(&batch.from);
+        let Some((role, standing)) = found.filter(|(_, it)| pull::step(&it.cursor, &batch) == BatchDecision::Install)
+        else {
+            return Ok(Err(Installed::Ignored));
+        };
+        match self.evaluate_batch(&batch.documents, BatchSource::new(role, &standing)) {
+            Ok(documents) => Ok(Ok(EvaluatedBatch { batch, role, documents })),
+            Err(InstallError::Stop(error)) => Err(error),
             Err(InstallError::OtherState) => {
                 self.needs_whole_states.insert(id);
-                return Ok(Installed::Ignored);
+                Ok(Err(Installed::Ignored))
             }
             Err(InstallError::Diverged) => {
-                let mut cursor = standing.cursor;
-                cursor.position = Position::Start;
+                let cursor = Cursor { position: Position::Start, ..standing.cursor };
                 self.set_position(role, id, FeedPosition { cursor, copying: CopyMode::Anew, ..standing });
-                return Ok(Installed::Diverged);
+                Ok(Err(Installed::Diverged))
             }
+        }
+    }
+
+    /// Stages the documents of all batches first. What follows may change any document, and so outdate an evaluation.
+    pub(super) fn install_evaluated(&mut self, batches: Vec<EvaluatedBatch>, shows: Wholeness) -> Result<(), Error> {
+        let staged = batches.into_iter().map(|batch| self.stage_batch(batch, shows)).collect::<Result<Vec<_>, _>>()?;
+        for StagedBatch { shard, ends_copy, reapplies } in &staged {
+            self.release_accepted(*shard, *ends_copy)?;
+            if *reapplies {
+                let remade = self.reapply_unsent(*shard)?;
+                tracing::info!(shard = shard.get(), ?remade, "unsent changes were reapplied");
+            }
+        }
+        self.keep_transactions_whole()?;
+        if staged.iter().any(|batch| batch.ends_copy) {
+            self.join_when_copied(shows);
+        }
+        Ok(())
+    }
+
+    fn stage_batch(&mut self, evaluated: EvaluatedBatch, shows: Wholeness) -> Result<StagedBatch, Error> {
+        let EvaluatedBatch { batch, role, documents } = evaluated;
+        let (id, is_copy) = (batch.to.shard, batch.from.in_feed().is_none());
+        let Some((_, standing)) = self.feed_at(&batch.from) else {
+            // A core that sends two batches of one shard.
+            return Ok(StagedBatch { shard: id, ends_copy: false, reapplies: false });
         };
-        self.needs_whole_states.remove(&id);
-        let documents = evaluated.len();
         let gone = match (is_copy, standing.copying, &batch.gone) {
             (false, ..) | (true, CopyMode::First, _) => Vec::new(),
             (true, CopyMode::Compared, Some(gone)) => {
@@ -389,37 +456,29 @@ impl Replica {
             }
         };
         gone.iter().try_for_each(|place| self.drop_published(place))?;
-        for document in evaluated {
-            self.install_document(document)?;
-        }
-        if let Position::Feed { after } = &batch.to.position {
+        documents.into_iter().try_for_each(|document| self.install_document(document))?;
+        if let Some(after) = batch.to.in_feed() {
             self.note_change_time(after.scn.millis());
         }
-        let copied = matches!(batch.to.position, Position::Feed { .. });
+        let copied = batch.to.in_feed().is_some();
         if let Some(shard) = self.shards.get_mut(&id).filter(|_| is_copy) {
             let before = batch.counted.unwrap_or(shard.to_copy);
             shard.to_copy = if copied { 0 } else { before.saturating_sub(batch.documents.len() as u64) };
         }
-        let copying = if copied { CopyMode::First } else { standing.copying };
-        let returning = standing.returning && !copied;
-        let is_behind = !is_copy && batch.more;
-        let now = FeedPosition { cursor: batch.to, copying, returning, is_behind, ..standing };
-        let reapplies = now.reapply_after.is_some() && now.has_come_to(now.reapply_after);
-        self.set_position(role, id, FeedPosition { reapply_after: now.reapply_after.filter(|_| !reapplies), ..now });
-        self.release_accepted(id, is_copy && copied)?;
-        if reapplies && !standing.returning {
-            let remade = self.reapply_unsent(id)?;
-            tracing::info!(shard = id.get(), ?remade, "unsent changes were reapplied");
-        }
-        if standing.returning && copied {
-            let remade = self.reapply_unsent(id)?;
-            tracing::info!(shard = id.get(), ?remade, "unsent changes were reapplied to the restored core's content");
-        }
-        self.keep_transactions_whole()?;
-        if is_copy && copied {
-            self.join_when_copied();
-        }
-        Ok(Installed::Taken { documents, more: batch.more })
+        let tear = (shows == Wholeness::Pieces).then_some(if is_copy { Tear::Copy } else { Tear::Backlog });
+        let mut now = FeedPosition {
+            cursor: batch.to,
+            copying: if copied { CopyMode::First } else { standing.copying },
+            returning: standing.returning && !copied,
+            is_behind: !is_copy && batch.more,
+            tear: standing.tear.max(tear),
+            ..standing
+        };
+        let has_arrived = now.reapply_after.is_some() && now.has_come_to(now.reapply_after);
+        now.reapply_after.take_if(|_| has_arrived);
+        self.set_position(role, id, now);
+        let reapplies = if standing.returning { copied } else { has_arrived };
+        Ok(StagedBatch { shard: id, ends_copy: is_copy && copied, reapplies })
     }
 
     fn subscription_of(&self, role: CursorRole) -> Option<&Subscription> {
@@ -455,13 +514,16 @@ impl Replica {
     }
 
     /// The feed of this edge that has come to `cursor`.
-    fn feed_at(&self, cursor: &Cursor) -> Option<(CursorRole, FeedPosition)> {
+    pub(super) fn feed_at(&self, cursor: &Cursor) -> Option<(CursorRole, FeedPosition)> {
         let shard = self.shards.get(&cursor.shard)?;
         let at = |role| shard.at(role).filter(|standing| standing.cursor == *cursor).map(|found| (role, found.clone()));
         at(CursorRole::Main).or_else(|| at(CursorRole::Joining))
     }
 
-    pub(super) fn set_position(&mut self, role: CursorRole, id: ShardId, standing: FeedPosition) {
+    pub(super) fn set_position(&mut self, role: CursorRole, id: ShardId, mut standing: FeedPosition) {
+        // The caller may have computed views since it read the position.
+        let present = self.shards.get(&id).and_then(|shard| shard.at(role));
+        standing.guessed_up_to = standing.guessed_up_to.max(present.and_then(|present| present.guessed_up_to));
         self.table.put(role.rows().key(id), role.rows().encode(&standing));
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.set_position(role, standing);
@@ -679,6 +741,7 @@ impl Replica {
         // Unsent changes to a document that the core has never sent are of the first epoch.
         let begins_epoch = stored.head.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
         if begins_epoch {
+            self.note_guessed_view(&place);
             self.leave_epoch(&collection, &place, head.view.as_ref(), |engine| content.load(engine))?;
         }
         if self.audit_is_due(&collection, &head)

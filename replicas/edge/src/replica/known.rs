@@ -21,8 +21,8 @@ pub(crate) struct ClusterView {
     /// The core's base URL, for messages to people.
     pub(crate) core: String,
     pub(crate) subscription: Subscription,
-    /// The part of the subscription that has been copied. `None` while a shard is being copied.
-    pub(super) copied: Option<Subscription>,
+    /// The part of the subscription that has been copied. `None` unless the edge shows it at one moment.
+    pub(super) complete: Option<Subscription>,
     pub(crate) home: Option<KnownCluster>,
     /// What the core lets this edge do. `None` if that is everything.
     may: Option<Rights>,
@@ -41,7 +41,7 @@ impl ClusterView {
             replica,
             core,
             subscription,
-            copied: None,
+            complete: None,
             home,
             may: None,
             catalog: CatalogVersion::default(),
@@ -84,9 +84,9 @@ impl ClusterView {
         Err(Problem::new(ProblemKind::NotAllowed, detail))
     }
 
-    /// Whether this edge has copied all documents of a collection whose keys begin with `prefix`.
+    /// Whether this edge shows all documents of a collection whose keys begin with `prefix`, at one moment of the core.
     pub(super) fn has_all(&self, collection: &CollectionName, prefix: &str) -> bool {
-        match &self.copied {
+        match &self.complete {
             None => false,
             Some(Subscription::All) => true,
             Some(Subscription::Only(entries)) => {

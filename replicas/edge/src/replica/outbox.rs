@@ -138,6 +138,9 @@ impl Outbox {
     pub(super) fn set_state(&mut self, table: &mut Table, place: &DocumentId, pending: PendingChange, covered: bool) {
         let Some(change) = self.index.get(&(DocumentDigest::of(place), pending.slot.position)) else { return };
         let row_bytes = change.row_bytes as usize;
+        let is_waiting = self.bits(pending.slot.page()).waiting & pending.slot.bit() != 0;
+        assert!(is_waiting || pending.phase == PendingPhase::Accepted, "a change waits again only with a new row");
+        assert_eq!(change.shard, pending.slot.shard, "a change stays in its shard");
         self.clear_state(pending.slot, row_bytes);
         self.add_state(pending, covered, row_bytes);
         self.stage_page(table, pending.slot.page());
@@ -392,6 +395,8 @@ impl Outbox {
 
     fn stage_page(&mut self, table: &mut Table, page: SlotPage) {
         let (key, bits) = (keys::pending::ROWS.key(page), self.bits(page));
+        assert_eq!(bits.waiting & bits.accepted, 0, "a change has one phase");
+        assert_eq!(bits.covered & !(bits.waiting | bits.accepted), 0, "only a pending change is covered");
         if bits == PendingBits::default() {
             self.pages.remove(&page);
             table.delete(key);

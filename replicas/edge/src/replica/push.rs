@@ -84,6 +84,10 @@ impl Replica {
 
     pub(super) fn batch(&mut self, id: ShardId, ready: Message<'_>) -> Option<Push> {
         let Some(Effect::Send(push)) = self.step(id, ready) else { return None };
+        self.unsent_from = self.tally.next_position;
+        if self.identity.unsent_from.take().is_some() {
+            self.put_identity();
+        }
         Some(Push { secret: self.identity.secret, ..push })
     }
 
@@ -139,6 +143,9 @@ impl Replica {
     pub fn connection_lost(&mut self) {
         let ids: Vec<_> = self.shards.keys().copied().collect();
         ids.into_iter().for_each(|id| self.push_lost(id));
+        if self.identity.unsent_from.replace(self.unsent_from).is_none() {
+            self.put_identity();
+        }
     }
 
     fn step(&mut self, id: ShardId, message: Message<'_>) -> Option<Effect> {

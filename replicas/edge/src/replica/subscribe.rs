@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use skerry_channel::envelope::Wholeness;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::rights::Rights;
 use skerry_channel::subscription::Subscription;
@@ -13,7 +14,7 @@ use skerry_model::{CollectionId, DocumentKey, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::{Error, PendingPhase, Replica, Shard};
-use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition};
+use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition, Tear};
 use crate::keys::subscription::Subscribed;
 use crate::keys::{self, DocumentId};
 use crate::limits;
@@ -166,13 +167,10 @@ impl Replica {
     }
 
     /// Lets the joining documents join the main feed, once both feeds have finished their copies. The main feed
-    /// continues from the earlier of both positions.
-    pub(super) fn join_when_copied(&mut self) {
-        let place = |standing: &FeedPosition| match &standing.cursor.position {
-            Position::Feed { after } => Some(*after),
-            Position::Start | Position::Copy { .. } => None,
-        };
-        let reached = |shard: &Shard| Some(place(&shard.standing)?.min(place(shard.joining.as_ref()?)?));
+    /// continues from the earlier of both positions. An older core calls no copy pieces, so it `shows` them as whole.
+    pub(super) fn join_when_copied(&mut self, shows: Wholeness) {
+        let reached =
+            |shard: &Shard| Some(shard.standing.cursor.in_feed()?.min(shard.joining.as_ref()?.cursor.in_feed()?));
         let reached: Option<Vec<VersionId>> = self.shards.values().map(reached).collect();
         let (Some(reached), Some(_)) = (reached, &self.subscribed.joining) else { return };
         let leaving = self.subscribed.leaving;
@@ -180,7 +178,9 @@ impl Replica {
         let subscription = self.subscribed.held.digest();
         for ((id, standing), after) in self.main_positions().into_iter().zip(reached) {
             let cursor = Cursor { subscription, position: Position::Feed { after }, ..standing.cursor };
-            self.set_position(CursorRole::Main, id, FeedPosition { cursor, ..standing });
+            // The two feeds stand at different moments.
+            let tear = (shows == Wholeness::Pieces).then_some(Tear::Copy);
+            self.set_position(CursorRole::Main, id, FeedPosition { cursor, tear, ..standing });
             self.forget_joining(id);
         }
         self.put_subscribed();

@@ -34,6 +34,8 @@ pub struct Transacted {
     pub receipt: Receipt,
     /// Whether this is the stored response to an earlier request with the same idempotency key.
     pub is_repeated: bool,
+    /// `false` if the documents that it has read may be of several moments of the core, as for a query.
+    pub complete: bool,
 }
 
 /// A transaction that has been evaluated, but not staged.
@@ -67,6 +69,9 @@ impl Replica {
             Ok(prepared)
         })?;
         let PreparedTransaction { changes, unchanged: mut documents, awaited, .. } = prepared;
+        let mut read = transaction.actions().iter().filter(|(_, action)| !matches!(action, Action::Write(_)));
+        let complete =
+            read.all(|(at, _)| self.shows_one_moment() && self.subscribed.held.covers(&at.collection, &at.key));
         let positions = self.begin_transaction(changes.len())?;
         for (at, change) in changes {
             let Written { change, stamp, .. } = self.stage_change(*change, positions);
@@ -76,6 +81,7 @@ impl Replica {
             documents,
             receipt: Receipt(positions.into_iter().chain(awaited).collect()),
             is_repeated: false,
+            complete,
         })
     }
 

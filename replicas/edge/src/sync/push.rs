@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use skerry_api::tasks::{AbortOnDropHandle, Instant, spawn};
 use skerry_channel::limits::SHARDS_MAX;
@@ -131,11 +130,12 @@ impl Exchange {
     /// Sends a push, and measures the line with it.
     async fn carry(&self, request: Request, size: PushSize, _turn: OwnedSemaphorePermit) -> Result<Answer, Error> {
         let began = Instant::now();
-        match self.core.exchange(&request, Duration::ZERO).await {
+        match self.core.exchange(request).await {
             Ok(Answer::Refused(refusal)) => Err(Error::Refused(refusal)),
             Ok(answer) => {
                 self.line.pushed(size, began.elapsed());
                 self.activity.has_pushed.store(true, Ordering::Relaxed);
+                self.hear_of_moves(&answer).await?;
                 Ok(answer)
             }
             Err(error) => {
@@ -145,6 +145,21 @@ impl Exchange {
                 Err(error.into())
             }
         }
+    }
+
+    /// A chain that was closed for a move looks like an ended epoch. Only the answer to a pull tells them apart.
+    async fn hear_of_moves(&self, answer: &Answer) -> Result<(), Error> {
+        let is_ended = |pushed: &Pushed| matches!(pushed, Pushed::EpochEnded { .. });
+        let has_ended = match answer {
+            Answer::Pushed(pushed) => is_ended(pushed),
+            Answer::JointPushed(parts) => parts.iter().flatten().any(is_ended),
+            _ => false,
+        };
+        let is_linked = |replica: &mut Replica| Ok(replica.reader().known().collections().any(|it| it.birth.is_some()));
+        if has_ended && self.owner.run(is_linked).await? {
+            self.ask_once().await?;
+        }
+        Ok(())
     }
 
     /// Also cancels the `later` batches, if the replica has given them up.

@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use skerry_api::transport::{self, Endpoint, FrameRoute, Response, Transport};
+use skerry_channel::envelope::AnswerEnvelope;
 use skerry_channel::message::Answer;
 use skerry_channel::{frame, limits as channel_limits};
 use skerry_model::{PluginDigest, PluginName, bytecode};
 
-use super::{HttpClient, HttpRequest, Wire};
+use super::{EnvelopeWire, HttpClient, HttpRequest, Wire};
 use crate::core_client::Error;
 use crate::limits;
 
@@ -57,11 +58,11 @@ impl<C: HttpClient> Wire for HttpWire<C> {
     }
 
     fn exchange<'a>(&'a self, url: &'a str, frame: Bytes, silence: Duration) -> BoxFuture<'a, Result<Answer, Error>> {
-        Box::pin(async move {
-            let (node, failed) = (CoreNode { client: &self.client, url }, |error| failure(url, error));
-            let response = self.transport.send(&node, &frame, silence).await.map_err(failed)?;
-            decode(self.transport.receive(&node, response).await.map_err(failed)?).await
-        })
+        Box::pin(async move { Ok(self.exchange_envelope(url, frame, silence).await?.message) })
+    }
+
+    fn envelopes(&self) -> Option<&dyn EnvelopeWire> {
+        Some(self)
     }
 
     fn component<'a>(
@@ -71,6 +72,21 @@ impl<C: HttpClient> Wire for HttpWire<C> {
         digest: &'a PluginDigest,
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(self.download(url, format!("/v1/plugins/{name}?digest={digest}"), limits::COMPONENT_BYTES_MAX))
+    }
+}
+
+impl<C: HttpClient> EnvelopeWire for HttpWire<C> {
+    fn exchange_envelope<'a>(
+        &'a self,
+        url: &'a str,
+        frame: Bytes,
+        silence: Duration,
+    ) -> BoxFuture<'a, Result<AnswerEnvelope, Error>> {
+        Box::pin(async move {
+            let (node, failed) = (CoreNode { client: &self.client, url }, |error| failure(url, error));
+            let response = self.transport.send(&node, &frame, silence).await.map_err(failed)?;
+            decode(self.transport.receive(&node, response).await.map_err(failed)?).await
+        })
     }
 }
 
@@ -103,7 +119,7 @@ fn failure(url: &str, error: transport::Error<Error>) -> Error {
 }
 
 #[cfg(not(target_family = "wasm"))]
-async fn decode(answer: Bytes) -> Result<Answer, Error> {
+async fn decode(answer: Bytes) -> Result<AnswerEnvelope, Error> {
     match frame::decode_within(&answer, limits::SHORT_ANSWER_BYTES_MAX) {
         Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {}
         short => return Ok(short?),
@@ -114,6 +130,6 @@ async fn decode(answer: Bytes) -> Result<Answer, Error> {
 }
 
 #[cfg(target_family = "wasm")]
-async fn decode(answer: Bytes) -> Result<Answer, Error> {
+async fn decode(answer: Bytes) -> Result<AnswerEnvelope, Error> {
     Ok(frame::decode(&answer)?)
 }

@@ -80,6 +80,8 @@ pub enum FaultKind {
     ClusterRemoved,
     /// An edge was pointed at a linked cluster.
     EdgeMoved,
+    /// Before that, a document of edges had begun an epoch in its cluster.
+    MovedAfterEpoch,
     /// All nodes of a linked cluster started on older copies of their folders.
     ClusterReverted,
     /// A removed cluster was linked again.
@@ -93,7 +95,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -135,6 +137,7 @@ impl FaultKind {
         Self::LinkOneWay,
         Self::ClusterRemoved,
         Self::EdgeMoved,
+        Self::MovedAfterEpoch,
         Self::ClusterReverted,
         Self::LinkedAgain,
         Self::HomeMoved,

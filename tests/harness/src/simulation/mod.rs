@@ -26,7 +26,8 @@
 //!
 //! **What is checked when:**
 //! - after every tick: what running nodes report of themselves, such as terms, leaders and applied records
-//!   ([`checkers`]); a node may stop only because of its disk or because it was removed;
+//!   ([`checkers`]); a node may stop only because of its disk or because it was removed; an edge that calls its
+//!   documents complete shows whole transactions (`edges/moments.rs`);
 //! - every 500 ms, in addition: the logs and votes on all disks, and the documents that edges show;
 //! - at random moments: queries, live results and the rows of indexes (`queries/mod.rs`);
 //! - after the last fault, with everything repaired: every shard serves requests, membership changes finish, all voters
@@ -591,6 +592,7 @@ impl World {
         }
         if !self.edges.is_empty() {
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| self.edges.tills.look(&node))?;
+            self.check_edge_moments()?;
         }
         self.count_snapshots();
         // A node may stop because its disk is full or broken, or because it was removed and then restarted. Anything

@@ -83,7 +83,14 @@ impl QueryReader {
     /// The cursor of the answer carries `moment` to the next page.
     #[must_use]
     pub fn finish(self, moment: Option<&str>) -> Answer {
-        self.execution.finish(true, moment)
+        self.finish_as(true, moment)
+    }
+
+    /// The same for a result that may not be complete.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn finish_as(self, is_complete: bool, moment: Option<&str>) -> Answer {
+        self.execution.finish(is_complete, moment)
     }
 
     fn advance(&mut self) -> Result<bool, Problem> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use skerry_channel::limits::SHARDS_MAX;
 use skerry_model::limits::COLLECTIONS_MAX;
 use skerry_model::policy::Policy;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{
     CatalogVersion, ClusterId, CollectionId, CollectionName, Nonce, Origin, PluginDigest, PluginName, Secret, Timeline,
 };
@@ -418,6 +419,15 @@ impl Links {
         if Mistake::StrictFirst.is_made() && self.own.is_some_and(|own| collection.is_home(own.cluster)) {
             return Ok(());
         }
+        self.check_sole_writer(name, collection, timeline)
+    }
+
+    fn check_sole_writer(
+        &self,
+        name: &CollectionName,
+        collection: &Collection,
+        timeline: Timeline,
+    ) -> Result<(), Error> {
         self.check_home(name, collection)?;
         self.check_restored(timeline)
     }
@@ -426,19 +436,26 @@ impl Links {
     /// and lists would change twice.
     ///
     /// # Errors
-    /// [`Error`], only for a shared collection.
+    /// A problem, only for a shared collection.
     #[doc(hidden)]
     pub fn check_restore(
         &self,
         name: &CollectionName,
         collection: &Collection,
         timeline: Timeline,
-    ) -> Result<(), Error> {
-        if collection.shared().is_none() {
+    ) -> Result<(), Problem> {
+        let Some(shared) = collection.shared() else { return Ok(()) };
+        self.check_sole_writer(name, collection, timeline)?;
+        let previous = shared.previous_home.and_then(|id| self.members.get(&id)).filter(|_| collection.policy.merges());
+        let Some(removed) = previous.filter(|member| !member.is_linked() && !member.is_retired()) else {
             return Ok(());
-        }
-        self.check_home(name, collection)?;
-        self.check_restored(timeline)
+        };
+        let removed = &removed.description.name;
+        let detail = format!(
+            "the removed cluster {removed} may still take itself for the home of {name}, and restore it too: link it again, run \
+             `skerry replica retire {removed}`, or restore --into a new collection"
+        );
+        Err(Problem::new(ProblemKind::Refused, detail))
     }
 
     /// Like [`Self::check_write`], for a read. Away from its home, a strict collection can be read, but may be out of date.

@@ -81,6 +81,22 @@ pub struct Member {
 }
 
 impl Member {
+    /// The highest generation of a removed cluster. It replaces all others, so each cluster hears of it.
+    const RETIRED: u32 = u32::MAX - 1;
+
+    /// Whether it will never be linked again, so that others may use its shares.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_retired(&self) -> bool {
+        self.generation == Self::RETIRED
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retired(&self) -> Self {
+        Self { generation: Self::RETIRED, ..self.clone() }
+    }
+
     #[must_use]
     pub const fn is_linked(&self) -> bool {
         self.generation % 2 == 1

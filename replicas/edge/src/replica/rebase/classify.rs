@@ -79,6 +79,8 @@ pub(crate) enum BeforeRestore {
 pub(crate) struct Findings {
     /// Changes that came back through linked clusters.
     pub(crate) contained: BTreeSet<ChangeId>,
+    /// Waiting changes whose epoch has ended without a record of its changes.
+    pub(crate) forgotten: BTreeSet<ChangeId>,
     /// Reissues of which an original has come that way.
     pub(crate) original_contained: BTreeSet<ChangeId>,
     /// The responses to probes.
@@ -224,7 +226,13 @@ impl RestoredCore<'_> {
     fn fate(&self, local: &LocalChange<'_>, before: BeforeRestore) -> Fate {
         let fates = self.by_each_number(local, before);
         let id = (local.slot.position, local.entry.incarnation);
-        if self.findings.contained.contains(&id) || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
+        let is_contained = self.findings.contained.contains(&id);
+        // Another copy of the folder has used this number, for this change or for another one.
+        let is_of_copy = is_contained && local.is_by_number && !local.identity.may_have_sent(local.slot.position);
+        if before == BeforeRestore::Unsent && (is_of_copy || self.findings.forgotten.contains(&id)) {
+            return Fate::Refused(in_doubt());
+        }
+        if is_contained || fates.iter().any(|(_, fate)| *fate == Fate::InCore) {
             return Fate::InCore;
         }
         if self.findings.original_contained.contains(&id) {

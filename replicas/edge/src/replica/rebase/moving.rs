@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_channel::change::{Change, Original};
-use skerry_channel::message::{Catalog, Collection};
+use skerry_channel::message::{Catalog, Collection, owner};
 use skerry_model::ids::shard_of;
 use skerry_model::{CollectionId, CollectionName, Epoch, Incarnation, Nonce, Secret, ShardId};
 use skerry_store::KeyRange;
@@ -22,7 +22,7 @@ use skerry_store::KeyRange;
 use super::classify::ChangeId;
 use crate::keys::cursor::CursorRole;
 use crate::keys::identity::KnownCluster;
-use crate::keys::outbox::OutboxEntry;
+use crate::keys::outbox::{OutboxEntry, Withdrawal};
 use crate::keys::stranded::Stranded;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::replica::kept::KeptSlot;
@@ -92,40 +92,67 @@ impl Replica {
         self.load()
     }
 
-    /// The kept changes to documents that have begun a new epoch since, with their own epochs.
-    fn kept_in_ended_epochs(&self) -> Result<Vec<(KeptSlot, Incarnation, Epoch)>, Error> {
-        let mut ended = Vec::new();
+    /// Notes that a linked cluster has heard of this edge's wish to move there.
+    pub(crate) fn note_move(&mut self) {
+        let own = Some(self.identity.incarnation.number);
+        if std::mem::replace(&mut self.identity.asked_to_move, own) != own {
+            self.put_identity();
+        }
+    }
+
+    /// Takes the news that edges with this name have `moved`. If one is a copy of this folder, it may have delivered the unsent changes
+    /// of its incarnations, under names that this cluster would not recognize. So they are stranded instead of being reapplied.
+    pub(crate) fn follow_moved_copies(&mut self, moved: &[(Option<Nonce>, u32)]) -> Result<(), Error> {
+        let own = self.identity.secret.as_ref().map(owner);
+        let of_copy = moved.iter().find(|(owner, up_to)| *owner == own && Some(*up_to) > self.identity.asked_to_move);
+        let Some((_, up_to)) = of_copy else { return Ok(()) };
+        for slot in self.outbox.all_slots(PendingPhase::Waiting).collect::<Vec<_>>() {
+            let entry = self.outbox.entry(&self.table, slot)?;
+            if entry.incarnation.number <= *up_to && entry.withdrawn.is_none() {
+                self.put_waiting(
+                    &entry.place()?,
+                    slot,
+                    &OutboxEntry { withdrawn: Some(Withdrawal::Forgotten), ..entry },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The kept changes with their rows. With `only_ended`, those to documents that have begun a new epoch since.
+    fn kept_changes(&self, only_ended: bool) -> Result<Vec<(KeptSlot, OutboxEntry)>, Error> {
+        let mut found = Vec::new();
         for kept in self.kept_slots(usize::MAX)? {
             let entry = self.kept_entry(kept)?;
             let epoch = entry.change()?.epoch;
-            if self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
-                ended.push((kept, entry.incarnation, epoch));
+            if !only_ended || self.head(&entry.place()?)?.is_some_and(|head| head.epoch != epoch) {
+                found.push((kept, entry));
             }
         }
-        Ok(ended)
+        Ok(found)
     }
 
     /// See [`Lookup::ended`](skerry_channel::message::Lookup::ended). An edge that moves names the epochs of all acknowledged
     /// changes, because one may have ended since its last sync.
     pub(crate) fn ended_epochs(&self, is_move: bool) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
-        if !is_move {
-            let ended = self.kept_in_ended_epochs()?.into_iter();
-            return Ok(ended.map(|(kept, incarnation, epoch)| ((kept.slot.position, incarnation), epoch)).collect());
-        }
-        let kept = self.kept_slots(usize::MAX)?.into_iter().map(|kept| (kept.slot, self.kept_entry(kept)));
-        let accepted =
-            self.outbox.all_slots(PendingPhase::Accepted).map(|slot| (slot, self.outbox.entry(&self.table, slot)));
-        let epoch = |(slot, entry): (OutboxSlot, Result<OutboxEntry, Error>)| {
-            let entry = entry?;
-            Ok(((slot.position, entry.incarnation), entry.change()?.epoch))
-        };
-        kept.chain(accepted).map(epoch).collect()
+        let kept = self.kept_changes(!is_move)?.into_iter().map(|(kept, entry)| (kept.slot, entry));
+        let accepted = if is_move { self.entries_in(PendingPhase::Accepted)? } else { Vec::new() };
+        epochs_of(kept.chain(accepted))
+    }
+
+    /// The epochs of the waiting changes whose verdicts may have been lost.
+    pub(crate) fn unanswered_epochs(&self) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
+        let waiting = self.entries_in(PendingPhase::Waiting)?.into_iter();
+        epochs_of(waiting.filter(|(slot, _)| self.identity.may_have_sent(slot.position)))
+    }
+
+    fn entries_in(&self, phase: PendingPhase) -> Result<Vec<(OutboxSlot, OutboxEntry)>, Error> {
+        self.outbox.all_slots(phase).map(|slot| Ok((slot, self.outbox.entry(&self.table, slot)?))).collect()
     }
 
     /// The documents of an older core contain the changes of their ended epochs, but can no longer tell.
     pub(super) fn forget_ended_epochs(&mut self) -> Result<(), Error> {
-        for (kept, ..) in self.kept_in_ended_epochs()? {
-            let entry = self.kept_entry(kept)?;
+        for (kept, entry) in self.kept_changes(true)? {
             self.forget_kept(kept)?;
             self.leave_transaction(&entry)?;
         }
@@ -198,6 +225,10 @@ impl Replica {
         }
         Ok(taken)
     }
+}
+
+fn epochs_of(changes: impl Iterator<Item = (OutboxSlot, OutboxEntry)>) -> Result<BTreeMap<ChangeId, Epoch>, Error> {
+    changes.map(|(slot, entry)| Ok(((slot.position, entry.incarnation), entry.change()?.epoch))).collect()
 }
 
 /// A nonce that stands for an incarnation in one shard.

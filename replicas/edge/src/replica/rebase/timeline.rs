@@ -73,7 +73,11 @@ impl Replica {
     }
 
     /// The same for the originals that these changes name.
-    pub(crate) fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[doc(hidden)]
+    pub fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
         self.doubtful(welcome, |local| reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
     }
 

@@ -16,7 +16,7 @@ use send_wrapper::SendWrapper;
 use skerry_api::tasks::timeout;
 use skerry_channel::message::Answer;
 use skerry_edge::limits::EXCHANGE_TIMEOUT;
-use skerry_edge::wire::{HttpClient, HttpRequest, HttpResponse, HttpWire, NetworkError, Wire};
+use skerry_edge::wire::{EnvelopeWire, HttpClient, HttpRequest, HttpResponse, HttpWire, NetworkError, Wire};
 use skerry_edge::{Account, CoreError};
 use skerry_model::{PluginDigest, PluginName};
 use wasm_bindgen::JsCast as _;
@@ -215,6 +215,10 @@ impl Wire for JsWire {
         silence: Duration,
     ) -> BoxFuture<'a, Result<Answer, CoreError>> {
         self.http.exchange(url, frame, silence)
+    }
+
+    fn envelopes(&self) -> Option<&dyn EnvelopeWire> {
+        self.http.envelopes()
     }
 
     fn component<'a>(

@@ -169,7 +169,10 @@ impl Service {
     async fn transact(&self, transaction: Transaction, key: &str) -> Answer<String> {
         self.modules.wait_for_validator(&self.edge).await;
         match self.edge.transact(transaction, Some(key.parse()?)).await {
-            Ok(done) => Ok(text(CommittedBody::json_of(&Committed { scn: String::new(), documents: done.documents }))),
+            Ok(done) => {
+                let committed = Committed { scn: String::new(), documents: done.documents };
+                Ok(text(CommittedBody::json_with(&committed, done.complete)))
+            }
             Err(problem) if problem.kind == ProblemKind::DiskFull => Err(storage_full()),
             Err(problem) => Err(problem),
         }

@@ -94,7 +94,7 @@ impl Purchase {
 /// The clients of all clusters of a world. Clones share them.
 #[derive(Debug, Clone)]
 pub(in crate::simulation) struct Customers {
-    pub(super) ledger: Arc<Mutex<Ledger>>,
+    pub(in crate::simulation) ledger: Arc<Mutex<Ledger>>,
     plans: Arc<Mutex<Plans>>,
 }
 

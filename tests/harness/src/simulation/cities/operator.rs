@@ -84,7 +84,10 @@ impl Cities {
         }
         self.note(&format!("{command:?}"));
         match command {
-            Command::MoveEdge => self.move_edge_here(),
+            Command::MoveEdge => {
+                self.await_epoch_of_next()?;
+                self.move_edge_here();
+            }
             Command::Restore => self.restore_within(2 * BETWEEN_US_MAX)?,
             Command::Revert => self.revert()?,
             Command::Remove => self.destroy_next()?,
@@ -125,9 +128,30 @@ impl Cities {
         }
     }
 
+    /// Keeps the last edge of the next cluster offline until a document begins an epoch there, if one does so soon.
+    fn await_epoch_of_next(&mut self) -> Result<(), String> {
+        let (next, end) = (self.next(), self.world.now_us + BETWEEN_US_MAX);
+        let city = &self.world.linked[next].0;
+        if city.edges.is_empty() || !self.world.cities().any(World::begins_epochs) {
+            return Ok(());
+        }
+        city.edges.cut_last();
+        let before = city.epochs();
+        while self.world.now_us < end {
+            self.endure(RETRY_US_MAX)?;
+            if before.is_some() && self.world.linked[next].0.epochs() > before {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn move_edge_here(&mut self) {
         let (next, world) = (self.next(), &mut self.world);
         if world.linked[next].0.edges.move_one(&mut world.edges) {
+            if world.linked[next].0.epochs() > Some(0) {
+                world.faults.add(FaultKind::MovedAfterEpoch);
+            }
             world.faults.add(FaultKind::EdgeMoved);
         }
     }

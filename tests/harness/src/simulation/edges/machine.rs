@@ -2,7 +2,7 @@
 //! own tokio runtime.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +36,7 @@ pub(crate) struct EdgeMachine {
     now_us: Arc<AtomicU64>,
     disk: Disk,
     fuse: Fuse,
+    has_committed: Arc<AtomicBool>,
     cores: Vec<String>,
     subscription: Subscription,
     seed: u64,
@@ -74,6 +75,7 @@ impl EdgeMachine {
             now_us: Arc::default(),
             disk: Disk::new(seed),
             fuse: Fuse::default(),
+            has_committed: Arc::default(),
             cores,
             subscription: if number.is_multiple_of(2) { only_checked() } else { Subscription::All },
             seed,
@@ -84,6 +86,11 @@ impl EdgeMachine {
     /// The edge; `None` while it does not run.
     pub(crate) fn edge(&self) -> Option<&Edge> {
         self.process.as_ref().map(|(_, edge)| edge)
+    }
+
+    /// Whether the edge runs, and has written to its database since the last call.
+    pub(crate) fn take_new_commits(&self) -> bool {
+        self.has_committed.swap(false, Ordering::Relaxed) && !self.has_stopped()
     }
 
     /// Starts the process. It does not run if the disk fails at once.
@@ -98,7 +105,12 @@ impl EdgeMachine {
                 replica: self.replica.clone(),
                 core: self.cores[0].clone(),
                 subscription: Some(self.subscription.clone()),
-                database: Arc::new(Fused { log: self.disk.log(), disk: self.disk.clone(), fuse: self.fuse.clone() }),
+                database: Arc::new(Fused {
+                    log: self.disk.log(),
+                    disk: self.disk.clone(),
+                    fuse: self.fuse.clone(),
+                    has_committed: Arc::clone(&self.has_committed),
+                }),
                 clock: Arc::new(SimulatedClock::new(&self.now_us, &self.skew_ms)),
                 random: Arc::new(SimulatedRandom::new(random)),
                 resolvers: Arc::new(self.plugins),
@@ -185,6 +197,7 @@ struct Fused {
     log: SimulatedLog,
     disk: Disk,
     fuse: Fuse,
+    has_committed: Arc<AtomicBool>,
 }
 
 impl OrderedStore for Fused {
@@ -203,6 +216,7 @@ impl LogDb for Fused {
     }
 
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
+        self.has_committed.store(true, Ordering::Relaxed);
         let stop = {
             let fuse = &mut *self.fuse.0.lock();
             match fuse {

@@ -2,6 +2,7 @@
 //! passes their requests to the code that answers `POST /v1/sync` on a node.
 
 mod machine;
+mod moments;
 mod storm;
 mod tills;
 mod wire;
@@ -154,10 +155,16 @@ impl Edges {
         self.machines.iter().map(|edge| edge.wire.pushes_ahead()).sum()
     }
 
+    /// Cuts the last edge off until it moves, or until a fault of its wire ends.
+    pub(super) fn cut_last(&self) {
+        self.machines.last().into_iter().for_each(|edge| edge.wire.set_cut(true));
+    }
+
     /// Restarts the last edge with the URLs of another cluster. Returns `false` if there is none.
     pub(super) fn move_one(&mut self, to: &mut Self) -> bool {
         self.storm.forget(self.machines.len().saturating_sub(1), &mut self.machines);
         let Some(mut edge) = self.machines.pop() else { return false };
+        edge.wire.set_cut(false);
         edge.point_at(to.cores.clone());
         to.machines.push(edge);
         true
@@ -334,7 +341,7 @@ async fn all_stranded(edge: &skerry_edge::Edge) -> Option<Vec<StrandedChange>> {
 /// A node's answer to a frame, as its HTTP route gives it.
 async fn answer(service: &SyncService, request: &[u8]) -> Result<Bytes, Problem> {
     let request = frame::decode(request).map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()))?;
-    let (answer, _) = service.sync(request, &Principal::local_operator()).await?;
+    let (answer, _) = service.sync_envelope(request, &Principal::local_operator()).await?;
     frame::encode(&answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))
 }
 
@@ -348,6 +355,25 @@ fn shown_by_edge(machine: &EdgeMachine) -> Option<Shown> {
     let shown =
         |at: Address| Some((name(&at), reader.get(&at).ok().map(|read| (read.view.bytes().clone(), read.conflicts))));
     documents().chain(lists()).chain(tills::DOCUMENTS.iter().cloned()).map(shown).collect()
+}
+
+impl super::World {
+    /// The first edge, if it runs.
+    #[must_use]
+    pub fn first_edge(&self) -> Option<&skerry_edge::Edge> {
+        self.edges.machines.first()?.edge()
+    }
+
+    /// The sum of the epochs of the documents that edges write. `None` if no node runs.
+    pub(super) fn epochs(&self) -> Option<u64> {
+        let epoch = |node: &Node, at: Address| {
+            let state = &node.shard_of(&at.collection, &at.key).state;
+            let head = read::head(&state.store(), state.catalog().collection(&at.collection)?.id, &at.key).ok()??;
+            Some(u64::from(head.epoch.get()))
+        };
+        let sum = |node| documents().chain(tills::DOCUMENTS.iter().cloned()).filter_map(|at| epoch(&node, at)).sum();
+        self.machines.iter().filter_map(Machine::node).map(sum).max()
+    }
 }
 
 /// The documents that edges or transactions write to, as a node shows them; `None` if the node cannot read them.

@@ -105,6 +105,10 @@ impl Tills {
         self.stored.lock().clone()
     }
 
+    pub(super) fn may_be_torn(&self, order: u32) -> bool {
+        order < self.at_risk
+    }
+
     pub(super) fn lose_core(&mut self) {
         self.watch = None;
     }
@@ -149,7 +153,9 @@ impl World {
         if !is_one_cut && node.shards().len() > 1 {
             tills.at_risk = tills.unused.last().copied().unwrap_or(ORDERS);
         }
-        whole_orders(&shown_by_node(&node).ok_or("the restored node shows nothing")?, |order| order < tills.at_risk)?;
+        whole_orders(&shown_by_node(&node).ok_or("the restored node shows nothing")?, |order| {
+            tills.may_be_torn(order)
+        })?;
         let watch = tills.watch.insert(VersionWatch::default());
         for at in DOCUMENTS.iter() {
             let state = &node.shard_of(&at.collection, &at.key).state;
@@ -170,7 +176,7 @@ impl World {
         let stored = self.edges.tills.stored();
         let stranded: BTreeSet<_> = self.edges.stranded.lock().values().flatten().flat_map(stranded_orders).collect();
         for (replica, shown) in self.shown() {
-            let whole = whole_orders(&shown, |order| order < self.edges.tills.at_risk && stranded.contains(&order))?;
+            let whole = whole_orders(&shown, |order| self.edges.tills.may_be_torn(order) && stranded.contains(&order))?;
             if let Some(lost) = stored.difference(&whole).find(|order| !stranded.contains(*order)) {
                 return Err(format!("order {lost} is neither at {replica} nor stranded"));
             }

@@ -12,11 +12,12 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use skerry_api::problem::status;
+use skerry_channel::envelope::AnswerEnvelope;
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Push, Request};
 use skerry_edge::CoreError;
 use skerry_edge::limits::CONNECT_TIMEOUT;
-use skerry_edge::wire::Wire;
+use skerry_edge::wire::{EnvelopeWire, Wire};
 use skerry_model::problem::Problem;
 use skerry_model::{PluginDigest, PluginName};
 use tokio::sync::oneshot;
@@ -253,7 +254,7 @@ impl EdgeWire {
         lost || state.cut || state.lost
     }
 
-    async fn travel(&self, url: &str, request: Bytes) -> Result<Answer, CoreError> {
+    async fn travel(&self, url: &str, request: Bytes) -> Result<AnswerEnvelope, CoreError> {
         let unreachable = |kind: std::io::ErrorKind| CoreError::Unreachable {
             url: url.to_owned(),
             source: Box::new(std::io::Error::from(kind)),
@@ -286,6 +287,22 @@ impl fmt::Debug for EdgeWire {
     }
 }
 
+impl EnvelopeWire for EdgeWire {
+    fn exchange_envelope<'a>(
+        &'a self,
+        url: &'a str,
+        request: Bytes,
+        most: Duration,
+    ) -> BoxFuture<'a, Result<AnswerEnvelope, CoreError>> {
+        Box::pin(async move {
+            let travelling = tokio::time::timeout(most, self.travel(url, request)).await;
+            travelling.unwrap_or_else(|elapsed| {
+                Err(CoreError::Unreachable { url: url.to_owned(), source: Box::new(elapsed) })
+            })
+        })
+    }
+}
+
 impl Wire for EdgeWire {
     fn exchange<'a>(
         &'a self,
@@ -293,12 +310,11 @@ impl Wire for EdgeWire {
         request: Bytes,
         most: Duration,
     ) -> BoxFuture<'a, Result<Answer, CoreError>> {
-        Box::pin(async move {
-            let travelling = tokio::time::timeout(most, self.travel(url, request)).await;
-            travelling.unwrap_or_else(|elapsed| {
-                Err(CoreError::Unreachable { url: url.to_owned(), source: Box::new(elapsed) })
-            })
-        })
+        Box::pin(async move { Ok(self.exchange_envelope(url, request, most).await?.message) })
+    }
+
+    fn envelopes(&self) -> Option<&dyn EnvelopeWire> {
+        Some(self)
     }
 
     fn component<'a>(

@@ -15,20 +15,20 @@ use crate::shard::read::{self, Error};
 
 /// All shards of the cluster, or one of them. Each comes with the progress that it had before its rows were taken.
 #[derive(Clone, Copy)]
-pub(super) struct Cut<'a>(pub(super) &'a [(Progress, &'a dyn OrderedStore)]);
+pub(crate) struct Cut<'a>(pub(crate) &'a [(Progress, &'a dyn OrderedStore)]);
 
 impl<'a> Cut<'a> {
-    pub(super) fn rows(self) -> impl Iterator<Item = &'a dyn OrderedStore> {
+    pub(crate) fn rows(self) -> impl Iterator<Item = &'a dyn OrderedStore> {
         self.0.iter().map(|(_, rows)| *rows)
     }
 
-    pub(super) fn rows_of(self, collection: &CollectionName, key: &DocumentKey) -> &'a dyn OrderedStore {
+    pub(crate) fn rows_of(self, collection: &CollectionName, key: &DocumentKey) -> &'a dyn OrderedStore {
         let shards = u16::try_from(self.0.len()).expect("a cluster has few shards");
         self.0[usize::from(shard_of(collection, key, shards).get())].1
     }
 
     /// The position in the feed up to which all shards are complete.
-    pub(super) fn end(self) -> VersionId {
+    pub(crate) fn end(self) -> VersionId {
         match self.0 {
             [(only, _)] => only.feed_end(),
             all => VersionId::last_of(all.iter().map(|(progress, _)| progress.resolved).min().unwrap_or(Scn::ZERO)),
@@ -36,22 +36,22 @@ impl<'a> Cut<'a> {
     }
 
     /// Versions that were replaced up to this SCN may be deleted, with their feed entries.
-    pub(super) fn horizon(self) -> Result<Scn, Error> {
+    pub(crate) fn horizon(self) -> Result<Scn, Error> {
         self.rows().try_fold(Scn::ZERO, |highest, rows| Ok(highest.max(horizon::read::<Error>(rows)?.deleted)))
     }
 
     /// All feed entries up to this SCN may be deleted.
-    pub(super) fn floor(self) -> Result<Scn, Error> {
+    pub(crate) fn floor(self) -> Result<Scn, Error> {
         self.rows().try_fold(Scn::ZERO, |highest, rows| Ok(highest.max(feed::floor::<Error>(rows)?)))
     }
 
     /// Whether the feed still names every document that has changed after a position.
-    pub(super) fn reaches_back_to(self, after: VersionId) -> Result<bool, Error> {
+    pub(crate) fn reaches_back_to(self, after: VersionId) -> Result<bool, Error> {
         self.floor().map(|floor| floor == Scn::ZERO || after.scn > floor)
     }
 
     /// The first heads in a range, also those of deleted documents. Empty only at the end of the range.
-    pub(super) fn heads(self, range: &KeyRange) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
+    pub(crate) fn heads(self, range: &KeyRange) -> Result<Vec<(CollectionId, DocumentKey, Head)>, Error> {
         let (step, mut all, mut ends) = (SCAN_STEP.div_ceil(self.0.len()).max(2), Vec::new(), Vec::new());
         for rows in self.rows() {
             let heads = read::heads(rows, range, step)?;
@@ -65,17 +65,26 @@ impl<'a> Cut<'a> {
     }
 
     /// The feed entries after a position.
-    pub(super) fn entries(self, after: VersionId) -> ByScn<'a, (VersionId, Entry)> {
-        self.by_scn(&feed::after(after), |key, row| {
+    pub(crate) fn entries(self, after: VersionId) -> ByScn<'a, (VersionId, Entry)> {
+        self.entries_after(&vec![after; self.0.len()])
+    }
+
+    /// The same with one position for each shard.
+    pub(crate) fn entries_after(self, after: &[VersionId]) -> ByScn<'a, (VersionId, Entry)> {
+        self.merged(after.iter().copied().map(feed::after), |key, row| {
             let version = feed::decode_key(key)?;
             Ok((version.scn, (version, feed::decode(row)?)))
         })
     }
 
     /// The rows of a range whose keys are in the order of their SCNs.
-    pub(super) fn by_scn<T>(self, range: &KeyRange, decode: Decode<T>) -> ByScn<'a, T> {
-        let scan = |rows| ShardScan { rows, rest: Some(range.clone()), ahead: VecDeque::new() };
-        ByScn { scans: self.rows().map(scan).collect(), decode, step: SCAN_STEP.div_ceil(self.0.len()) }
+    pub(crate) fn by_scn<T>(self, range: &KeyRange, decode: Decode<T>) -> ByScn<'a, T> {
+        self.merged(std::iter::repeat(range.clone()), decode)
+    }
+
+    fn merged<T>(self, ranges: impl Iterator<Item = KeyRange>, decode: Decode<T>) -> ByScn<'a, T> {
+        let scan = |(rows, range)| ShardScan { rows, rest: Some(range), ahead: VecDeque::new() };
+        ByScn { scans: self.rows().zip(ranges).map(scan).collect(), decode, step: SCAN_STEP.div_ceil(self.0.len()) }
     }
 }
 
@@ -84,7 +93,7 @@ type Decode<T> = fn(&[u8], &[u8]) -> Result<(Scn, T), Error>;
 type SameScn<T> = (Scn, Vec<(usize, T)>);
 
 /// A k-way merge of the rows of all shards.
-pub(super) struct ByScn<'a, T> {
+pub(crate) struct ByScn<'a, T> {
     scans: Vec<ShardScan<'a, T>>,
     decode: Decode<T>,
     step: usize,
@@ -109,7 +118,7 @@ impl<T> ShardScan<'_, T> {
 
 impl<T> ByScn<'_, T> {
     /// The rows with the next SCN.
-    pub(super) fn next(&mut self) -> Result<Option<SameScn<T>>, Error> {
+    pub(crate) fn next(&mut self) -> Result<Option<SameScn<T>>, Error> {
         let firsts =
             self.scans.iter_mut().map(|scan| scan.peek(self.decode, self.step)).collect::<Result<Vec<_>, _>>()?;
         let (Some(scn), mut rows) = (firsts.into_iter().flatten().min(), Vec::new()) else { return Ok(None) };

@@ -1,7 +1,6 @@
 //! The command `export`.
 
 use std::fs::{self, File, Metadata};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -11,6 +10,7 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
+use skerry_channel::echo;
 use skerry_files::CsvWriter;
 use skerry_model::CollectionName;
 use skerry_model::problem::ProblemKind;
@@ -63,16 +63,16 @@ enum Pages {
     Incomplete,
 }
 
-#[derive(Default)]
+#[derive(Default, PartialEq, Eq)]
 struct Tally {
     count: u64,
-    digest: DefaultHasher,
+    digest: u64,
 }
 
 impl Tally {
-    fn with(mut self, Listed { key, view, .. }: &Listed) -> Self {
-        (key.as_str(), view.bytes()).hash(&mut self.digest);
-        Self { count: self.count + 1, ..self }
+    fn with(self, Listed { key, view, .. }: &Listed) -> Self {
+        let digest = echo::digest(&[key.as_str().as_bytes(), b"\0", view.bytes()].concat());
+        Self { count: self.count + 1, digest: self.digest.wrapping_add(digest) }
     }
 }
 
@@ -147,7 +147,7 @@ impl Export {
     async fn has_changed(&self, client: &Client, exported: &Tally) -> Result<bool, Error> {
         let all = client.scan_all(&self.collection, &self.prefix, Consistency::Linearizable);
         let again = all.try_fold(Tally::default(), |tally, listed| async move { Ok(tally.with(&listed)) }).await?;
-        Ok(again.digest.finish() != exported.digest.finish())
+        Ok(again != *exported)
     }
 
     /// Writes to a temporary file and renames it at the end, so that an incomplete export never has the final name. A pipe

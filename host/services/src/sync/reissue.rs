@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use skerry_model::ShardId;
 use skerry_model::engine::Version;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
@@ -17,6 +18,8 @@ use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
+use crate::shard::catalog::links::Link;
+use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::keys::reissued::{self, Reissued};
 use crate::shard::limits::REISSUED_CHANGES_MAX;
 use crate::shard::record::{Documents, LinkNote};
@@ -24,9 +27,22 @@ use crate::shard::record::{Documents, LinkNote};
 /// Whether a question about the changes to a document must go through [`ask`].
 pub(super) fn is_needed(node: &Node, at: &Address) -> bool {
     let catalog = node.catalog_shard().state.catalog();
+    may_get_originals(node) && catalog.collection(&at.collection).is_some_and(|known| known.shared().is_some())
+}
+
+/// Whether a link may still bring changes that a lookup does not find: a cluster is away, or has returned and is not copied yet.
+pub(super) fn may_get_originals(node: &Node) -> bool {
+    let catalog = node.catalog_shard().state.catalog();
+    let is_copied = |cluster, link: &Link| {
+        let (remote, round) = (RemoteShard { cluster, shard: ShardId::new(0) }, link.round);
+        let progress = link::progress(&node.shards()[remote.local(node.shards().len())].state.store(), remote);
+        let cursor = progress.ok().and_then(|progress| progress.cursor);
+        !link.is_torn && cursor.is_some_and(|cursor| cursor.reader.number == round && cursor.in_feed().is_some())
+    };
+    let has_returned = |cluster| catalog.links.members[&cluster].generation > 1;
     catalog.links_transactions()
-        && catalog.links.away().next().is_some()
-        && catalog.collection(&at.collection).is_some_and(|known| known.shared().is_some())
+        && (catalog.links.away().next().is_some()
+            || catalog.links.others().any(|(cluster, _, link)| has_returned(cluster) && !is_copied(cluster, link)))
 }
 
 /// For each change of an edge, whether the document contains it. Notes the others.

@@ -19,6 +19,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use super::SyncService;
 use super::moves::Arrival;
+use super::reissue::may_get_originals;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
@@ -145,7 +146,7 @@ impl SyncService {
                     is_move,
                     is_name_removed,
                     has_lineages,
-                    cancels_originals: has_lineages && links.away().next().is_some(),
+                    cancels_originals: may_get_originals(&self.node),
                 });
                 Some(Restored { replay: replay && linked.is_none(), confirmed, linked })
             }

@@ -1,12 +1,18 @@
 //! The random worlds must notice when a rule of indexes or queries is left out.
 
-use skerry_host::shard::mistake::Mistake;
+use std::fmt::Debug;
+
+use skerry_host::shard::mistake::{FurtherMistake, Mistake};
 use skerry_tests::simulation::{self, Setup};
 
 const SEEDS: u64 = 60;
 
-/// Runs seeds until one of them fails in one of these ways. It must pass without the mistake.
 fn find(mistake: Mistake, edges: usize, expected: &[&str]) {
+    find_with(Mistake::make_on_this_thread, mistake, edges, expected);
+}
+
+/// Runs seeds until one of them fails in one of these ways. It must pass without the mistake.
+fn find_with<M: Copy + Debug>(make: fn(Option<M>), mistake: M, edges: usize, expected: &[&str]) {
     let (nodes, shards, transactions) = (1, 2, edges == 0);
     let setup = |seed| Setup {
         nodes,
@@ -18,9 +24,9 @@ fn find(mistake: Mistake, edges: usize, expected: &[&str]) {
         archived: None,
         ..Setup::of(seed)
     };
-    Mistake::make_on_this_thread(Some(mistake));
+    make(Some(mistake));
     let failure = (1..=SEEDS).find_map(|seed| simulation::run(&setup(seed)).err());
-    Mistake::make_on_this_thread(None);
+    make(None);
     let failure = failure.unwrap_or_else(|| panic!("{SEEDS} seeds do not find {mistake:?}"));
     assert!(expected.iter().any(|words| failure.what.contains(words)), "{failure}");
     simulation::run(&setup(failure.seed)).unwrap_or_else(|failure| panic!("{failure}"));
@@ -44,5 +50,5 @@ fn live_queries_must_hear_of_deletes() {
 
 #[test]
 fn edges_must_get_the_versions_of_one_cut() {
-    find(Mistake::EdgesGetHeads, 2, &["shows no single moment"]);
+    find_with(FurtherMistake::make_on_this_thread, FurtherMistake::EdgesGetHeads, 2, &["shows no single moment"]);
 }

@@ -20,7 +20,7 @@ use super::limits::PULL_STEPS_MAX;
 use crate::shard::DocumentId;
 use crate::shard::keys::feed::{Entry, Tie};
 use crate::shard::limits::FEED_STEP;
-use crate::shard::mistake::Mistake;
+use crate::shard::mistake::FurtherMistake;
 use crate::shard::read::Error;
 
 /// If the documents do not fit, the next attempt takes this many times fewer SCNs, and so fewer changes of each document.
@@ -119,7 +119,7 @@ impl<'a> CutReader<'a> {
             let (last, count) = scns.last().copied().unwrap_or((end, 0));
             let scn = if backlog.is_all && count == backlog.entries.len() { end } else { last };
             let moment = Some(scn).filter(|scn| horizon.is_some_and(|horizon| *scn >= horizon));
-            let as_of = moment.filter(|_| !Mistake::EdgesGetHeads.is_made());
+            let as_of = moment.filter(|_| !FurtherMistake::EdgesGetHeads.is_made());
             documents = self.documents(&backlog.entries[..count], as_of, documents)?;
             if documents.len() == count {
                 let is_later = |document: &Document| as_of.is_some_and(|scn| document.version.scn > scn);

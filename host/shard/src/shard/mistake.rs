@@ -64,12 +64,20 @@ pub enum Mistake {
     ChangesUnmerged,
     /// Live queries do not hear of deletes.
     DeletesUnreported,
+}
+
+/// The further switches. [`Mistake`] is released, so it cannot grow.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FurtherMistake {
     /// Edges get the newest version of each document, and not that of one cut.
     EdgesGetHeads,
 }
 
 thread_local! {
     static MADE: Cell<Option<Mistake>> = const { Cell::new(None) };
+    static FURTHER: Cell<Option<FurtherMistake>> = const { Cell::new(None) };
 }
 
 impl Mistake {
@@ -81,5 +89,16 @@ impl Mistake {
     #[inline]
     pub fn is_made(self) -> bool {
         cfg!(debug_assertions) && MADE.get() == Some(self)
+    }
+}
+
+impl FurtherMistake {
+    pub fn make_on_this_thread(mistake: Option<Self>) {
+        FURTHER.set(mistake);
+    }
+
+    #[inline]
+    pub fn is_made(self) -> bool {
+        cfg!(debug_assertions) && FURTHER.get() == Some(self)
     }
 }

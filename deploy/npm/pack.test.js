@@ -161,9 +161,13 @@ for (const [name, command, signal] of [
 ]) {
   test(`${signal} for ${name} leaves no orphan`, PATIENCE, async (t) => {
     const dev = await startDev(t, ...command);
+    // The program can be ready before the launcher has returned from starting it. A forwarded signal shows that it has.
+    const greeting = signal === "SIGKILL" ? "reloaded\n" : "";
+    if (greeting) dev.child.kill("SIGHUP");
+    await dev.printed(greeting);
     dev.child.kill(signal);
     await dev.closed;
-    assert.equal(dev.output, "ready\nstopped by TERM\n");
+    assert.equal(dev.output, `ready\n${greeting}stopped by TERM\n`);
   });
 }
 

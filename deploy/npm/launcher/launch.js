@@ -16,14 +16,16 @@ const PARENT_POLL_MS = 250;
 export function launch(program) {
   const path = find(program);
   for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
+  // Both come first, because this process or its parent can end as soon as the program runs.
+  const guard = startGuard();
+  whenNpmEnds(program, () => child.kill("SIGTERM"));
   const child = spawn(path, process.argv.slice(2), { stdio: descriptors(process.argv) });
   child.on("error", ({ message }) => {
     const advice = message.includes("EACCES") ? "\nRun chmod +x on it, or install on a file system without noexec." : "";
     fail(program, `cannot run ${path}: ${message}${advice}`);
   });
   if (child.pid === undefined) return;
-  const guard = startGuard(child.pid);
-  whenNpmEnds(program, () => child.kill("SIGTERM"));
+  guard.stdin?.write(`${child.pid}\n`);
   child.on("exit", (code, signal) => {
     guard.kill("SIGKILL");
     process.exitCode = code ?? 1;
@@ -62,16 +64,17 @@ function descriptors(words) {
 }
 
 /**
- * Starts a shell that stops the program if this process is killed: its input then ends. It has its own process group, so
- * that it survives Ctrl-C.
- * @type {(pid: number) => import("node:child_process").ChildProcess}
+ * Starts a shell that reads the id of the program, and stops it if this process is killed: its input then ends. It has its
+ * own process group, so that it survives Ctrl-C.
+ * @type {() => import("node:child_process").ChildProcess}
  */
-function startGuard(pid) {
-  const guard = spawn("/bin/sh", ["-c", `read _; kill ${pid}`], {
+function startGuard() {
+  const guard = spawn("/bin/sh", ["-c", 'read id && { read _; kill "$id"; }'], {
     detached: true,
     stdio: ["pipe", "ignore", "ignore"],
   });
   // In an image without a shell, the program runs without a guard.
+  guard.stdin?.on("error", () => undefined);
   return guard.on("error", () => undefined);
 }
 

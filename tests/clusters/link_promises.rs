@@ -272,7 +272,8 @@ fn a_sale_is_listed_if_a_restore_has_lost_the_note_of_its_original() {
     increment(&shop.url(), 1_000);
     until_count(&urls[0], 1_011);
     link_munich_again(&mesh);
-    let (_, listed) = until_stranded(&mesh);
+    // Each city lists the document with the content that it had itself.
+    let listed = until("Berlin's entry", || stranded(&mesh.cities[0]).pop());
     assert_eq!((&listed["kind"], &listed["value"]), (&json!("repeated"), &json!({ "value": 1_011 })));
 }
 

@@ -443,6 +443,7 @@ impl Replica {
             // A core that sends two batches of one shard.
             return Ok(StagedBatch { shard: id, ends_copy: false, reapplies: false });
         };
+        self.needs_whole_states.remove(&id);
         let gone = match (is_copy, standing.copying, &batch.gone) {
             (false, ..) | (true, CopyMode::First, _) => Vec::new(),
             (true, CopyMode::Compared, Some(gone)) => {

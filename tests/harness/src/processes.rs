@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use skerry_tls::Trust;
+use tokio::net::TcpSocket;
 
 /// How long a test waits for anything before it fails.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -165,7 +166,13 @@ pub fn free_port() -> u16 {
     let first = std::process::id().wrapping_mul(PORTS_OF_A_PROCESS);
     let next = || first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)) % ports;
     let candidates = (0..ports).map(|_| TEST_PORTS.start + u16::try_from(next()).expect("it is below a port"));
-    let mut free = candidates.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    // The probe does not listen. A process that another thread starts just now inherits it for a moment, and would block the port.
+    let probe = |port: u16| {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(([127, 0, 0, 1], port).into())
+    };
+    let mut free = candidates.filter(|port| probe(*port).is_ok());
     free.next().expect("the loopback has ports")
 }
 

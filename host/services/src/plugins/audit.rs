@@ -120,9 +120,10 @@ impl PluginService {
         }
         self.audit.audited.fetch_add(1, Ordering::Relaxed);
         if let Some(inputs) = diverging {
-            self.audit.divergences.fetch_add(1, Ordering::Relaxed);
             tracing::error!(collection = %name, %key, %digest, %version, "a plugin's result differs from the leader's");
+            // Before the alarm, so that whoever follows it finds them.
             self.keep_inputs(&name, digest, version, &inputs);
+            self.audit.divergences.fetch_add(1, Ordering::Relaxed);
         }
     }
 

@@ -62,7 +62,7 @@ impl Schema {
         match self {
             Self::Set { collection, schema, dry_run } => {
                 let schema = document::parse(&schema.read_json(SCHEMA_BODY_BYTES_MAX)?)?;
-                warn_of_unknown_keywords(&schema, output);
+                warn_of_idle_keywords(&schema, output);
                 if *dry_run {
                     return list_invalid(client, collection, &schema, output).await;
                 }
@@ -83,13 +83,13 @@ impl Schema {
     }
 }
 
-fn warn_of_unknown_keywords(schema: &Map<String, Value>, output: Output) {
+fn warn_of_idle_keywords(schema: &Map<String, Value>, output: Output) {
     // The core decides whether the schema is valid.
     if let Ok(text) = document::View::of(schema)
         && let Ok(schema) = skerry_schema::Schema::compiled(&text)
     {
-        for at in schema.unknown_keywords() {
-            output.warn(&format!("the keyword at \"#{}\" is unknown, and checks nothing", plain(at)));
+        for warning in schema.warnings() {
+            output.warn(&plain(&warning));
         }
     }
 }

@@ -61,11 +61,10 @@ impl Findings {
         self.groups.into_values().flatten().map(|finding| finding.violation).collect()
     }
 
-    /// A violation that `before` does not have, or that has become worse.
+    /// A violation that `before` does not have, or that has become worse. If either list is partial, any violation may be new.
     pub(crate) fn added_to(&self, before: &Self) -> Option<Violation> {
-        // Otherwise mending one violation would be refused because of the next one.
-        if before.is_partial {
-            return None;
+        if self.is_partial || before.is_partial {
+            return self.groups.values().flatten().next().map(|finding| finding.violation.clone());
         }
         self.groups.iter().find_map(|(group, now)| {
             let then = before.groups.get(group).map_or(&[][..], Vec::as_slice);
@@ -94,7 +93,7 @@ fn places(error: &ValidationError<'_>) -> Vec<(String, String)> {
     match error.kind() {
         Kind::Required { property: Value::String(name) } => vec![field(name, "the field is missing")],
         Kind::AdditionalProperties { unexpected } | Kind::UnevaluatedProperties { unexpected }
-            if (1..=UNEXPECTED_BYTES_MAX / (path.len() + size_of::<Finding>())).contains(&unexpected.len()) =>
+            if are_listed(unexpected, &path) =>
         {
             unexpected.iter().map(|name| field(name, "the field is not allowed")).collect()
         }
@@ -108,8 +107,17 @@ fn places(error: &ValidationError<'_>) -> Vec<(String, String)> {
     }
 }
 
+/// Whether each of these fields of an object counts as a violation of its own.
+fn are_listed(unexpected: &[String], path: &str) -> bool {
+    (1..=UNEXPECTED_BYTES_MAX / (path.len() + size_of::<Finding>())).contains(&unexpected.len())
+}
+
 fn excess(error: &ValidationError<'_>) -> Option<f64> {
     let bound = match error.kind() {
+        Kind::AdditionalProperties { unexpected } | Kind::UnevaluatedProperties { unexpected } => {
+            // Too many fields count as one violation, which is worse the more they are.
+            return (!are_listed(unexpected, &error.instance_path().to_string())).then_some(unexpected.len() as f64);
+        }
         Kind::Minimum { limit }
         | Kind::Maximum { limit }
         | Kind::ExclusiveMinimum { limit }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jsonschema::Draft;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 use skerry_model::document::pointer;
@@ -18,6 +19,8 @@ pub(crate) struct Graph {
     pub(crate) has_repeats: bool,
     /// JSON Pointers into the schema.
     pub(crate) unknown_keywords: Vec<String>,
+    /// JSON Pointers of known keywords that check nothing, each with the reason.
+    pub(crate) ignored_keywords: Vec<(String, &'static str)>,
 }
 
 #[derive(Default)]
@@ -57,6 +60,7 @@ impl Graph {
             pattern_count: builder.patterns.len(),
             has_repeats,
             unknown_keywords: builder.unknown_keywords(),
+            ignored_keywords: builder.ignored_keywords(),
         })
     }
 }
@@ -130,6 +134,17 @@ impl<'a> GraphBuilder<'a> {
             names.filter(|name| !keywords::is_known(name)).map(move |name| format!("{at}{}", pointer(&[name])))
         });
         unknown.take(UNKNOWN_KEYWORDS_MAX).collect()
+    }
+
+    fn ignored_keywords(&self) -> Vec<(String, &'static str)> {
+        let draft = Draft::default().detect(self.root);
+        let ignored = self.found.iter().flat_map(|(at, value)| {
+            let names = value.as_object().into_iter().flat_map(Map::keys);
+            names.filter_map(move |name| {
+                Some((format!("{at}{}", pointer(&[name])), keywords::why_ignored(draft, name, value)?))
+            })
+        });
+        ignored.take(UNKNOWN_KEYWORDS_MAX).collect()
     }
 
     /// The subschema that the reference at `at` names.

@@ -2,12 +2,12 @@
 //!
 //! A schema judges writes, and never merges. So a document can be invalid: two valid writes have merged, or the schema is
 //! newer. **A write is refused only if it adds a violation to the document that its writer saw**, or moves a value further
-//! beyond a bound.
+//! beyond a bound. If the document is too large to compare its violations, the write must leave none.
 //!
 //! | file | |
 //! |---|---|
 //! | graph.rs | which subschema applies to which value; refuses cycles and references to other files |
-//! | keywords.rs | the known keywords |
+//! | keywords.rs | the keywords and formats of each draft |
 //! | cost.rs | bounds the work of a check before it begins, because the validator cannot be interrupted |
 //! | findings.rs | the violations of a document, and whether a write has added one |
 //! | merged.rs | judges changes that were merged with concurrent ones |
@@ -113,6 +113,7 @@ impl Schema {
         let graph = Graph::of(&root)?;
         let patterns = PatternOptions::regex().size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
         let options = jsonschema::options().offline().with_pattern_options(patterns).should_validate_formats(true);
+        let options = options.with_format("uuid", keywords::is_uuid);
         Ok(Self { validator: options.build(&root).map_err(|error| not_compiled(&error))?, graph })
     }
 
@@ -120,6 +121,20 @@ impl Schema {
     #[must_use]
     pub fn unknown_keywords(&self) -> &[String] {
         &self.graph.unknown_keywords
+    }
+
+    /// A sentence for each keyword that checks nothing, or for the first ones.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let unknown = self
+            .graph
+            .unknown_keywords
+            .iter()
+            .map(|at| format!("the keyword at \"#{at}\" is unknown, and checks nothing"));
+        let ignored = self.graph.ignored_keywords.iter();
+        unknown
+            .chain(ignored.map(|(at, reason)| format!("the keyword at \"#{at}\" checks nothing: {reason}")))
+            .collect()
     }
 
     /// The violations of a document. Of a large document, only the first one.

@@ -18,7 +18,7 @@ pub const CHECK_STEPS_MAX: u64 = 10_000_000;
 pub const CHECK_DEPTH_MAX: usize = 320;
 /// The steps of listing violations, each of which takes memory. Beyond this, only the first violation is found.
 pub const REPORT_STEPS_MAX: u64 = 100_000;
-/// Runs of concurrent changes whose past views are computed for one check.
+/// Runs of concurrent changes whose past views are computed for one check. The core divides a push with more.
 pub const RUNS_MAX: usize = 256;
 /// Characters of the message of a violation.
 pub const MESSAGE_CHARS_MAX: usize = 200;

@@ -39,7 +39,8 @@ impl Schema {
         }
         let runs = change_runs(write.deltas)?;
         if runs.len() > RUNS_MAX {
-            return of_result;
+            let detail = format!("the changes have more than {RUNS_MAX} concurrent parts to check against the schema");
+            return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
         let [policy, built_in] = write.choosers;
         runs.iter().try_for_each(|run| match self.check_run(write.document, run, policy) {

@@ -109,9 +109,50 @@ fn a_large_document_reports_only_its_first_violation() {
 }
 
 #[test]
-fn a_large_document_is_mended_one_violation_at_a_time() {
+fn no_limit_lets_an_invalid_write_pass() {
     let schema = Schema::compiled(&view(&json!({"additionalProperties": {"items": {"minimum": 0}}}))).unwrap();
-    let [both, one, none] = [(-1, -1), (0, -1), (0, 0)].map(|(a, b)| view(&json!({"a": [a], "b": vec![b; 100_000]})));
-    schema.check_write(Some(&both), Some(&one)).unwrap();
-    assert!(schema.check_write(Some(&none), Some(&one)).is_err());
+    let large = |a: i8, b: i8| view(&json!({"a": [a], "b": vec![b; 100_000]}));
+    assert!(schema.check_write(Some(&large(-1, 0)), Some(&large(-1, -1))).is_err());
+    assert!(schema.check_write(Some(&view(&json!({"a": [-1]}))), Some(&large(-1, -1))).is_err());
+    assert!(schema.check_write(Some(&large(-1, 0)), Some(&view(&json!({"c": [-1]})))).is_err());
+    schema.check_write(Some(&large(-1, -1)), Some(&large(0, 0))).unwrap();
+}
+
+/// A subschema that refuses a value gets a warning exactly if the validator takes that value.
+#[test]
+fn each_keyword_checks_or_has_a_warning() {
+    let formats = "date date-time datetime duration email hostname idn-email idn-hostname ipv4 ipv6 iri iri-reference \
+        json-pointer regex relative-json-pointer time uri uri-reference uri-template uuid";
+    let formats = formats.split(' ').map(|format| (json!({"format": format}), json!("\\ ({")));
+    let cases = Vec::from_iter(formats.chain([
+        (json!({"const": 1}), json!(2)),
+        (json!({"contains": {"type": "string"}}), json!([1])),
+        (json!({"contains": {}, "minContains": 2}), json!([1])),
+        (json!({"propertyNames": {"maxLength": 1}}), json!({"ab": 1})),
+        (json!({"if": {}, "then": {"type": "string"}}), json!(1)),
+        (json!({"dependencies": {"a": ["b"]}}), json!({"a": 1})),
+        (json!({"dependentRequired": {"a": ["b"]}}), json!({"a": 1})),
+        (json!({"dependentSchemas": {"a": {"required": ["b"]}}}), json!({"a": 1})),
+        (json!({"prefixItems": [{"type": "string"}]}), json!([1])),
+        (json!({"unevaluatedItems": {"type": "string"}}), json!([1])),
+        (json!({"unevaluatedProperties": {"type": "string"}}), json!({"a": 1})),
+        (json!({"$ref": "#/definitions/any", "type": "string"}), json!(1)),
+        (json!({"readOnly": true}), json!(1)),
+    ]));
+    let old = ["04", "06", "07"].map(|draft| format!("http://json-schema.org/draft-{draft}/schema#"));
+    let new = ["2019-09", "2020-12"].map(|draft| format!("https://json-schema.org/draft/{draft}/schema"));
+    let mut wrong = Vec::new();
+    for (draft, (subschema, value)) in
+        old.iter().chain(&new).flat_map(|draft| cases.iter().map(move |case| (draft, case)))
+    {
+        let schema = json!({"$schema": draft, "properties": {"f": subschema}, "definitions": {"any": {}}});
+        let warns = !Schema::compiled(&view(&schema)).unwrap().warnings().is_empty();
+        if warns != rules(&schema, &json!({"f": value})).is_empty() {
+            wrong.push(format!("{draft} {subschema} warns: {warns}"));
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
+    let seven = json!({"$schema": old[2], "properties": {"f": {"format": "uuid"}}});
+    let broken = |text: &str| rules(&seven, &json!({"f": text})).len();
+    assert_eq!([broken("nope"), broken("0192f0C1-7b1e-7c3a-9d2e-1a2b3c4d5e6f")], [1, 0]);
 }

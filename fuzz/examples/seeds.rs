@@ -97,6 +97,7 @@ fn credentials() -> Seeds {
     vec![
         ("jwt", text(&credentials::signed_jwt())),
         ("token", text(&token.reveal())),
+        ("right", text("write:orders:assignee=a%2Fb,team={teams}/eu-")),
         ("enrolment-token", text(&enrolment.reveal())),
         ("enrolment-content", [&[1], &*content].concat()),
     ]

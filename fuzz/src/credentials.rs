@@ -1,8 +1,10 @@
-//! Tokens, enrolment tokens and the JWTs of edges. The first byte of an input says what follows: 0 for a text, 1 for the
+//! Tokens, enrolment tokens, the JWTs of edges, and rights.
+//! The first byte of an input says what follows: 0 for a text, 1 for the
 //! content of an enrolment token, which is then encoded with a valid checksum.
 
 use skerry_channel::edge_key::{EdgeKey, claimed_name, verify};
 use skerry_channel::enrolment::EnrolmentToken;
+use skerry_channel::rights::AnyRight;
 use skerry_channel::token::Token;
 use skerry_model::ClusterId;
 
@@ -47,6 +49,9 @@ pub fn check(data: &[u8]) {
     within_memory(READ_BYTES_MAX + READ_FACTOR_MAX * text.len(), || {
         drop(claimed_name(&text));
         assert!(verify(&text, &public, CLUSTER, NOW_MS).is_err() || text == jwt, "{text}");
+        if let Ok(right) = text.parse::<AnyRight>() {
+            assert_eq!(right.to_string().parse(), Ok(right), "{text}");
+        }
         if let Ok(token) = text.parse::<Token>() {
             assert_eq!(token.reveal(), text);
         }

@@ -131,6 +131,10 @@ impl Guarded {
         self.runtime.block_on(async { request.send().await.unwrap().json().await.unwrap() })
     }
 
+    pub(crate) fn bytes(&self, request: reqwest::RequestBuilder) -> Vec<u8> {
+        self.runtime.block_on(async { request.send().await.unwrap().bytes().await.unwrap().into() })
+    }
+
     /// Returns the body of the answer to a GET.
     pub(crate) fn text(&self, path: &str, token: &str) -> String {
         let request = self.request("GET", path, Some(token));
@@ -212,9 +216,9 @@ impl RawRequest {
         Self(stream)
     }
 
-    /// Reads until the server has sent this text.
+    /// Reads until the server has sent this text. Returns all that it has sent.
     #[track_caller]
-    pub(crate) fn hear(&mut self, expected: &str) {
+    pub(crate) fn hear(&mut self, expected: &str) -> String {
         let mut heard = String::new();
         while !heard.contains(expected) {
             let mut part = [0; 4096];
@@ -222,5 +226,6 @@ impl RawRequest {
             assert!(length > 0, "{heard}");
             heard.push_str(&String::from_utf8_lossy(&part[..length]));
         }
+        heard
     }
 }

@@ -57,6 +57,7 @@ GET    /v1/nothing                                      admin
 ";
 const CORE_ROUTES: &str = "
 GET    /v1/cluster                                      monitor
+POST   /v1/explain-token                                admin
 GET    /v1/issuers                                      admin
 GET    /v1/issuers/none                                 admin
 PUT    /v1/issuers/none                                 admin
@@ -103,6 +104,7 @@ DELETE /v1/replicas/none                                admin
 POST   /v1/replicas/none/pause                          admin
 POST   /v1/replicas/none/resume                         admin
 POST   /v1/replicas/none/recopy                         admin
+POST   /v1/replicas/none/retire                         admin
 GET    /v1/stranded-documents                           admin
 GET    /v1/stranded-documents/none                      admin
 DELETE /v1/stranded-documents/none                      admin

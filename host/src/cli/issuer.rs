@@ -4,8 +4,9 @@ use clap::Subcommand;
 use serde_json::json;
 use skerry_api::cli::{Error, Output, Table, patiently, plain};
 use skerry_api::client::Client;
-use skerry_api::issuers::{IssuerList, IssuerSpec};
-use skerry_channel::rights::Right;
+use skerry_api::issuers::IssuerSpec;
+use skerry_api::selectors::{AllIssuers, IssuerRequest};
+use skerry_channel::rights::{AnyRight, Requirement};
 use skerry_model::TokenName;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -23,12 +24,15 @@ pub(super) enum Issuer {
         /// URL of its keys [default: found by OpenID discovery]
         #[arg(long, value_name = "URL")]
         jwks: Option<String>,
-        /// The claim `aud` must contain this
-        #[arg(long)]
-        audience: String,
-        /// A right of each user. Its prefix can contain claims in braces. Repeat the option for more
+        /// The claim `aud` must contain this. Without it, --require must name client_id, azp, cid or appid
+        #[arg(long, required_unless_present = "require")]
+        audience: Option<String>,
+        /// A claim that each token must have. Of several values for one claim, one is enough
+        #[arg(long, value_name = "CLAIM=VALUE")]
+        require: Vec<Requirement>,
+        /// A right of each user. Its prefix and its selector can contain claims in braces. Repeat the option for more
         #[arg(long, required = true, value_name = "RIGHT")]
-        may: Vec<Right>,
+        may: Vec<AnyRight>,
     },
     /// List the issuers, and whether their keys can be fetched
     #[command(after_help = "Example:\n  skerry issuer list")]
@@ -44,12 +48,12 @@ pub(super) enum Issuer {
 impl Issuer {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self.clone() {
-            Self::Add { name, issuer, jwks, audience, may } => {
-                let spec = IssuerSpec { issuer, jwks, audience, may };
-                patiently("fetching keys", client.set_issuer(&name, &spec)).await?;
+            Self::Add { name, issuer, jwks, audience, require, may } => {
+                let spec = IssuerRequest { issuer, jwks, audience: audience.unwrap_or_default(), may, require };
+                patiently("fetching keys", client.request_issuer(&name, &spec)).await?;
                 output.show(&json!({ "added": name }), |_| format!("the users of {name} can sign in"))?;
             }
-            Self::List => output.show(&patiently("reading", client.issuers()).await?, table)?,
+            Self::List => output.show(&patiently("reading", client.all_issuers()).await?, table)?,
             Self::Remove { name } => {
                 patiently("removing", client.remove_issuer(&name)).await?;
                 output.show(&json!({ "removed": name }), |_| format!("removed issuer {name}"))?;
@@ -59,13 +63,23 @@ impl Issuer {
     }
 }
 
-fn table(list: &IssuerList) -> String {
-    let mut table = Table::new(&["NAME", "ISSUER", "AUDIENCE", "MAY", "KEYS", "STATE"]);
+fn table(list: &AllIssuers) -> String {
+    let mut table = Table::new(&["NAME", "ISSUER", "AUDIENCE", "MAY", "KEYS", "STATE", "REQUIRES"]);
     for listed in &list.issuers {
         let IssuerSpec { issuer, audience, may, .. } = &listed.spec;
-        let may = may.iter().map(Right::to_string).collect::<Vec<_>>().join(" ");
+        let (may, audience) = (listed.words(may), if audience.is_empty() { "-" } else { audience });
+        let required = Vec::from_iter(listed.require.iter().map(Requirement::to_string)).join(" ");
+        let required = plain(if required.is_empty() { "-" } else { &required });
         let state = plain(listed.error.as_deref().unwrap_or("ok"));
-        table.row([&listed.name, &plain(issuer), &plain(audience), &plain(&may), &listed.keys.len(), &state]);
+        table.row([
+            &listed.name,
+            &plain(issuer),
+            &plain(audience),
+            &plain(&may),
+            &listed.keys.len(),
+            &state,
+            &required,
+        ]);
     }
     table.to_string()
 }

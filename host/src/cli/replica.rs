@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use skerry_api::bodies::{self, HeldDocument, NewLink, ReplicaKind, Replicas};
+use skerry_api::bodies::{self, HeldDocument, NewLink, ReplicaKind};
 use skerry_api::cli::{self, Output, Table, TokenFile, patiently, text_in, utc};
 use skerry_api::client::{Client, ReplicaCommand};
+use skerry_api::selectors::{AllReplicas, WithSelectors};
 use skerry_model::Origin;
 
 /// Nodes, edges and linked clusters
@@ -91,10 +92,14 @@ impl Replica {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
         let (name, command, done) = match self {
             Self::List => {
-                let text = |listed: &Replicas| table(&listed.replicas).to_string();
-                return Ok(output.show(&patiently("listing", client.replicas()).await?, text)?);
+                let text = |listed: &AllReplicas| {
+                    table(&Vec::from_iter(listed.replicas.iter().map(|replica| replica.plain.clone()))).to_string()
+                };
+                return Ok(output.show(&patiently("listing", client.all_replicas()).await?, text)?);
             }
-            Self::Show { name } => return Ok(output.show(&patiently("asking", client.replica(name)).await?, show)?),
+            Self::Show { name } => {
+                return Ok(output.show(&patiently("asking", client.replica_with_selectors(name)).await?, show)?);
+            }
             Self::Link { urls, peer_token, peer_ca, again } => {
                 let token = peer_token.as_ref().map(TokenFile::read).transpose()?;
                 let authority = peer_ca.as_deref().map(text_in).transpose()?;
@@ -162,10 +167,11 @@ async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Or
     Ok(())
 }
 
-fn show(replica: &bodies::Replica) -> String {
-    let mut lines = vec![table(std::slice::from_ref(replica)).to_string()];
+fn show(replica: &WithSelectors<bodies::Replica>) -> String {
+    let mut lines = vec![table(std::slice::from_ref(&replica.plain)).to_string()];
     if replica.kind == ReplicaKind::Edge {
-        lines.push(format!("may: {}", replica.may.as_ref().map_or_else(|| "as its token says".to_owned(), words)));
+        let may = replica.may.as_ref().map_or_else(|| "as its token says".to_owned(), |may| replica.words(may));
+        lines.push(format!("may: {may}"));
     }
     if let Some(link) = &replica.link {
         lines.push(match link.connects_to.as_slice() {

@@ -1,18 +1,21 @@
-//! `skerry token`: create, list and revoke tokens.
+//! `skerry token`: create, list, explain and revoke tokens.
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use skerry_api::bodies::{NewToken, TOKEN_DAYS_MAX, TokenCreated};
-use skerry_api::cli::{self, Output, Remote, Source, list_tokens, patiently};
+use skerry_api::bodies::TOKEN_DAYS_MAX;
+use skerry_api::cli::{self, Output, Remote, Source, list_tokens, patiently, plain};
 use skerry_api::client::Client;
+use skerry_api::selectors::{TokenExplanation, TokenRequest};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken, check_cores};
-use skerry_channel::rights::Right;
+use skerry_channel::rights::AnyRight;
 use skerry_model::TokenName;
 use skerry_model::env::{Clock as _, SystemClock, SystemRandom};
 
 /// The longest content of `--secret-file`, in bytes.
 const SECRET_BYTES_MAX: usize = 1 << 10;
+/// The longest token of an identity provider that `explain` reads, in bytes.
+const JWT_BYTES_MAX: usize = 64 << 10;
 
 /// Tokens, with which people and programs use guarded nodes
 #[derive(Debug, Clone, Subcommand)]
@@ -24,9 +27,9 @@ pub(super) enum Token {
         #[arg(required_unless_present = "enrol")]
         name: Option<TokenName>,
         /// What its owner may do: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or
-        /// admin. Repeat the option for more rights
+        /// admin. COLLECTION:FIELD=VALUE selects by content, also after assign:. Repeat the option for more rights
         #[arg(long, required = true, value_name = "RIGHT")]
-        may: Vec<Right>,
+        may: Vec<AnyRight>,
         /// Number of days after which the token expires [default: it does not expire]
         #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=i64::from(TOKEN_DAYS_MAX)))]
         days: Option<u32>,
@@ -51,6 +54,13 @@ pub(super) enum Token {
     /// List all tokens, without their secrets
     #[command(visible_alias = "ls", after_help = "Example:\n  skerry token list")]
     List,
+    /// Say which rights a token gets, and why. This also works for the tokens of users
+    #[command(after_help = "Example:\n  skerry token explain @ann.jwt")]
+    Explain {
+        /// @FILE with the token, or - for standard input
+        #[arg(value_name = "TOKEN")]
+        explained: String,
+    },
     /// Revoke a token: every node refuses it from now on
     #[command(after_help = "Example:\n  skerry token revoke dashboard")]
     Revoke {
@@ -70,7 +80,7 @@ impl Token {
                 let for_edges = enrol.clone().map(|names| (names, skerry_channel::token::Token::new(&SystemRandom)));
                 let secret = secret.or_else(|| for_edges.as_ref().map(|(_, secret)| secret.reveal()));
                 let name = name.clone().or_else(|| enrol.as_ref().map(|names| names.token_name(created_ms)));
-                let wanted = NewToken {
+                let wanted = TokenRequest {
                     name: name.expect("the arguments have a name or --enrol"),
                     may: may.clone(),
                     days: *days,
@@ -87,17 +97,31 @@ impl Token {
                     }
                     None => None,
                 };
-                let mut created = patiently("creating", client.create_token(&wanted)).await?;
-                created.secret = token.map_or(created.secret, |token| token.reveal());
-                Ok(output.show(&created, |created: &TokenCreated| created.secret.clone())?)
+                let mut created = patiently("creating", client.request_token(&wanted)).await?;
+                created.plain.secret = token.map_or(created.plain.secret, |token| token.reveal());
+                Ok(output.show(&created, |created| created.secret.clone())?)
             }
             Self::List => list_tokens(client, output).await,
+            Self::Explain { explained } => {
+                let token = String::from_utf8_lossy(&Source::from(explained.clone()).read(JWT_BYTES_MAX)?).into_owned();
+                Ok(output.show(&patiently("asking", client.explain_token(token)).await?, explanation)?)
+            }
             Self::Revoke { name } => {
                 patiently("revoking", client.revoke_token(name)).await?;
                 Ok(output.line(&format!("revoked token {name}"))?)
             }
         }
     }
+}
+
+fn explanation(TokenExplanation { sender, refusal, may, reasons }: &TokenExplanation) -> String {
+    let mut lines = Vec::from_iter(refusal.iter().map(|refusal| format!("refused: {refusal}")));
+    if let Some(sender) = sender {
+        let may = Vec::from_iter(may.iter().map(AnyRight::to_string)).join(" ");
+        lines
+            .extend([format!("accepted: {sender}"), format!("may: {}", if may.is_empty() { "nothing" } else { &may })]);
+    }
+    Vec::from_iter(lines.iter().chain(reasons).map(|line| plain(line))).join("\n")
 }
 
 /// The URLs and the authority for an enrolment token. `named` are the URLs of `--core`.

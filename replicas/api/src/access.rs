@@ -142,6 +142,21 @@ impl Principal {
         }
     }
 
+    /// The rights, if some of them depend on the content of documents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn selectors(&self) -> Option<Arc<Rights>> {
+        self.rights.have_selectors().then(|| Arc::clone(&self.rights))
+    }
+
+    /// The same, unless one right lets the sender read all documents with this prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn selectors_in(&self, collection: Option<&CollectionName>, prefix: &str) -> Option<Arc<Rights>> {
+        let part = || collection.map(|collection| Entry { collection: collection.clone(), prefix: prefix.to_owned() });
+        self.selectors().filter(|rights| !rights.include(&Right::Read(part())))
+    }
+
     /// A user of this machine, who may do everything.
     #[must_use]
     pub fn local_operator() -> Self {
@@ -161,7 +176,10 @@ impl Principal {
     /// The problem for a request that needs another right.
     #[must_use]
     pub fn lacks(&self, right: &dyn fmt::Display) -> Problem {
-        let detail = format!("this needs the right {right}, but {self} has only: {}", self.rights);
+        let detail = match self.rights.list() {
+            [] => format!("this needs the right {right}, but {self} has no rights: see `skerry token explain`"),
+            _ => format!("this needs the right {right}, but {self} has only: {}", self.rights),
+        };
         Problem::new(ProblemKind::NotAllowed, detail)
     }
 }
@@ -288,7 +306,7 @@ pub(crate) async fn admit(
     let changes = principals.changes();
     let sender = identify(&**principals, request.method(), request.uri(), request.headers()).await;
     set_anonymous(client, sender.is_err());
-    let principal = authorize(sender?, needed?)?;
+    let principal = authorize_route(sender?, needed?, request.uri())?;
     let tenure =
         Tenure(Arc::new(Admitted { principals: Arc::clone(principals), principal: principal.clone(), changes }));
     if !request.body().is_end_stream() {
@@ -420,6 +438,30 @@ pub fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Prob
             Ok(principal)
         }
     }
+}
+
+/// Like [`authorize`]. A right with a selector is enough on the routes that check each document, and only there.
+///
+/// # Errors
+/// The same.
+#[doc(hidden)]
+pub fn authorize_route(principal: Principal, needed: Needed, uri: &Uri) -> Result<Principal, Problem> {
+    let path = || uri.path().split('/').skip(1).collect::<Vec<_>>();
+    let passes = match &needed {
+        Needed::Right(right) if principal.rights.have_selectors() && principal.rights.may_select(right) => matches!(
+            path()[..],
+            ["v1", "changes" | "conflicts"]
+                | ["v1", "collections", _, "documents" | "query"]
+                | ["v1", "collections", _, "documents", _]
+                | ["v1", "collections", _, "documents", _, "conflicts" | "operations" | "history"]
+        ),
+        // The edge of a user who has lost all rights must hear of that.
+        Needed::Some(None) if principal.user().is_some() => {
+            matches!(path()[..], ["v1", "sync"] | ["v1", "sync", "frames", _])
+        }
+        _ => false,
+    };
+    if passes { Ok(principal) } else { authorize(principal, needed) }
 }
 
 /// Finds the sender of a request: by the token in the `Authorization` header (RFC 6750), or by the ticket with which a web

@@ -13,12 +13,12 @@ use skerry_channel::enrolment::EdgeNames;
 use skerry_channel::limits::RIGHTS_MAX;
 use skerry_channel::message::Report;
 use skerry_channel::rights::{Right, Rights};
-use skerry_channel::token::{self, BadToken};
+use skerry_channel::token;
 use skerry_model::archive::WhenFull;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::plugin::{Laws, PluginCalls};
 use skerry_model::policy::{Choice, Policy, World};
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::Problem;
 use skerry_model::request::ETag;
 use skerry_model::{
     ClusterId, CollectionName, DocumentKey, NodeId, Origin, PluginDigest, PluginName, PublicKey, RestorePointName,
@@ -31,6 +31,7 @@ pub use self::stranded::{
 };
 pub use self::subscription::{All, Holds, SubscriptionBody};
 pub use self::trials::{DocumentTrial, DocumentTrialResult, LastMerge, Trial, TrialResult};
+use crate::selectors::TokenRequest;
 
 /// Body of `PUT /v1/collections/{c}`: the settings of a collection. Template, text fields and inbox cannot change after
 /// the collection is created.
@@ -191,20 +192,7 @@ impl NewToken {
     /// # Errors
     /// A problem that names the field and its limit.
     pub fn check(&self) -> Result<(Rights, Option<token::Token>), Problem> {
-        let malformed = |detail: String| Problem::new(ProblemKind::Malformed, detail);
-        let wrong = |detail: String| Err(malformed(detail));
-
-        match (self.days, self.uses) {
-            (Some(days), _) if !(1..=TOKEN_DAYS_MAX).contains(&days) => {
-                wrong(format!("days is {days}, it must be 1 to {TOKEN_DAYS_MAX}"))
-            }
-            (_, Some(0)) => wrong("uses is 0, it must be at least 1".to_owned()),
-            _ => {
-                let rights = Rights::try_from(self.may.clone()).map_err(|error| malformed(error.to_string()))?;
-                let secret = self.secret.as_deref().map(str::parse).transpose();
-                Ok((rights, secret.map_err(|error: BadToken| malformed(format!("secret: {error}")))?))
-            }
-        }
+        TokenRequest::from(self.clone()).check()
     }
 }
 

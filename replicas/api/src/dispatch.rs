@@ -103,7 +103,7 @@ impl Dispatcher {
         } else if let Some(queries) = &self.queries
             && let Some(collection) = query_of(&request)
         {
-            (QUERY, Box::pin(queries.respond(collection, request)))
+            (QUERY, Box::pin(queries.respond(collection, Some(principal), request)))
         } else {
             request.extensions_mut().insert(principal);
             if let Some(tenure) = tenure {

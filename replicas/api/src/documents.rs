@@ -60,7 +60,7 @@ pub trait Documents: Send + Sync + 'static {
         collection: CollectionName,
         writes: Vec<(DocumentKey, WriteRequest)>,
     ) -> impl Future<Output = Vec<Result<Written, Problem>>> + Send {
-        write_concurrently(self, None, collection, writes)
+        write_concurrently(|at, request| self.write_as(None, at, request), collection, writes)
     }
 
     /// Lists one page of the documents in a collection.
@@ -75,9 +75,8 @@ pub trait Documents: Send + Sync + 'static {
 }
 
 /// Concurrent writes share their log records (group commit).
-pub(crate) async fn write_concurrently<D: Documents + ?Sized>(
-    documents: &D,
-    user: Option<User>,
+pub(crate) async fn write_concurrently<F: Future<Output = Result<Written, Problem>>>(
+    write: impl Fn(Address, WriteRequest) -> F,
     collection: CollectionName,
     writes: Vec<(DocumentKey, WriteRequest)>,
 ) -> Vec<Result<Written, Problem>> {
@@ -90,9 +89,8 @@ pub(crate) async fn write_concurrently<D: Documents + ?Sized>(
             && running.len() < BULK_WRITES_IN_FLIGHT_MAX
             && let Some((position, (key, request))) = waiting.next()
         {
-            let at = Address { collection: collection.clone(), key };
-            let user = user.clone();
-            running.push(async move { (position, documents.write_as(user, at, request).await) });
+            let writing = write(Address { collection: collection.clone(), key }, request);
+            running.push(async move { (position, writing.await) });
         }
         let Some((position, result)) = running.next().await else { break };
         is_available &= !matches!(&result, Err(problem) if problem.kind == ProblemKind::Unavailable);

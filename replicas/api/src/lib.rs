@@ -49,6 +49,8 @@ pub mod respond;
 #[cfg(feature = "http")]
 pub mod routes;
 pub mod schemas;
+#[doc(hidden)]
+pub mod selectors;
 #[cfg(feature = "http")]
 pub mod serve;
 mod settle;

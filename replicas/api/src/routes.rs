@@ -14,7 +14,7 @@ use futures::stream::{self, StreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use skerry_channel::user::User;
+
 use skerry_model::engine::Write;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -44,9 +44,13 @@ use crate::{conditions, respond};
 
 mod bulk;
 mod queries;
+mod selected;
 
 pub use self::queries::{INDEX, QUERY};
 pub(crate) use self::queries::{QueryHandler, queried_collection};
+use self::selected::MaybeSelected;
+#[doc(hidden)]
+pub use self::selected::SelectedDocuments;
 
 /// The document routes of a server without transactions. After merging them with other routes, call
 /// [`with_problem_fallbacks`] on the result.
@@ -64,29 +68,43 @@ pub struct DocumentRoutes {
     router: Router,
     handler: Arc<dyn DocumentHandler>,
     transactions: MaybeTransactions,
+    selected: MaybeSelected,
     pub(crate) queries: Option<QueryHandler>,
 }
 
 impl DocumentRoutes {
     /// The routes of a server without transactions.
     pub fn new(documents: impl Documents) -> Self {
-        routes(documents, MaybeTransactions::None, MaybeClusters(None))
+        routes(documents, MaybeTransactions::None, MaybeClusters(None), MaybeSelected(None))
     }
 
     /// The routes of an edge.
     pub fn of_edge(edge: impl Documents + EdgeTransactions + Clone) -> Self {
-        routes(edge.clone(), MaybeTransactions::Edge(Arc::new(edge)), MaybeClusters(None))
+        routes(edge.clone(), MaybeTransactions::Edge(Arc::new(edge)), MaybeClusters(None), MaybeSelected(None))
     }
 
     /// The routes of a core node.
     pub fn of_core(documents: impl Documents, transactions: impl Transactions, clusters: impl LinkedClusters) -> Self {
-        routes(documents, MaybeTransactions::Core(Arc::new(transactions)), MaybeClusters(Some(Arc::new(clusters))))
+        Self::of_core_with(documents, transactions, clusters, None)
+    }
+
+    /// The same. Without `selected`, they refuse senders whose rights have selectors.
+    #[doc(hidden)]
+    pub fn of_core_with(
+        documents: impl Documents,
+        transactions: impl Transactions,
+        clusters: impl LinkedClusters,
+        selected: Option<Arc<dyn SelectedDocuments>>,
+    ) -> Self {
+        let transactions = MaybeTransactions::Core(Arc::new(transactions));
+        routes(documents, transactions, MaybeClusters(Some(Arc::new(clusters))), MaybeSelected(selected))
     }
 
     /// Adds the routes that run queries and list indexes.
     #[must_use]
     pub fn with_queries(self, queries: Arc<dyn Queries>) -> Self {
-        let handler = QueryHandler { queries, transactions: self.transactions.clone() };
+        let handler =
+            QueryHandler { queries, transactions: self.transactions.clone(), selected: self.selected.clone() };
         Self { router: self.router.merge(queries::routes(handler.clone())), queries: Some(handler), ..self }
     }
 
@@ -105,10 +123,21 @@ struct Served<D> {
     documents: D,
     transactions: MaybeTransactions,
     clusters: MaybeClusters,
+    selected: MaybeSelected,
 }
 
-fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters: MaybeClusters) -> DocumentRoutes {
-    let served = Arc::new(Served { documents, transactions: transactions.clone(), clusters: clusters.clone() });
+fn routes<D: Documents>(
+    documents: D,
+    transactions: MaybeTransactions,
+    clusters: MaybeClusters,
+    selected: MaybeSelected,
+) -> DocumentRoutes {
+    let served = Arc::new(Served {
+        documents,
+        transactions: transactions.clone(),
+        clusters: clusters.clone(),
+        selected: selected.clone(),
+    });
     let write = write_document::<D>;
     let router = Router::new()
         .route(DOCUMENTS, get(scan::<D>).post(bulk::write::<D>))
@@ -117,7 +146,7 @@ fn routes<D: Documents>(documents: D, transactions: MaybeTransactions, clusters:
         .route(OPERATIONS, post(write))
         .with_state(Arc::clone(&served))
         .merge(transactions::routes::routes(transactions, clusters));
-    DocumentRoutes { router, transactions: served.transactions.clone(), handler: served, queries: None }
+    DocumentRoutes { router, transactions: served.transactions.clone(), selected, handler: served, queries: None }
 }
 
 impl<D: Documents> DocumentHandler for Served<D> {
@@ -213,7 +242,8 @@ const VERSION: [(&str, &str); 6] = [
 
 /// `GET` for [`DOCUMENT`] alone, for a server that lets another one answer all other requests.
 pub fn document_read<R: DocumentReader>(reader: R) -> MethodRouter {
-    let served = Served { documents: reader, transactions: MaybeTransactions::None, clusters: MaybeClusters(None) };
+    let (transactions, clusters, selected) = (MaybeTransactions::None, MaybeClusters(None), MaybeSelected(None));
+    let served = Served { documents: reader, transactions, clusters, selected };
     get(get_document::<R>).with_state(Arc::new(served))
 }
 
@@ -330,10 +360,6 @@ struct ScanParameters {
 /// The sender of a request. `None` on a router without a guard.
 type Sender = Option<Extension<Principal>>;
 
-fn user_of(sender: &Sender) -> Option<User> {
-    sender.as_ref()?.user().cloned()
-}
-
 fn known(sender: Sender) -> Result<Principal, Problem> {
     let unguarded = || Problem::new(ProblemKind::Internal, "the route has no guard, so the sender is unknown");
     sender.map(|Extension(principal)| principal).ok_or_else(unguarded)
@@ -359,7 +385,7 @@ async fn read<R: DocumentReader>(
     let mut parameters: ReadParameters = optional_parameters(&uri)?;
     let conditions = conditions::parse(&headers)?;
     let read = match (parameters.transaction.take(), parameters.wanted(&headers, &served.transactions)?) {
-        (None, wanted) => served.documents.read(at, wanted).await?,
+        (None, wanted) => served.get(&sender, at, wanted).await?,
         (Some(id), Consistency::Linearizable) => {
             served.transactions.at_core()?.read(&known(sender)?, id.parse()?, at).await?
         }
@@ -409,7 +435,7 @@ async fn parse_write(method: &Method, body: Option<Body>) -> Result<(Write, Opti
 
 /// Writes under the conditions of the request. The conditions are parsed before the body.
 async fn write<D: Documents>(
-    Served { documents, transactions, clusters }: &Served<D>,
+    served @ Served { transactions, clusters, .. }: &Served<D>,
     at: Address,
     sender: Sender,
     request: Request,
@@ -431,7 +457,7 @@ async fn write<D: Documents>(
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
         (None, None) => Marked::first(match transactions.waiting_edge(parameters.wait)? {
             Some(edge) => write_through(edge, at, request).await,
-            None => documents.write_as(user_of(&sender), at, request).await,
+            None => served.write(sender.as_deref(), at, request).await,
         }),
         (None, key @ Some(_)) => {
             let transaction = Transaction::new(vec![(at, Action::Write(request))])?;
@@ -470,8 +496,9 @@ async fn conflicts<D: Documents>(
     AtDocument(at): AtDocument,
     Parameters(parameters): Parameters<ConflictParameters>,
     headers: HeaderMap,
+    sender: Sender,
 ) -> Result<Response, ProblemResponse> {
-    let conflicts = served.documents.conflicts(at, parameters.consistency.into()).await?;
+    let conflicts = served.conflicts(&sender, at, parameters.consistency.into()).await?;
     respond::conflicts(&conflicts, Format::wanted(&headers, DOCUMENT_FORMATS))
 }
 
@@ -487,13 +514,12 @@ async fn settle<D: Documents>(
     let Parsed { value, memory: _until_answered } = body.value(&[media::JSON]).await?;
     let settle: Settle = serde_json::from_value(value).map_err(malformed)?;
     let conditions = conditions::parse(&headers)?;
-    let documents = &served.documents;
-    let open = documents.conflicts(at.clone(), Consistency::Linearizable).await?;
+    let open = served.conflicts(&sender, at.clone(), Consistency::Linearizable).await?;
     let request = settle.into_write(open, &conditions)?;
     let waiter = served.clusters.prepare(wait, [&at]).await?;
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,
-        None => documents.write_as(user_of(&sender), at, request).await?,
+        None => served.write(sender.as_deref(), at, request).await?,
     };
     waiter.wait().await?;
     respond::written(&written, Format::wanted(&headers, DOCUMENT_FORMATS))
@@ -504,6 +530,7 @@ async fn scan<D: Documents>(
     Named(collection): Named<CollectionName>,
     Parameters(parameters): Parameters<ScanParameters>,
     headers: HeaderMap,
+    sender: Sender,
 ) -> Result<Response, ProblemResponse> {
     let format = Format::wanted(&headers, SCAN_FORMATS);
     let ScanParameters { prefix, limit, cursor, consistency, as_of, min_scn, max_staleness } = parameters;
@@ -525,20 +552,20 @@ async fn scan<D: Documents>(
     }
     let scan = Scan { prefix, limit: limit.min(SCAN_LIMIT_MAX), cursor, consistency };
     let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
-    let page = served.documents.scan(collection.clone(), scan.clone()).await?;
+    let page = served.scan(&sender, collection.clone(), scan.clone()).await?;
     let headers = [(CONTENT_TYPE, respond::content_type(format))];
     if format != Format::Lines {
         return Ok((headers, reserved.hold(respond::page(&page, format)?)).into_response());
     }
     let first = reserved.hold(respond::lines(&page.documents));
-    Ok((headers, stream_lines(served, collection, scan, limit, (first, page))).into_response())
+    Ok((headers, stream_lines((served, sender), collection, scan, limit, (first, page))).into_response())
 }
 
 /// Streams up to `limit` documents, beginning with a page that has been read already. Only one page is in memory: the
 /// next one is read when the client has taken the last. When a page cannot be read, the connection is cut, so that a
 /// client cannot mistake a part of the documents for all of them.
 fn stream_lines<D: Documents>(
-    served: Arc<Served<D>>,
+    (served, sender): (Arc<Served<D>>, Sender),
     collection: CollectionName,
     scan: Scan,
     limit: u32,
@@ -548,12 +575,13 @@ fn stream_lines<D: Documents>(
         |left: u32, page: &Page| left.saturating_sub(u32::try_from(page.documents.len()).unwrap_or(u32::MAX));
     let next = (first.cursor.clone(), left_after(limit, &first));
     let rest = stream::try_unfold(next, move |(cursor, left)| {
-        let (served, collection, scan) = (Arc::clone(&served), collection.clone(), scan.clone());
+        let (served, sender, collection, scan) =
+            (Arc::clone(&served), sender.clone(), collection.clone(), scan.clone());
         async move {
             let Some(cursor) = cursor.filter(|_| left > 0) else { return Ok(None) };
             let scan = Scan { cursor: Some(cursor), limit: left.min(SCAN_LIMIT_MAX), ..scan };
             let reserved = ANSWERS.reserve_patiently(PAGE_BYTES_MAX).await;
-            let page = served.documents.scan(collection, scan).await;
+            let page = served.scan(&sender, collection, scan).await;
             let page = page.inspect_err(|problem| tracing::warn!(%problem, "a scan failed after its first page"))?;
             let left = left_after(left, &page);
             Ok::<_, Problem>(Some((reserved.hold(respond::lines(&page.documents)), (page.cursor, left))))

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
@@ -12,6 +13,8 @@ use skerry_model::Nonce;
 
 use crate::bounded;
 use crate::message::{Answer, Request};
+use crate::selection::Selection;
+use crate::subscription::Digest;
 
 const FIELD: &str = "with";
 /// Far more than a core keeps.
@@ -21,6 +24,8 @@ const MOVED_OWNERS_MAX: usize = 256;
 pub const PROTOCOL: u16 = 3;
 /// The kind of refusal for a hello whose edge cannot move to this cluster yet. Older edges get HTTP 503 instead.
 pub const MOVE_WAITS: &str = "move-waits";
+/// The kind of refusal for a pull that names other rights than its sender has. The edge gets them with its next hello.
+pub const RIGHTS_CHANGED: &str = "rights-changed";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Envelope<M, A> {
@@ -32,11 +37,20 @@ pub type RequestEnvelope = Envelope<Request, RequestAdditions>;
 pub type AnswerEnvelope = Envelope<Answer, AnswerAdditions>;
 
 /// Only in a pull.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RequestAdditions {
     /// What the edge shows. With this field, it asks for the documents as of a [cut](crate::pull).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shows: Option<Wholeness>,
+    /// Takes the place of the subscription, if that has selectors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<Arc<Selection>>,
+    /// With a selection: if the feeds have more entries after the cursors, the edge would rather compare its documents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compare_beyond: Option<u32>,
+    /// The [digest](crate::rights::Rights::digest) of the rights in the last welcome, unless it gave all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rights: Option<Digest>,
 }
 
 /// Only in the answer to a pull that has asked for a cut.

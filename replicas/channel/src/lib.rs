@@ -29,6 +29,7 @@ pub mod reissue;
 pub mod rights;
 #[cfg(test)]
 mod script;
+pub mod selection;
 pub mod subscription;
 pub mod token;
 pub mod user;

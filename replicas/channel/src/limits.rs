@@ -40,7 +40,11 @@ pub const STATE_PATCHES_MAX: usize = 1_024;
 pub const DELTAS_BYTES_MAX: usize = 2 << 20;
 pub const SUBSCRIPTION_ENTRIES_MAX: usize = 256;
 /// Rights of one token or edge.
-pub const RIGHTS_MAX: usize = 64;
+pub const RIGHTS_MAX: usize = 256;
+/// The same for nodes before format 16, and for edges before protocol 3.
+pub(crate) const OLDER_RIGHTS_MAX: usize = 64;
+/// Values of claims that an issuer requires.
+pub const REQUIREMENTS_MAX: usize = 32;
 /// A longer text is not decoded as an enrolment token.
 pub const ENROLMENT_CHARS_MAX: usize = 16 << 10;
 /// The room for the URLs and the authority in an enrolment token, in bytes.

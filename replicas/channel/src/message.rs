@@ -571,7 +571,7 @@ pub struct Batch {
     pub documents: Vec<Document>,
     /// Documents that the manifest listed and that no longer exist. All other documents that it listed between `from`
     /// and `to`, and that are not in `documents`, are unchanged. `None` if there was no manifest. A copy is complete
-    /// then: documents that it does not bring no longer exist.
+    /// then: documents that it does not bring no longer exist. In the feed: documents that have left the selection.
     #[serde(default, deserialize_with = "bounded::optional::<MANIFEST_ENTRIES_MAX, _, _>")]
     pub gone: Option<Vec<(CollectionId, DocumentKey)>>,
     /// Whether the next batch is ready.

@@ -31,6 +31,9 @@
 //!
 //! A cursor is valid only for one timeline and one subscription.
 //!
+//! With a [selection](crate::selection), a batch of the feed also names documents in `gone`: they have left it. A document that
+//! enters it comes with its whole history.
+//!
 //! The newest versions of several documents may divide a transaction. So an edge asks for the documents as of a *cut*: an SCN up
 //! to which the node has all versions of all shards. It installs all batches of such an answer in one write, or none. A copy or a
 //! large transaction arrives in *pieces* instead, and the edge shows one moment again after the next whole answer.

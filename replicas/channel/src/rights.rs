@@ -1,5 +1,8 @@
 //! Rights: what somebody who has proved who they are may do.
 
+mod any;
+mod selectors;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -8,8 +11,14 @@ use serde::{Deserialize, Serialize};
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::{CollectionName, DocumentKey};
 
-use crate::limits::RIGHTS_MAX;
-use crate::subscription::{BadEntry, Entry, Subscription};
+use self::any::Form;
+#[doc(hidden)]
+pub use self::any::{AnyRight, BadAnyRight, Requirement};
+#[doc(hidden)]
+pub use self::selectors::DocumentRights;
+use crate::bounded;
+use crate::limits::{OLDER_RIGHTS_MAX, REQUIREMENTS_MAX, RIGHTS_MAX};
+use crate::subscription::{BadEntry, Digest, Entry, Subscription};
 
 /// One right, written as `read`, `read:items`, `write:orders/eu-`, `monitor`, `peer` or `admin`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -121,9 +130,48 @@ impl Right {
 }
 
 /// All rights of somebody, sorted and without duplicates.
+///
+/// Some can have selectors, which a [`Right`] cannot express. Methods that take or give a `Right` leave those out, so code that
+/// does not look at the content of a document refuses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Vec<Right>", into = "Vec<Right>")]
-pub struct Rights(Vec<Right>);
+#[serde(try_from = "StoredRights", into = "StoredRights")]
+pub struct Rights {
+    all: Vec<AnyRight>,
+    /// Only in the settings of an issuer: what a token must state to get these rights.
+    requirements: Vec<Requirement>,
+}
+
+/// Each right as text, and each requirement behind [`REQUIREMENT_PREFIX`].
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct StoredRights(#[serde(deserialize_with = "bounded::list::<STORED_MAX, _, _>")] Vec<String>);
+
+const STORED_MAX: usize = RIGHTS_MAX + REQUIREMENTS_MAX;
+
+const REQUIREMENT_PREFIX: &str = "require:";
+
+impl From<Rights> for StoredRights {
+    fn from(Rights { all, requirements }: Rights) -> Self {
+        let requirements = requirements.iter().map(|requirement| format!("{REQUIREMENT_PREFIX}{requirement}"));
+        Self(all.iter().map(AnyRight::to_string).chain(requirements).collect())
+    }
+}
+
+impl TryFrom<StoredRights> for Rights {
+    type Error = BadAnyRight;
+
+    fn try_from(StoredRights(texts): StoredRights) -> Result<Self, BadAnyRight> {
+        let (mut all, mut requirements) = (Vec::new(), Vec::new());
+        for text in texts {
+            match text.strip_prefix(REQUIREMENT_PREFIX) {
+                Some(requirement) => requirements.push(requirement.parse()?),
+                None => all.push(text.parse()?),
+            }
+        }
+        let rights = if all.is_empty() { Self::none() } else { Self::of(all).map_err(BadAnyRight::new)? };
+        rights.requiring(requirements)
+    }
+}
 
 /// There are no rights, or too many.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -135,25 +183,20 @@ pub struct WrongNumber {
 impl TryFrom<Vec<Right>> for Rights {
     type Error = WrongNumber;
 
-    fn try_from(mut rights: Vec<Right>) -> Result<Self, WrongNumber> {
-        if !(1..=RIGHTS_MAX).contains(&rights.len()) {
-            return Err(WrongNumber { found: rights.len() });
-        }
-        rights.sort();
-        rights.dedup();
-        Ok(Self(rights))
+    fn try_from(rights: Vec<Right>) -> Result<Self, WrongNumber> {
+        Self::of(rights.into_iter().map(AnyRight::from).collect())
     }
 }
 
 impl From<Rights> for Vec<Right> {
-    fn from(Rights(rights): Rights) -> Self {
-        rights
+    fn from(rights: Rights) -> Self {
+        rights.plain().cloned().collect()
     }
 }
 
 impl fmt::Display for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, right) in self.0.iter().enumerate() {
+        for (at, right) in self.all.iter().enumerate() {
             if at > 0 {
                 f.write_str(" ")?;
             }
@@ -167,13 +210,69 @@ impl Rights {
     /// No rights.
     #[must_use]
     pub const fn none() -> Self {
-        Self(Vec::new())
+        Self { all: Vec::new(), requirements: Vec::new() }
     }
 
     /// The right to everything.
     #[must_use]
     pub fn all() -> Self {
-        Self(vec![Right::Admin])
+        Self { all: vec![Right::Admin.into()], requirements: Vec::new() }
+    }
+
+    /// # Errors
+    /// [`WrongNumber`].
+    #[doc(hidden)]
+    pub fn of(mut all: Vec<AnyRight>) -> Result<Self, WrongNumber> {
+        if !(1..=RIGHTS_MAX).contains(&all.len()) {
+            return Err(WrongNumber { found: all.len() });
+        }
+        all.sort();
+        all.dedup();
+        Ok(Self { all, requirements: Vec::new() })
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn list(&self) -> &[AnyRight] {
+        &self.all
+    }
+
+    /// # Errors
+    /// If there are too many requirements.
+    #[doc(hidden)]
+    pub fn requiring(self, mut requirements: Vec<Requirement>) -> Result<Self, BadAnyRight> {
+        if requirements.len() > REQUIREMENTS_MAX {
+            return Err(BadAnyRight::new(format!("an issuer can require at most {REQUIREMENTS_MAX} values")));
+        }
+        requirements.sort();
+        requirements.dedup();
+        Ok(Self { requirements, ..self })
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn requirements(&self) -> &[Requirement] {
+        &self.requirements
+    }
+
+    /// The part that nodes before format 16 and edges before protocol 3 can read. `None` if they can read nothing, because they
+    /// take a missing list for all rights.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_older_releases(&self) -> Option<Self> {
+        let plain: Vec<_> = self.plain().cloned().collect();
+        Some(plain).filter(|plain| plain.len() <= OLDER_RIGHTS_MAX)?.try_into().ok()
+    }
+
+    /// An edge names its rights by this, so that the core notices when they are outdated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(&self) -> Digest {
+        Digest::of("rights", self)
+    }
+
+    fn plain(&self) -> impl Iterator<Item = &Right> {
+        self.all.iter().filter_map(|right| if let Form::Plain(right) = &right.0 { Some(right) } else { None })
     }
 
     /// Whether these rights allow everything.
@@ -185,26 +284,28 @@ impl Rights {
     /// Whether at least one document may be written.
     #[must_use]
     pub fn allow_some_writes(&self) -> bool {
-        self.0.iter().any(|right| matches!(right, Right::Write(_) | Right::Admin))
+        self.plain().any(|right| matches!(right, Right::Write(_) | Right::Admin))
+            || self.may_select(&Right::Write(None))
     }
 
     /// Whether at least one document of this collection may be written.
     #[must_use]
     pub fn allow_writes_in(&self, collection: &CollectionName) -> bool {
-        self.0.iter().any(|own| match own {
-            Right::Write(part) => part.as_ref().is_none_or(|part| part.collection == *collection),
-            Right::Admin => true,
-            Right::Read(_) | Right::Monitor | Right::Peer => false,
-        })
+        self.may_select(&Right::Write(Some(whole(collection))))
+            || self.plain().any(|own| match own {
+                Right::Write(part) => part.as_ref().is_none_or(|part| part.collection == *collection),
+                Right::Admin => true,
+                Right::Read(_) | Right::Monitor | Right::Peer => false,
+            })
     }
 
-    /// All documents that can be read.
+    /// All documents that can be read whatever their content is.
     #[must_use]
     pub fn readable(&self) -> Subscription {
         if self.include(&Right::Read(None)) {
             return Subscription::All;
         }
-        let parts = self.0.iter().filter_map(|right| match right {
+        let parts = self.plain().filter_map(|right| match right {
             Right::Read(part) | Right::Write(part) => part.clone(),
             Right::Monitor | Right::Peer | Right::Admin => None,
         });
@@ -224,19 +325,24 @@ impl Rights {
     /// Whether one of the rights includes this one. Two rights never complement each other.
     #[must_use]
     pub fn include(&self, needed: &Right) -> bool {
-        self.0.iter().any(|own| own.includes(needed))
+        self.plain().any(|own| own.includes(needed))
     }
 
     /// Whether at least some documents can be read: of this collection, or of any one.
     #[must_use]
     pub fn concern(&self, collection: Option<&CollectionName>) -> bool {
         let is_in = |part: &Entry| collection.is_none_or(|collection| part.collection == *collection);
-        self.0.iter().any(|own| match own {
-            Right::Read(part) | Right::Write(part) => part.as_ref().is_none_or(is_in),
-            Right::Admin => true,
-            Right::Monitor | Right::Peer => false,
-        })
+        self.may_select(&Right::Read(collection.map(whole)))
+            || self.plain().any(|own| match own {
+                Right::Read(part) | Right::Write(part) => part.as_ref().is_none_or(is_in),
+                Right::Admin => true,
+                Right::Monitor | Right::Peer => false,
+            })
     }
+}
+
+fn whole(collection: &CollectionName) -> Entry {
+    Entry { collection: collection.clone(), prefix: String::new() }
 }
 
 #[cfg(test)]

@@ -146,6 +146,18 @@ impl Subscription {
 #[serde(transparent)]
 pub struct Digest(#[serde(with = "serde_bytes")] [u8; 16]);
 
+impl Digest {
+    pub(crate) fn of(kind: &str, value: &impl Serialize) -> Self {
+        let mut digest = [0; 16];
+        blake3::Hasher::new()
+            .update(kind.as_bytes())
+            .update(&skerry_model::cbor::encode(value))
+            .finalize_xof()
+            .fill(&mut digest);
+        Self(digest)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use skerry_api::access::{Principal, authorize};
+use skerry_api::access::{Principal, authorize_route};
 use skerry_api::limits::ANSWER_BYTES_MAX;
 use skerry_api::serve::Client;
 use skerry_channel::subscription::{Entry, Subscription};
@@ -62,9 +62,9 @@ impl Api {
         is_allowed_here && self.may(Method::PUT, &document_path(at))
     }
 
-    /// The parts of collections that the visitor may read, without overlaps. `None` if the visitor may read everything.
+    /// The parts of collections in which the visitor may read, without overlaps. `None` if the visitor may read everything.
     pub(crate) fn readable_parts(&self) -> Option<Vec<Entry>> {
-        let Subscription::Only(mut parts) = self.visitor.rights.readable() else { return None };
+        let Subscription::Only(mut parts) = self.visitor.rights.selection().keys() else { return None };
         parts.dedup_by(|next, kept| kept.includes(next));
         Some(parts)
     }
@@ -100,7 +100,7 @@ impl Api {
     }
 
     fn authorize(&self, method: &Method, uri: &Uri) -> Result<Principal, Problem> {
-        authorize(self.visitor.clone(), (self.console.rule)(method, uri)?)
+        authorize_route(self.visitor.clone(), (self.console.rule)(method, uri)?, uri)
     }
 
     fn call(&self, request: Result<Request<Body>, axum::http::Error>) -> Result<Answer, Problem> {

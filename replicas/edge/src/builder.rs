@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use skerry_channel::selection::Selection;
 use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 use skerry_store::disk::FolderDisk;
 
@@ -19,6 +20,7 @@ pub struct EdgeBuilder {
     pub(crate) cut_damaged_journal: bool,
     pub(crate) memory: MemoryBudget,
     pub(crate) token_file: Option<PathBuf>,
+    pub(crate) selection: Option<Selection>,
 }
 
 /// How an edge executes plugins. Results and fuel are the same on all back ends.
@@ -42,6 +44,7 @@ impl Edge {
             cut_damaged_journal: false,
             memory,
             token_file: None,
+            selection: None,
         }
     }
 }
@@ -61,6 +64,11 @@ impl EdgeBuilder {
     /// A file with the token for the core. It is read again when the token has expired or is refused.
     pub fn token_file(self, path: impl Into<PathBuf>) -> Self {
         Self { token_file: Some(path.into()), ..self }
+    }
+
+    /// Takes the place of [`EdgeOptions::subscription`]. See [`Edge::select`].
+    pub fn selection(self, selection: Selection) -> Self {
+        Self { selection: Some(selection), ..self }
     }
 
     /// The memory budget, from which the sizes of caches and buffers derive. The default is 64 MiB.

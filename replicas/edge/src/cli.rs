@@ -23,7 +23,7 @@ use skerry_api::guard::Allowed;
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
-use skerry_channel::subscription::{Entry, Subscription, TooMany};
+use skerry_channel::selection::{BadSelection, Scope, Selection};
 use skerry_model::memory::ServerKind;
 use skerry_model::{Origin, ids};
 use skerry_tls::PemFile;
@@ -149,10 +149,10 @@ struct Serve {
     http: HttpArguments,
     #[command(flatten)]
     pages: OriginArguments,
-    /// Collection to hold, or the part of it whose keys begin with a prefix. Repeat the option for more. This replaces
+    /// Collection to hold, or a part of it: orders/eu- by keys, orders:status=open by fields. Repeat the option for more. This replaces
     /// what the folder held before [default: no change; a new folder holds everything]
     #[arg(long, value_name = "COLLECTION[/PREFIX]")]
-    subscribe: Vec<Entry>,
+    subscribe: Vec<Scope>,
     /// Disk space for changes that the core has accepted, in bytes. The edge keeps them for a day in case the core is
     /// restored. Beyond this limit, the oldest are deleted earlier
     #[arg(long, default_value_t = limits::KEPT_BYTES_MAX, value_name = "BYTES")]
@@ -260,7 +260,7 @@ enum Error {
     #[error(transparent)]
     Stopped(#[from] Stopped),
     #[error(transparent)]
-    Subscription(#[from] TooMany),
+    Subscription(#[from] BadSelection),
     #[error("the edge holds everything: choose what it should hold with `skerry-edge subscription set`")]
     HoldsAll,
     #[error("the subscription of the edge ({held}) does not contain {entry}")]
@@ -435,10 +435,14 @@ impl Serve {
             replica: replica.ok_or(Error::Nameless)?,
             cores,
             data: self.data.clone(),
-            subscription: subscription(&self.subscribe)?,
+            subscription: None,
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
         });
         let builder = builder.memory(budget.bytes()).map_err(memory::Error::Given)?;
+        let builder = match subscription(&self.subscribe)? {
+            Some(selection) => builder.selection(selection),
+            None => builder,
+        };
         let builder = match &remote.token {
             Some(file) => builder.token_file(file.path()),
             None => builder,
@@ -501,9 +505,8 @@ async fn asked_to_stop() {
 }
 
 /// The subscription in the arguments, if there is one.
-fn subscription(entries: &[Entry]) -> Result<Option<Subscription>, Error> {
-    let entries = (!entries.is_empty()).then(|| entries.to_vec());
-    Ok(entries.map(Subscription::only).transpose()?)
+fn subscription(entries: &[Scope]) -> Result<Option<Selection>, Error> {
+    Ok((!entries.is_empty()).then(|| Selection::only(entries.iter().cloned().collect())).transpose()?)
 }
 
 fn people(status: &SyncStatus) -> String {

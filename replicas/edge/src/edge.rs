@@ -11,6 +11,7 @@ use skerry_api::documents::Documents;
 use skerry_api::queries::LiveQueries;
 use skerry_api::tasks::{Instant, sleep, spawn, timeout};
 use skerry_channel::message;
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::memory::{MemoryBudget, ServerKind};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -138,16 +139,30 @@ impl Edge {
     /// # Errors
     /// [`OpenError`].
     pub fn assemble(parts: Parts) -> Result<Self, OpenError> {
-        Self::assemble_within(parts, MemoryBudget::standard(ServerKind::Edge))
+        Self::assemble_selecting(parts, None)
     }
 
-    fn assemble_within(parts: Parts, memory: MemoryBudget) -> Result<Self, OpenError> {
+    /// The same, with a selection in place of the subscription.
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    #[doc(hidden)]
+    pub fn assemble_selecting(parts: Parts, selection: Option<Selection>) -> Result<Self, OpenError> {
+        Self::assemble_within(parts, selection, MemoryBudget::standard(ServerKind::Edge))
+    }
+
+    fn assemble_within(parts: Parts, selection: Option<Selection>, memory: MemoryBudget) -> Result<Self, OpenError> {
         let Parts { replica: options, cores, wire, runs, disk } = parts;
         let core = CoreClient::new(wire, &cores)?;
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
         let resolvers = Arc::clone(&options.resolvers);
         let memoized = Arc::new(Memoized::new(Arc::clone(&resolvers)));
-        let replica = Replica::open(replica::Options { resolvers: memoized, ..options })?;
+        let subscription = options.subscription.filter(|_| selection.is_none());
+        let mut replica = Replica::open(replica::Options { resolvers: memoized, subscription, ..options })?;
+        if let Some(selection) = selection {
+            replica.select(selection)?;
+            replica.commit()?;
+        }
         let reader = replica.reader();
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
         let (line, activity) = (Arc::new(LineSpeed::new(memory.bytes())), Arc::default());
@@ -381,6 +396,21 @@ impl Edge {
     /// [`Stopped`].
     pub async fn subscribe(&self, wanted: Subscription) -> Result<(), Stopped> {
         self.owner.run(move |replica| replica.subscribe(wanted)).await
+    }
+
+    /// Like [`Self::subscription`], with the selectors of the subscription and of the rights.
+    #[must_use]
+    pub fn selection(&self) -> Selection {
+        self.reader.known().selection()
+    }
+
+    /// Like [`Self::subscribe`], with selectors such as `orders:status=open`. The core decides which documents match, so they join
+    /// and leave with the next sync.
+    ///
+    /// # Errors
+    /// [`Stopped`].
+    pub async fn select(&self, wanted: Selection) -> Result<(), Stopped> {
+        self.owner.run(move |replica| replica.select(wanted)).await
     }
 
     /// Lowers the disk space for acknowledged changes, in bytes, until the edge is opened again. The edge keeps them for a

@@ -193,15 +193,15 @@ async fn sync_now(State(edge): State<Edge>, RawBody(body): RawBody) -> Result<Js
 }
 
 async fn subscription(State(edge): State<Edge>) -> Json<SubscriptionBody> {
-    Json(edge.subscription().into())
+    Json(SubscriptionBody::of(&edge.selection()))
 }
 
 async fn subscribe(
     State(edge): State<Edge>,
     JsonBody(SubscriptionBody { subscription }): JsonBody<SubscriptionBody>,
 ) -> Result<Json<SubscriptionBody>, ProblemResponse> {
-    edge.subscribe(subscription.try_into()?).await?;
-    Ok(Json(edge.subscription().into()))
+    edge.select(subscription.selection()?).await?;
+    Ok(Json(SubscriptionBody::of(&edge.selection())))
 }
 
 async fn healthy() -> &'static str {

@@ -92,6 +92,7 @@ pub use replica::{CoreVerdict, FeedDocument, FeedPage, FeedRequest, Receipt, Sin
 pub use sync::Error as SyncError;
 
 pub use skerry_api::bodies::SyncStatus;
+pub use skerry_channel::selection::{BadSelection, Selection};
 pub use skerry_channel::subscription::Subscription;
 pub use skerry_model::document::View;
 pub use skerry_model::engine::{Settled, Settlement, Write};

@@ -106,6 +106,10 @@ pub const SYNC_NOW_TIMEOUT: Duration = Duration::from_secs(120);
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most base URLs of the core that an edge accepts.
 pub const CORE_URLS_MAX: usize = 16;
+/// An edge with selectors compares its documents after an absence, if the core has this many changes for each of them.
+pub(crate) const COMPARE_BEYOND_FACTOR: u64 = 4;
+/// And at least this many changes in all.
+pub(crate) const COMPARE_BEYOND_MIN: u64 = 2_000;
 
 const _: () = assert!(PULL_WAIT_MS <= PULL_WAIT_MS_MAX);
 const _: () = assert!(OUTBOX_BYTES_MAX > CHANGE_BYTES_MAX);

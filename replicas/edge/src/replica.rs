@@ -532,7 +532,7 @@ impl Replica {
         let first = || Subscribed::to(subscription.clone().unwrap_or(Subscription::All));
         let subscribed = subscribed.unwrap_or_else(first);
         let known = ClusterView::new(identity.replica.clone(), core, subscribed.wanted.clone(), identity.home);
-        let known = known.with_catalog(&catalog).with_rights(identity.may.clone());
+        let known = known.with_catalog(&catalog).with_rights(identity.may.clone()).with_subscription(&subscribed);
         let time = stored_value(&table, &keys::time::ROWS, ())?;
         let latest = LatestTime::stored(time.unwrap_or_default(), clock.counted_ms());
         let running = RunningTime::load(&table, &keys::kept::ROWS, clock.as_ref())?;
@@ -664,7 +664,7 @@ impl Replica {
 
     /// The state of a shard of which nothing is stored yet.
     fn new_shard(&self, id: ShardId, timeline: Timeline) -> Shard {
-        let subscription = self.subscribed.held.digest();
+        let subscription = self.subscribed.digest();
         let cursor = Cursor { timeline, shard: id, subscription, position: Position::Start };
         Shard {
             sender: Sender::new(self.identity.replica.clone(), id, Acknowledged::default()),

@@ -6,13 +6,13 @@ mod push;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use skerry_channel::envelope::MOVE_WAITS;
+use skerry_channel::envelope::{MOVE_WAITS, RIGHTS_CHANGED};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pushed, Refusal, Request, TREE_PROTOCOL, Welcome,
@@ -134,6 +134,8 @@ pub(crate) struct Exchange {
 pub(crate) struct Activity {
     /// Whether the core has answered a push since the last pull.
     has_pushed: AtomicBool,
+    /// Whether the edge has said hello since the last pull.
+    has_returned: AtomicBool,
     /// One task at a time pushes a shard, so that the replica gets the answers in the order of the batches.
     pushing: [Semaphore; SHARDS_MAX],
     /// One task at a time pulls a series of batches. Another one would download the same documents.
@@ -147,8 +149,8 @@ pub(crate) struct Activity {
 impl Default for Activity {
     fn default() -> Self {
         let pushing = std::array::from_fn(|_| Semaphore::new(1));
-        let (delay, moved) = Default::default();
-        Self { has_pushed: AtomicBool::new(false), pushing, streaming: Semaphore::new(1), delay, moved }
+        let (has_pushed, has_returned, delay, moved) = Default::default();
+        Self { has_pushed, has_returned, pushing, streaming: Semaphore::new(1), delay, moved }
     }
 }
 
@@ -172,6 +174,7 @@ impl Exchange {
                 return Err(Error::OutOfPlace { question: "hello" });
             }
         };
+        self.activity.has_returned.store(true, Ordering::Relaxed);
         if welcome.protocol < TREE_PROTOCOL {
             self.owner.run(|replica| Ok(replica.check_older_core())).await?.map_err(Error::Refused)?;
         }
@@ -382,6 +385,7 @@ impl Exchange {
         if is_in_touch {
             match self.all_that_waits().await {
                 Err(Error::OtherTimeline { .. } | Error::Core(_)) => {}
+                Err(Error::Refused(refusal)) if refusal.kind == RIGHTS_CHANGED => {}
                 done => return done,
             }
         }

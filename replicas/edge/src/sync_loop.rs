@@ -203,8 +203,8 @@ impl SyncLoop {
         self.wait_for_space().await;
         self.exchange.fetch_components().await?;
         let mut counts = self.exchange.owner.counts();
-        // A long poll ends early when documents join the subscription, or when unsent changes must be reapplied.
-        let is_urgent = |counts: &Counts| counts.joining || counts.returning;
+        // A long poll ends early when the subscription needs a copy, or when unsent changes must be reapplied.
+        let is_urgent = |counts: &Counts| counts.joining || counts.returning || !counts.copied;
         loop {
             self.wait_for_space().await;
             let was_urgent = is_urgent(&counts.borrow_and_update());

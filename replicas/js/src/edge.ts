@@ -8,6 +8,7 @@ import { failure, hasType, problemOf, SkerryError } from "./error.js";
 import { checkText, encode } from "./json.js";
 import { TOKEN_AT_OPEN_MS_MAX } from "./limits.js";
 import { LiveValue } from "./live.js";
+import { asText } from "./selection.js";
 import { liveStatus, untilStatus } from "./status.js";
 import { askForToken } from "./token.js";
 import type * as Public from "./types.js";
@@ -15,17 +16,23 @@ import type * as Public from "./types.js";
 /** Attaches a link to the client. */
 export type Connect = (client: Client, options: Public.OpenOptions) => Promise<void>;
 
+/** The options that wait for the check of the token. A later call of the application takes the place of its option. */
+interface PendingOptions {
+  online: boolean | undefined;
+  subscription: Public.Subscription | undefined;
+}
+
 export async function openEdge(options: Public.OpenOptions, connect: Connect): Promise<Public.Edge> {
   checkOptions(options);
+  const pending = { online: options.online, subscription: options.subscription && asText(options.subscription) };
   const client = new Client();
   const token = askForToken(options);
   try {
     await connect(client, options);
-    const edge = new OpenEdge(client);
+    const edge = new OpenEdge(client, pending);
     // Unlike a watch, a call fails if the database gets no owner.
     await Promise.all([client.call({ op: "status" }), untilStatus(edge.status, () => true)]);
-    await checkUser(client, token);
-    await applyOptions(client, options);
+    await applyForOwner(client, token, pending);
     return edge;
   } catch (error) {
     const cause = problemOf(error);
@@ -48,36 +55,43 @@ function checkOptions({ name, cores, token, storage }: Partial<Record<keyof Publ
 }
 
 /** Fails if the database belongs to another user. If the token comes late, it ends the open edge instead. */
-async function checkUser(client: Client, token: Promise<string | undefined>): Promise<void> {
-  const check = async (given: string | undefined) => given && client.call({ op: "token" }, given);
-  const early = await within(TOKEN_AT_OPEN_MS_MAX, token);
-  if (early !== undefined) {
-    await check(early);
-    return;
-  }
-  token.then(check).catch(async (error: unknown) => {
-    if (hasType(error, "not-allowed")) await client.end(problemOf(error));
+async function applyForOwner(client: Client, token: Promise<string | undefined>, pending: PendingOptions): Promise<void> {
+  const apply = async (given: string | undefined) => {
+    if (given) await client.call({ op: "token" }, given);
+    await applyOptions(client, pending);
+  };
+  const early = await within(
+    TOKEN_AT_OPEN_MS_MAX,
+    token.then((given) => ({ given })),
+  );
+  if (early) return apply(early.given);
+  token.then(apply).catch(async (error: unknown) => {
+    if (hasType(error, "not-allowed") || hasType(error, "malformed")) await client.end(problemOf(error));
   });
 }
 
 /** Another tab may have opened the database with other options, and a user's database opens with its stored subscription. */
-async function applyOptions(client: Client, { online, subscription }: Public.OpenOptions): Promise<void> {
+async function applyOptions(client: Client, pending: PendingOptions): Promise<void> {
+  const { online } = pending;
   if (online !== undefined && online !== client.service?.online) await client.call({ op: "online", online });
+  const { subscription } = pending;
   if (subscription === undefined) return;
   const wanted = encode({ subscription }, "the subscription");
   if (JSON.stringify(await client.call({ op: "subscription" })) === wanted) return;
-  await client.call({ op: "subscribe" }, wanted);
+  if (pending.subscription) await client.call({ op: "subscribe" }, wanted);
 }
 
 class OpenEdge implements Public.Edge {
   readonly status: Public.Live<Public.Status>;
   readonly stranded: Public.Live<Public.Stranded[]>;
   readonly #client: Client;
+  readonly #pending: PendingOptions;
   /** A name always gives the same object, so that React can compare it between renders. */
   readonly #collections = new Map<string, unknown>();
 
-  constructor(client: Client) {
+  constructor(client: Client, pending: PendingOptions) {
     this.#client = client;
+    this.#pending = pending;
     this.status = liveStatus(client);
     // This subscriber keeps `status.current` up to date.
     this.status.subscribe(ignore, ignore);
@@ -103,7 +117,9 @@ class OpenEdge implements Public.Edge {
     await this.#client.call({ op: "discard", id });
   }
 
-  async subscribe(subscription: Public.Subscription): Promise<void> {
+  async subscribe(selection: Public.Selection): Promise<void> {
+    const subscription = asText(selection);
+    this.#pending.subscription = undefined;
     await this.#client.call({ op: "subscribe" }, encode({ subscription }, "the subscription"));
   }
 
@@ -116,6 +132,7 @@ class OpenEdge implements Public.Edge {
   }
 
   setOnline(online: boolean): void {
+    this.#pending.online = undefined;
     // `status.online` shows whether it has worked.
     this.#client.call({ op: "online", online }).catch(ignore);
   }

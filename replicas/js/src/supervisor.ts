@@ -5,6 +5,7 @@ import { problem, SkerryError, type Problem } from "./error.js";
 import * as limits from "./limits.js";
 import type { FromWorker, Replies, Service, Settings, ToWorker } from "./messages.js";
 import { askForToken } from "./token.js";
+import { asText } from "./selection.js";
 import type { OpenOptions } from "./types.js";
 
 export interface WorkerHandle {
@@ -75,7 +76,7 @@ export class Supervisor {
       databaseId: undefined,
       cores: [...cores],
       replica,
-      subscription: Array.isArray(subscription) ? [...subscription] : subscription,
+      subscription: subscription && asText(subscription),
       online,
     };
     const settings = known ? continued(first, known) : first;

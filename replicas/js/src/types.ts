@@ -10,6 +10,16 @@ export interface JsonObject {
 /** `"all"`, or a list of `"COLLECTION"` and `"COLLECTION/KEY-PREFIX"`. */
 export type Subscription = "all" | string[];
 
+/** A part of a collection. Each field in `where` must be that string, or a list that contains it. */
+export interface SubscriptionEntry {
+  collection: string;
+  prefix?: string;
+  where?: Record<string, string>;
+}
+
+/** A subscription that can also select documents by their fields. */
+export type Selection = Subscription | (string | SubscriptionEntry)[];
+
 export interface OpenOptions {
   /** Use one database for each user. In a browser any text; in Node the path of a folder. */
   name: string;
@@ -18,7 +28,7 @@ export interface OpenOptions {
   /** Gives the token for the core. It is called again after a 401. */
   token?: () => string | null | undefined | Promise<string | null | undefined>;
   /** Replaces the stored subscription. A new database holds all documents by default. */
-  subscription?: Subscription;
+  subscription?: Selection;
   /** A database in `"memory"` belongs to one `open`, and is lost at `close`. The default is `"disk"`. */
   storage?: "disk" | "memory";
   /** The name of a new database at the core. The default is `web-` and random digits. */
@@ -39,7 +49,7 @@ export interface Edge {
   /** Applies a stranded change again, as a new write. */
   retry(id: string): Promise<void>;
   discard(id: string): Promise<void>;
-  subscribe(to: Subscription): Promise<void>;
+  subscribe(to: Selection): Promise<void>;
   /** Resolves once the first copy is complete. On later starts it resolves at once, also offline. */
   ready(): Promise<void>;
   /** Resolves when the core has accepted or refused all earlier changes, and the edge has the latest documents. */

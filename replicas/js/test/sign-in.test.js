@@ -82,6 +82,39 @@ for (const [platform, startApp] of Object.entries({ Node: await inNode(scope), C
     await app.run(({ giveToken }, token) => giveToken(token), tokenFor("other"));
     await until(status, { error: "not-allowed" });
   });
+
+  test(`the subscription of another user has no effect before his late token is refused (${platform})`, async (t) => {
+    const user = `keeps-${platform}`;
+    await core.put("notes", `${user}/a`, {});
+    const app = await (await startApp(t)).openReady(optionsOf(user));
+    await app.edge.close();
+    await app.run(
+      async (state, options) => {
+        const token = new Promise((resolve) => (state.giveToken = resolve));
+        state.edge = await state.open({ ...options, token: () => token });
+      },
+      { ...optionsOf("other"), name: user },
+    );
+    const status = await app.follow("status");
+    await app.run(({ giveToken }, token) => giveToken(token), tokenFor("other"));
+    await until(status, { error: "not-allowed" });
+    await app.open({ ...optionsOf(user), subscription: undefined, online: false });
+    assert.deepEqual(await app.value("notes", `${user}/a`), {});
+  });
+
+  test(`documents enter and leave a subscription by their fields (${platform})`, async (t) => {
+    const user = `selects-${platform}`;
+    await core.put("notes", `${user}/a`, { team: "R/D, east" });
+    await core.put("notes", `${user}/b`, { team: "sales" });
+    const subscription = [{ collection: "notes", prefix: `${user}/`, where: { team: "R/D, east" } }];
+    const app = await (await startApp(t)).openReady({ ...optionsOf(user), subscription });
+    const held = async () => (await app.collection("notes").find({})).documents.map(({ key }) => key);
+    assert.deepEqual(await held(), [`${user}/a`]);
+    await core.put("notes", `${user}/a`, { team: "sales" });
+    await core.put("notes", `${user}/b`, { team: ["sales", "R/D, east"] });
+    await app.edge.sync();
+    assert.deepEqual(await held(), [`${user}/b`]);
+  });
 }
 
 test("a tab of another user cannot join the owner", async (t) => {

@@ -70,6 +70,7 @@ impl Constraints {
                     }
                 }
             }
+            Filter::KeyPrefix(prefix) => self.add_prefix(&Path::Key, prefix),
             Filter::Test(..) | Filter::Not(_) => {}
         }
     }

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use skerry_model::DocumentKey;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Cursor {
     /// A hash of the query's collection, prefix, filter and order.
     pub(crate) fingerprint: u64,

@@ -26,7 +26,10 @@ use crate::{Answer, Count, Explanation, Found, Index, KeyRange, Query, Source, o
 /// One run of a query. Call [`Self::step`] until it returns true, then [`Self::finish`].
 #[derive(Debug)]
 pub struct Execution {
+    whole: Query,
+    /// The branch of the whole query that runs now.
     query: Query,
+    later_branches: Vec<Query>,
     indexes: Vec<Index>,
     shards: usize,
     /// The plans that have not had a turn yet, the most promising first.
@@ -36,7 +39,9 @@ pub struct Execution {
     /// The plans that have begun and make those that they dominate needless.
     begun: Vec<Plan>,
     indexes_begun: usize,
-    winner: Option<Plan>,
+    /// The indexes that have completed a branch.
+    used_indexes: Vec<usize>,
+    is_done: bool,
     matches: Matches,
     late_matcher: Matcher,
     examined: usize,
@@ -81,21 +86,26 @@ impl Execution {
     /// Plans a query over the indexes that are ready in all shards.
     #[must_use]
     pub fn new(query: &Query, ready: &[Index], shards: usize) -> Self {
-        let waiting = plan::plans(&query.0, ready);
-        let matches = match (query.0.counts, waiting.len()) {
+        let mut later_branches = query.0.branches.clone();
+        let first = later_branches.pop().unwrap_or_else(|| query.clone());
+        let waiting = plan::plans(&first.0, ready);
+        let matches = match (query.0.counts, waiting.len() + later_branches.len()) {
             (false, _) => Matches::Page(PageBuilder::default()),
             (true, 1) => Matches::Count(0),
             (true, _) => Matches::DistinctCount(BTreeSet::new()),
         };
         Self {
-            query: query.clone(),
+            whole: query.clone(),
+            query: first,
+            later_branches,
             indexes: ready.to_vec(),
             shards,
             waiting,
             runs: VecDeque::new(),
             begun: Vec::new(),
             indexes_begun: 0,
-            winner: None,
+            used_indexes: Vec::new(),
+            is_done: false,
             matches,
             late_matcher: Matcher::new(MATCH_WORK_MAX),
             examined: 0,
@@ -111,7 +121,7 @@ impl Execution {
         if self.query.0.explains {
             return self.sample_first_documents(source).map(|()| true);
         }
-        if self.winner.is_some() {
+        if self.is_done {
             return Ok(true);
         }
         let (mut work, mut exceeded) = (0, Budget::Rows);
@@ -123,8 +133,9 @@ impl Execution {
             }
             match stop {
                 Stop::Done => {
-                    self.winner = Some(run.merge.plan);
-                    return Ok(true);
+                    self.used_indexes.extend(run.merge.plan.index.map(|(at, _)| at));
+                    self.is_done = !self.begin_branch();
+                    return Ok(self.is_done);
                 }
                 Stop::EndOfStep => {
                     self.runs.push_front(run);
@@ -141,7 +152,14 @@ impl Execution {
     /// The index that completed the result, once the query is done.
     #[must_use]
     pub fn used_index(&self) -> Option<usize> {
-        Some(self.winner.as_ref()?.index.as_ref()?.0)
+        self.used_indexes().first().copied()
+    }
+
+    /// A query with several branches can use several indexes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn used_indexes(&self) -> &[usize] {
+        if self.is_done { &self.used_indexes } else { &[] }
     }
 
     /// Adds a document that the used index may have missed, because the document changed after the query's moment. Pass it
@@ -152,7 +170,7 @@ impl Execution {
     pub fn offer(&mut self, found: Found) -> Result<(), Problem> {
         if self.used_index().is_some() {
             self.examined += 1;
-            let matches = self.query.0.matches(&mut self.late_matcher, &found.key, &found.view);
+            let matches = self.whole.0.matches(&mut self.late_matcher, &found.key, &found.view);
             if matches.ok_or_else(|| self.too_costly(Budget::MatchWork))? {
                 self.add(found);
             }
@@ -181,6 +199,14 @@ impl Execution {
             Matches::Count(count) => Answer::Count(Count { count, complete }),
             Matches::DistinctCount(keys) => Answer::Count(Count { count: keys.len() as u64, complete }),
         }
+    }
+
+    /// Returns `false` if no branch is left.
+    fn begin_branch(&mut self) -> bool {
+        let Some(branch) = self.later_branches.pop() else { return false };
+        (self.waiting, self.query) = (plan::plans(&branch.0, &self.indexes), branch);
+        (self.runs, self.begun, self.indexes_begun) = Default::default();
+        true
     }
 
     /// Begins the next plan that could be cheaper than those before it.

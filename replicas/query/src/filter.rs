@@ -11,16 +11,18 @@ use crate::json::{Json, JsonType};
 use crate::order;
 use crate::path::Path;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Filter {
     And(Vec<Filter>),
     Or(Vec<Filter>),
     Not(Box<Filter>),
+    /// Holds if the key begins with this text.
+    KeyPrefix(String),
     /// Holds if a value at the path passes the test. Without a path, it tests the element that `$elemMatch` is at.
     Test(Option<Path>, Test),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Test {
     /// Values as canonical JSON, sorted and distinct.
     OneOf(Vec<Vec<u8>>),
@@ -44,7 +46,7 @@ pub(crate) struct Comparison {
     pub(crate) inclusive: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Pattern {
     regex: Regex,
     work_per_byte: usize,
@@ -97,6 +99,7 @@ impl Matcher {
             Filter::And(parts) => parts.iter().all(|part| self.holds(part, key, root)),
             Filter::Or(parts) => parts.iter().any(|part| self.holds(part, key, root)),
             Filter::Not(inner) => !self.holds(inner, key, root),
+            Filter::KeyPrefix(prefix) => key.as_str().starts_with(prefix),
             Filter::Test(None, test) => self.passes(test, key, root),
             Filter::Test(Some(path), test) => path.any(key, root, &mut |value| match (value, test) {
                 (None, Test::OneOf(_)) => self.passes(test, key, Json::NULL),

@@ -24,6 +24,7 @@ mod plan;
 mod projection;
 mod query;
 mod registry;
+mod selector;
 mod source;
 pub mod testing;
 #[cfg(test)]
@@ -36,6 +37,8 @@ pub use index::Index;
 pub use live::{LiveResult, LiveUpdate};
 pub use query::Query;
 pub use registry::{LiveId, Registry};
+#[doc(hidden)]
+pub use selector::{Selector, SelectorIndex};
 use skerry_model::problem::{Problem, ProblemKind};
 pub use source::{KeyRange, Scanned, Source};
 

@@ -22,6 +22,11 @@ pub const SORT_FIELDS_MAX: usize = 8;
 /// Fields of a projection.
 pub const PROJECTED_FIELDS_MAX: usize = 256;
 
+/// Pairs of a selector.
+pub const SELECTOR_PAIRS_MAX: usize = 8;
+/// Length of a value in a selector, in bytes.
+pub const SELECTOR_VALUE_BYTES_MAX: usize = 255;
+
 /// Indexes of a collection.
 pub const INDEXES_MAX: usize = 16;
 /// Fields of an index.

@@ -10,7 +10,7 @@ use crate::limits;
 use crate::path::Path;
 
 /// The paths of a projection as a tree.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Projection {
     /// Whether a path ends here.
     is_whole: bool,

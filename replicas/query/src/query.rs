@@ -1,5 +1,6 @@
 //! A query that is checked and ready to run.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use siphasher::sip::SipHasher24;
@@ -11,12 +12,12 @@ use skerry_model::{CollectionName, DocumentKey};
 
 use crate::constraint::Constraints;
 use crate::cursor::Cursor;
-use crate::filter::{Filter, Matcher};
+use crate::filter::{Filter, Matcher, Test};
 use crate::json::{self, Json};
 use crate::order::{self, SortField};
 use crate::path::Path;
 use crate::projection::Projection;
-use crate::{Find, limits, malformed, quoted};
+use crate::{Find, Selector, limits, malformed, quoted};
 
 /// A checked query on a collection. Clones are cheap.
 #[derive(Debug, Clone)]
@@ -36,6 +37,10 @@ pub(crate) struct Compiled {
     pub(crate) fingerprint: u64,
     pub(crate) counts: bool,
     pub(crate) explains: bool,
+    /// The documents that the sender may read. `None` for all. It is also a part of `filter`.
+    readable: Option<Filter>,
+    /// Queries whose answers together are the answer of this one. Each can use another index.
+    pub(crate) branches: Vec<Query>,
 }
 
 impl Query {
@@ -72,7 +77,56 @@ impl Query {
             fingerprint,
             counts: find.count,
             explains: find.explain,
+            readable: None,
+            branches: Vec::new(),
         })))
+    }
+
+    /// The same query for a sender who may read only some parts of the collection: each has a key prefix and a selector.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(&self, parts: &[(&str, &Selector)]) -> Self {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (prefix, selector) in parts {
+            let paths: Vec<_> = selector.encoded_pairs().map(|(path, _)| path).collect();
+            if prefix.starts_with(self.prefix()) || self.prefix().starts_with(prefix) {
+                groups.entry((*prefix, paths)).or_default().push(*selector);
+            }
+        }
+        let filter = |((prefix, _), selectors): ((&str, _), Vec<_>)| {
+            Filter::And(vec![Filter::KeyPrefix(prefix.to_owned()), Selector::any_of(&selectors)])
+        };
+        let mut filters: Vec<_> = groups.into_iter().map(filter).collect();
+        if filters.is_empty() {
+            filters.push(Filter::Test(Some(Path::Key), Test::OneOf(Vec::new())));
+        }
+        let branches = filters.iter().map(|readable| self.0.narrowed(readable.clone(), Vec::new())).collect();
+        self.0.narrowed(Filter::Or(filters), branches)
+    }
+
+    /// Whether the query was restricted by [`Self::within`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_restricted(&self) -> bool {
+        self.0.readable.is_some()
+    }
+
+    /// Whether the sender may read a document, whatever the query asks for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admits(&self, key: &DocumentKey, view: &View) -> bool {
+        let holds = |readable| Matcher::new(usize::MAX).matches(readable, key, Json(view.bytes())) == Some(true);
+        self.0.readable.as_ref().is_none_or(holds)
+    }
+
+    /// Whether the filter lets only documents of a selector pass.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_within(&self, selector: &Selector) -> bool {
+        let equalities = &self.0.constraints.equalities;
+        selector.encoded_pairs().all(|(path, value)| {
+            equalities.iter().any(|equality| equality.path == *path && equality.values.iter().all(|one| one == value))
+        })
     }
 
     /// The collection that it reads.
@@ -118,6 +172,22 @@ impl Query {
 }
 
 impl Compiled {
+    fn narrowed(&self, readable: Filter, branches: Vec<Query>) -> Query {
+        let filter = Filter::And(vec![readable.clone(), self.filter.clone()]);
+        Query(Arc::new(Self {
+            collection: self.collection.clone(),
+            prefix: self.prefix.clone(),
+            constraints: Constraints::of(&filter, &self.prefix),
+            filter,
+            order: self.order.clone(),
+            projection: self.projection.clone(),
+            cursor: self.cursor.clone(),
+            readable: Some(readable),
+            branches,
+            ..*self
+        }))
+    }
+
     /// `None` once the budget of the matcher is spent.
     pub(crate) fn matches(&self, matcher: &mut Matcher, key: &DocumentKey, view: &View) -> Option<bool> {
         Some(key.as_str().starts_with(&self.prefix) && matcher.matches(&self.filter, key, Json(view.bytes()))?)

@@ -10,6 +10,8 @@ use crate::issuers::provider::Provider;
 
 /// The first format that has issuers.
 const FORMAT_MIN: u16 = 14;
+/// The first one that has selectors and required claims.
+const SELECTORS_FORMAT: u16 = 16;
 
 fn put(core: &Guarded, key: &str, token: &str) -> Value {
     core.send(core.request("PUT", &document("", "items", key), Some(token)).json(&json!({ "done": true })))
@@ -30,6 +32,12 @@ fn users_sign_in_with_the_stored_keys_and_rights() {
         assert_eq!(put(&core, "ann%2Fnew", &signer.sign(2, json!({ "kid": "1" }), claims))["status"], 401);
         let version: Value = core.operator(&["history", "items", "ann/old", "--json"]).unwrap().parse().unwrap();
         assert_eq!(version["user"], "app:ann");
+        let (listed, status) =
+            (&listed["issuers"][0], core.ask("GET", "/v1/collections/orders/documents", Some(&token)).0);
+        assert_eq!(
+            (listed["require"] == json!(["sub=ann"]), status == 200),
+            (listed["selected"].is_array(), listed["selected"].is_array())
+        );
     }
 }
 
@@ -41,7 +49,11 @@ pub(super) fn make(binaries: Binaries, format: &str) {
     let provider = Provider::start();
     let add =
         ["issuer", "add", "app", "--issuer", &provider.url, "--audience", "skerry", "--may", "write:items/{sub}/"];
-    core.operator(&add).unwrap();
+    let selectors: &[&str] = &["--may", "read:orders:to={sub}", "--require", "sub=ann"];
+    core.operator(
+        &[&add[..], if format.parse::<u16>().unwrap() < SELECTORS_FORMAT { &[] } else { selectors }].concat(),
+    )
+    .unwrap();
     until("the user's write", || put(&core, "ann%2Fold", &provider.token(json!({})))["etag"].as_str().map(drop));
     assert!(core.cluster.node(0).stop());
     pack(core.cluster.folder(), &format!("issuer-{format}"));

@@ -11,13 +11,17 @@ use super::provider::in_seconds;
 use super::{BINARIES, Guarded, contains, start, users};
 
 fn open(core: &Guarded, folder: &str, token: &str) -> Result<blocking::Edge, blocking::Error> {
-    blocking::Edge::open(EdgeOptions {
-        replica: "laptop".parse().unwrap(),
+    blocking::Edge::open(options(core, ("laptop", folder), token))
+}
+
+pub(super) fn options(core: &Guarded, (replica, folder): (&str, &str), token: &str) -> EdgeOptions {
+    EdgeOptions {
+        replica: replica.parse().unwrap(),
         cores: core.cluster.urls(),
         data: core.cluster.folder().join(folder),
         subscription: None,
         trust: CoreTrust { token: Some(token.to_owned()), authority: None },
-    })
+    }
 }
 
 fn item(key: &str) -> Address {

@@ -2,6 +2,8 @@
 
 mod edges;
 pub(crate) mod provider;
+mod selected_edges;
+mod selectors;
 
 use std::io::Read;
 use std::path::Path;
@@ -60,9 +62,10 @@ fn wrong_tokens_and_settings_are_refused_with_the_cause() {
         (json!({ "nbf": in_seconds(900) }), 401, "not valid yet"),
         (json!({ "sub": "" }), 401, "claim sub"),
         (json!({ "sub": ["ann"] }), 401, "claim sub"),
-        (json!({ "sub": "ann/x" }), 401, "contains a /"),
-        (json!({ "teams": [""] }), 401, "claim teams"),
-        (json!({ "teams": vec!["a"; 65] }), 401, "more than 64"),
+        (json!({ "sub": "ann/x" }), 403, "has only: write:items/ann%2Fx/"),
+        (json!({ "sub": "bob", "teams": ["", "/sales"] }), 403, "has only: read:orders/%2Fsales/ write:items/bob/"),
+        (json!({ "teams": vec!["a"; 257] }), 401, "more than 256"),
+        (json!({ "_claim_names": { "teams": "src1" } }), 401, "left out its claim teams"),
         (json!({ "sub": "an" }), 403, "the user app:an has only: write:items/an/"),
         (json!({ "sub": "{teams}", "teams": "ann" }), 403, "write:items/{teams}/"),
         (json!({ "sub": "bob", "teams": ["a", "b"] }), 403, "read:orders/a/ read:orders/b/ write:items/bob/"),
@@ -86,6 +89,52 @@ fn wrong_tokens_and_settings_are_refused_with_the_cause() {
     contains(add(&core, &format!("{url}/"), &[]).unwrap_err(), "both must be equal");
     let valid = provider.sign(1, json!({ "kid": null }), json!({ "aud": ["mail", "skerry"] }));
     assert_eq!(core.ask("GET", OWN, Some(&valid)).0, 200);
+}
+
+#[test]
+fn required_claims_take_the_place_of_an_audience_and_are_explained() {
+    let (core, provider) = start(1, &[]);
+    let add = |required: &str| {
+        let rights = ["--may", "write:items/{sub}/", "--may", "read:orders:team={app_metadata.team}"];
+        let command = ["issuer", "add", "app", "--issuer", &provider.url, "--require", "is_anonymous=false"];
+        core.operator(&[&command[..], &rights, &["--require", required]].concat())
+    };
+    contains(add("hd=example.org").unwrap_err(), "other applications would pass");
+    add("client_id=web").unwrap();
+    contains(core.operator(&["issuer", "list"]).unwrap(), "read:orders:team={app_metadata.team}");
+    let token = |client: &str, is_anonymous: bool| {
+        provider.token(json!({ "aud": null, "client_id": client, "is_anonymous": is_anonymous }))
+    };
+    assert_eq!(core.ask("GET", OWN, Some(&token("web", false))).0, 200);
+    refuses(&core, OWN, &token("mail", false), 401, "client_id");
+    let explain = |token: String| core.operator(&["token", "explain", &token]).unwrap();
+    contains(explain(token("web", true)), "refused: the token is not accepted: its claim is_anonymous is true");
+    let expected = "accepted: the user app:ann\nmay: write:items/ann/\nwrite:items/{sub}/ gives write:items/ann/\n\
+        read:orders:team={app_metadata.team} gives nothing; its claim app_metadata.team is missing or empty\n";
+    assert_eq!(explain(token("web", false)), expected);
+    contains(explain(core.token("red", "read:orders:team=red")), "may: read:orders:team=red");
+}
+
+#[test]
+fn a_restore_keeps_later_revocations() {
+    let (mut core, _provider) = start(1, &[]);
+    let archive = format!("file://{}", core.cluster.folder().join("archive").display());
+    core.operator(&["backup", "archive", &archive]).unwrap();
+    let tokens = ["leaver", "colleague"].map(|name| core.token(name, "write"));
+    until("the first backup", || core.operator(&["restore-point", "create", "good"]).ok());
+    core.operator(&["token", "revoke", "leaver"]).unwrap();
+    core.operator(&["issuer", "remove", "app"]).unwrap();
+    core.operator(&["restore-point", "create", "late"]).unwrap();
+    let (data, [_, http, _, node]) = (core.cluster.data(0), core.cluster.address(0));
+    core.restart(|| {
+        std::fs::remove_dir_all(&data).unwrap();
+        let mut restore = Command::new(BINARIES.skerry);
+        restore.args(["restore", "--from", &archive, "--at", "good", "--node-addr", &node, "--data"]).arg(&data);
+        let restored = restore.args(["--http", http.trim_start_matches("http://")]).output().unwrap();
+        assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    });
+    assert_eq!(tokens.map(|token| core.ask("GET", OWN, Some(&token)).0), [401, 200]);
+    assert!(!core.operator(&["issuer", "list"]).unwrap().contains("app"));
 }
 
 #[test]
@@ -190,6 +239,7 @@ fn users_sign_in_with_oidc_provider() {
         refuses(&core, &own, &parts.join("."), 401, "signature");
     }
     refuses(&core, OWN, token("bob"), 403, "write:items/bob/");
-    refuses(&core, OWN, token("dee"), 401, "PS256");
+    // This token is signed with PS256.
+    refuses(&core, OWN, token("dee"), 403, "write:items/dee/");
     refuses(&core, OWN, issued["ann"]["id_token"].as_str().unwrap(), 401, "audience");
 }

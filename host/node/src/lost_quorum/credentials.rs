@@ -1,12 +1,13 @@
 //! Who has access to a cluster after its recovery. The folder may lack the latest changes: a token that was revoked, or an
-//! edge that was blocked, after its last record has access again.
+//! edge that was blocked, after its last record has access again, unless an archive knows of that.
 
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 
 use serde::Serialize;
 use skerry_channel::token::TokenId;
 use skerry_model::{Origin, Secret, TokenName};
-use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
 
 use super::Error;
 use crate::shard::keys::edge::{self, StoredEdge};
@@ -16,10 +17,21 @@ use crate::shard::record::{Effect, TokenUse};
 
 /// The tokens, edges and issuers of shard 0. Other shards have none.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Credentials {
+pub struct Credentials {
     tokens: BTreeMap<TokenId, StoredToken>,
     edges: BTreeMap<Origin, StoredEdge>,
     issuers: Issuers,
+}
+
+/// What one timeline of an archive says about access after the moment of a restore.
+#[derive(Debug, Clone, Default)]
+pub struct LaterAccess {
+    /// At the beginning of a later timeline. `None` for the timeline of the moment.
+    pub first: Option<Credentials>,
+    /// In the newest base backup. `None` if that is not after the moment.
+    pub base: Option<Credentials>,
+    /// The effects after the base backup, or else after the moment.
+    pub effects: Vec<Effect>,
 }
 
 /// The tokens, edges and issuers with access. Those who run the nodes always have it too.
@@ -33,12 +45,62 @@ pub struct AccessList {
 
 impl Credentials {
     pub(super) fn read(rows: &dyn OrderedStore) -> Result<Self, Error> {
-        let all = |range: &KeyRange| rows.scan(range, Limit::rows(usize::MAX), Direction::Forward);
-        let tokens =
-            all(&token::all())?.into_iter().map(|(key, row)| Ok((token::decode_key(&key)?, token::decode(&row)?)));
-        let edges = all(&edge::all())?.into_iter().map(|(key, row)| Ok((edge::decode_key(&key)?, edge::decode(&row)?)));
-        let issuers = issuers::decode(rows.get(&issuers::key())?.as_deref())?;
-        Ok(Self { issuers, tokens: tokens.collect::<Result<_, Error>>()?, edges: edges.collect::<Result<_, Error>>()? })
+        let mut credentials = Self::default();
+        for range in [token::all(), edge::all(), KeyRange::prefix(issuers::key())] {
+            credentials.add_rows(&rows.scan(&range, Limit::rows(usize::MAX), Direction::Forward)?)?;
+        }
+        Ok(credentials)
+    }
+
+    /// Takes rows of shard 0. Those about other things are ignored.
+    ///
+    /// # Errors
+    /// If a row cannot be decoded.
+    pub fn add_rows(&mut self, rows: &[Row]) -> Result<(), Error> {
+        let (tokens, edges) = (token::all(), edge::all());
+        let is_in = |range: &KeyRange, key: &[u8]| RangeBounds::<[u8]>::contains(&range.bounds(), key);
+        for (key, row) in rows {
+            if is_in(&tokens, key) {
+                self.tokens.insert(token::decode_key(key)?, token::decode(row)?);
+            } else if is_in(&edges, key) {
+                self.edges.insert(edge::decode_key(key)?, edge::decode(row)?);
+            } else if *key == issuers::key() {
+                self.issuers = issuers::decode(Some(row))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether an effect can change credentials.
+    #[must_use]
+    pub const fn depend_on(effect: &Effect) -> bool {
+        matches!(effect, Effect::Token { .. } | Effect::Edge { .. } | Effect::Issuers(_))
+    }
+
+    /// Effects that take away the access that has ended later: revoked tokens, removed issuers, and blocked or replaced keys.
+    pub(super) fn revoke_ended(
+        &self,
+        LaterAccess { first, base, effects }: &LaterAccess,
+        restored: &Self,
+    ) -> Vec<Effect> {
+        let (first, mut last) = (first.as_ref().unwrap_or(restored), base.as_ref().unwrap_or(restored).clone());
+        effects.iter().for_each(|effect| last.apply(effect));
+        let revoked = self.tokens.keys().filter(|id| first.tokens.contains_key(id) && !last.tokens.contains_key(id));
+        let revoked = revoked.map(|id| Effect::Token { id: *id, token: None });
+        // An edge that is unknown here could return with its receipt.
+        let blocked = last.edges.iter().filter_map(|(name, later)| {
+            let known = self.edges.get(name);
+            let has_ended = known.map_or(later.blocked, |known| {
+                !known.blocked && (later.blocked || (later.key != known.key && later.enrolled_ms > known.enrolled_ms))
+            });
+            let (before, after) = (known.cloned().map(Box::new), Box::new(later.clone()));
+            has_ended.then(|| Effect::Edge { name: name.clone(), before, after, with: None })
+        });
+        let mut kept = Issuers { revision: self.issuers.revision + 1, ..self.issuers.clone() };
+        kept.by_name
+            .retain(|name, _| !first.issuers.by_name.contains_key(name) || last.issuers.by_name.contains_key(name));
+        let removed = (kept.by_name != self.issuers.by_name).then_some(Effect::Issuers(kept));
+        revoked.chain(blocked).chain(removed).collect()
     }
 
     /// Applies an effect as `apply` does (`host/shard/src/shard/apply.rs`). Effects about other things change nothing.

@@ -29,7 +29,8 @@ use skerry_store::fjall::{FjallRaftLog, FjallState};
 use skerry_store::{LogDb, LogWriter, Mode, StateDb};
 
 pub use self::credentials::AccessList;
-use self::credentials::Credentials;
+#[doc(hidden)]
+pub use self::credentials::{Credentials, LaterAccess};
 use self::plan::Ending;
 use self::reached::LogEnd;
 use crate::consensus::identity::{self, Identities, Identity};
@@ -177,6 +178,21 @@ impl StoppedNode {
         clock: &dyn Clock,
         random: &dyn Random,
     ) -> Result<Recovered, Error> {
+        self.make_sole_member_revoking(confirmed, choices, &[], (clock, random)).await
+    }
+
+    /// Like [`Self::make_sole_member`], and keeps the revocations that an archive has from after the folder's last record.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn make_sole_member_revoking(
+        &self,
+        confirmed: ClusterId,
+        choices: Choices,
+        later: &[LaterAccess],
+        (clock, random): (&dyn Clock, &dyn Random),
+    ) -> Result<Recovered, Error> {
         let survivor = self.survivor()?;
         if survivor.cluster != confirmed {
             return Err(Error::OtherCluster { found: survivor.cluster, confirmed });
@@ -185,7 +201,7 @@ impl StoppedNode {
         // If this plan has nothing to write, the folder is already recovered.
         let resumed = survivor.identity.recovering;
         let secret = choices.only_admins.then(|| Secret::new(Nonce::from_bytes(random.id())));
-        let plan_on = |timeline| plan::plan(&survivor, timeline, &choices, secret, now);
+        let plan_on = |timeline| plan::plan(&survivor, timeline, &choices, (secret, later), now);
         let current = plan_on(resumed.unwrap_or(survivor.timeline))?;
         if resumed.is_none() && current.endings.is_empty() && !choices.older_copy {
             return Ok(Recovered::of(&survivor, &current, false, Vec::new()));

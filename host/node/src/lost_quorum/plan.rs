@@ -7,7 +7,7 @@ use openraft::EntryPayload;
 use openraft::vote::RaftLeaderId;
 use skerry_model::{CatalogVersion, ClusterId, NodeId, Scn, Secret, ShardId, Timeline};
 
-use super::{AccessList, Choices, Error, Shard, Survivor};
+use super::{AccessList, Choices, Error, LaterAccess, Shard, Survivor};
 use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
 use crate::shard::catalog::links::LinkStep;
@@ -56,7 +56,7 @@ pub(super) fn plan(
     survivor: &Survivor,
     timeline: Timeline,
     choices: &Choices,
-    secret: Option<Secret>,
+    (secret, later): (Option<Secret>, &[LaterAccess]),
     now: Scn,
 ) -> Result<Plan, Error> {
     let sole = sole(survivor, timeline, choices)?;
@@ -83,10 +83,15 @@ pub(super) fn plan(
         steps.push(CatalogStep::Links(LinkStep::Restored { cluster, timeline, pauses }));
     }
     let credentials = &catalog.reached.credentials;
-    let revocations =
+    let mut revocations =
         secret.map_or_else(|| credentials.revoke_enrolment_tokens(), |secret| credentials.revoke_non_admins(secret));
     let mut remaining = credentials.clone();
     revocations.iter().for_each(|effect| remaining.apply(effect));
+    for timeline in later {
+        let ended = remaining.revoke_ended(timeline, credentials);
+        ended.iter().for_each(|effect| remaining.apply(effect));
+        revocations.extend(ended);
+    }
     let versions = std::iter::successors(Some(catalog.reached.catalog.version.next()), |last| Some(last.next()));
     let steps = versions.zip(steps).map(|(version, step)| Effect::Catalog { version, step });
     let catalog_effects: Vec<_> = steps.chain(revocations).collect();

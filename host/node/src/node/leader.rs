@@ -11,7 +11,7 @@ use super::Node;
 use super::members::answer_of_removed;
 use super::refused::{Refused, unknown_outcome};
 use super::shard::Shard;
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
 use crate::consensus::network::peers;
 use crate::node::limits::LEADER_TIMEOUT;
 
@@ -43,18 +43,37 @@ impl Node {
     where
         F: Future<Output = Result<T, Refused>>,
     {
+        self.envelope_at_leader(shard, (lane, patience), here, || request().into(), answer).await
+    }
+
+    /// Like [`Self::at_leader`], with the additions of the request.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn envelope_at_leader<T, F>(
+        &self,
+        shard: &Shard,
+        (lane, patience): (Lane, Duration),
+        here: impl Fn() -> F,
+        request: impl Fn() -> RequestEnvelope,
+        answer: impl Fn(Response) -> Option<Result<T, Problem>>,
+    ) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Refused>>,
+    {
         let (here, request, answer) = (&here, &request, &answer);
         self.with_leader(shard, |leader| async move {
             if leader == self.0.id {
                 return here().await;
             }
-            let request = request();
-            let may_ask_again = request.may_be_repeated();
+            let envelope = request();
+            let may_ask_again = envelope.request.may_be_repeated();
             // Others wait for reads and transactions, so these do not wait for a leader that was replaced.
             let watches_leader =
-                matches!(request, Request::ReadIndex | Request::Transaction(_) | Request::JointPart(..));
+                matches!(envelope.request, Request::ReadIndex | Request::Transaction(_) | Request::JointPart(..));
             // Boxed, because each request copies its future several times, also at the leader.
-            let call = Box::pin(self.0.peers.call(leader, lane, shard.id, request, patience));
+            let call = Box::pin(self.0.peers.call_envelope(leader, lane, shard.id, envelope, patience));
             let called = tokio::select! {
                 biased;
                 called = call => called,

@@ -15,7 +15,7 @@ use axum::routing::get;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_api::access::CHANGES;
+use skerry_api::access::{CHANGES, Principal};
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
@@ -59,6 +59,7 @@ struct ChangeParameters {
 async fn changes(
     State((documents, streams)): State<(DocumentService, Arc<Semaphore>)>,
     Parameters(ChangeParameters { since, collection, prefix, resolved, .. }): Parameters<ChangeParameters>,
+    Extension(sender): Extension<Principal>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let permit = streams.try_acquire_owned().map_err(|_| {
@@ -70,8 +71,9 @@ async fn changes(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let since = last_event_id(&headers).or(since.as_deref());
+    let rights = sender.selectors_in(collection.as_ref(), &prefix);
     let feed = documents.changes(Filter { collection, prefix }, since, resolved.map(Duration::from_secs)).await?;
-    let batches = stream::try_unfold((feed, permit), next_lines);
+    let batches = stream::try_unfold((feed.within(rights), permit), next_lines);
     if wants_events(&headers) {
         let events = |Batch { lines, reserved }| {
             stream::iter(lines).map(move |line| {

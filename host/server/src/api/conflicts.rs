@@ -1,10 +1,11 @@
 //! `GET /v1/conflicts`.
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use skerry_api::access::Principal;
 use skerry_api::bodies::ConflictPage;
 use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
@@ -39,6 +40,7 @@ struct ListParameters {
 
 async fn list(
     State(documents): State<DocumentService>,
+    Extension(sender): Extension<Principal>,
     Parameters(ListParameters { collection, prefix, limit, cursor }): Parameters<ListParameters>,
 ) -> Result<Json<ConflictPage>, ProblemResponse> {
     let limit = limit.unwrap_or(SCAN_LIMIT_DEFAULT);
@@ -46,5 +48,6 @@ async fn list(
         let detail = format!("limit is {limit}, it must be 1 to {SCAN_LIMIT_MAX}");
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    Ok(Json(documents.conflicted(&Filter { collection, prefix }, cursor.as_deref(), limit as usize).await?))
+    let (rights, filter) = (sender.selectors_in(collection.as_ref(), &prefix), Filter { collection, prefix });
+    Ok(Json(documents.conflicted_within(rights, &filter, cursor.as_deref(), limit as usize).await?))
 }

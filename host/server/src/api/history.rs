@@ -1,12 +1,13 @@
 //! `/v1/collections/{c}/documents/{key}/history`.
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use skerry_api::access::Principal;
 use skerry_api::extract::{AtDocument, Parameters};
 use skerry_api::issuers::HistoryWithUsers;
 use skerry_api::limits::PAGE_BYTES_MAX;
@@ -47,6 +48,7 @@ struct HistoryParameters {
 async fn show(
     State(documents): State<DocumentService>,
     AtDocument(at): AtDocument,
+    Extension(sender): Extension<Principal>,
     Parameters(HistoryParameters { values, limit, cursor, as_of }): Parameters<HistoryParameters>,
 ) -> Result<Response, ProblemResponse> {
     let limit = limit.unwrap_or(HISTORY_LIMIT_DEFAULT);
@@ -55,7 +57,9 @@ async fn show(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
-    let history = documents.history(at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
+    let rights = sender.selectors_in(Some(&at.collection), at.key.as_str());
+    let history =
+        documents.history_within(rights, at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
     let body = serde_json::to_vec(&history).expect("plain data serializes");
     Ok(([(CONTENT_TYPE, "application/json")], reserved.hold(body)).into_response())
 }

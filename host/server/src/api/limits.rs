@@ -12,6 +12,8 @@ pub const ENROLMENT_DAYS: u32 = 7;
 pub const AUDIT_LISTED: usize = 100;
 /// The longest request for an enrolment, in bytes. It has room for a receipt with the most and the longest rights.
 pub const ENROL_BYTES_MAX: usize = 80 << 10;
+/// A pull with a longer selection does not wait for changes.
+pub(super) const WAITING_SELECTION_BYTES_MAX: usize = 150 << 10;
 /// The longest body of `POST /v1/plugins/{name}/try`, in bytes: a component in Base64, and conflicts.
 pub const TRIAL_BYTES_MAX: usize = 24 << 20;
 /// The longest time between two positions that a client of the change feed can ask for.

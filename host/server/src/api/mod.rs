@@ -162,7 +162,9 @@ pub(crate) fn dispatcher(
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
-    let of_documents = DocumentRoutes::of_core(documents.clone(), transactions, links).with_queries(Arc::new(queries));
+    let queries = Arc::new(queries);
+    let of_documents = DocumentRoutes::of_core_with(documents.clone(), transactions, links, Some(queries.clone()))
+        .with_queries(queries);
     let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())
@@ -172,6 +174,7 @@ pub(crate) fn dispatcher(
         .merge(conflicts::routes(documents.clone()))
         .merge(changes::routes(documents))
         .merge(plugins::trials(plugins))
+        .merge(tokens::explanation(tokens.clone()))
         .merge(console::routes(services.clone()))
         .merge(administration)
         .merge(sync::routes(node.clone(), sync.clone(), metrics.clone(), &frames))

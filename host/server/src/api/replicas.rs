@@ -11,12 +11,14 @@ use axum::middleware::map_request;
 use axum::routing::{get, post};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_api::bodies::{Cluster, Enrol, Enrolled, Member, NewLink, Replica, ReplicaKind, ReplicaState, Replicas};
+use skerry_api::bodies::{Cluster, Enrol, Enrolled, Member, NewLink, Replica, ReplicaKind, ReplicaState};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
+use skerry_api::selectors::{AllReplicas, WithSelectors};
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{ClusterId, NodeId, Origin};
 
@@ -63,9 +65,9 @@ pub(super) fn routes(services: Services) -> Router {
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::ReplicaNotFound];
     api.post("/v1/enrol", "Enrols an edge").takes::<Enrol>().answers::<Enrolled>(200);
-    api.get("/v1/replicas", "Lists all nodes, linked clusters and edges").answers::<Replicas>(200);
+    api.get("/v1/replicas", "Lists all nodes, linked clusters and edges").answers::<AllReplicas>(200);
     api.post("/v1/replicas", "Links this cluster with another one").takes::<NewLink>().answers::<Replica>(201);
-    api.get("/v1/replicas/{name}", "Describes a replica").answers::<Replica>(200).problems(NOT_FOUND);
+    api.get("/v1/replicas/{name}", "Describes a replica").answers::<WithSelectors<Replica>>(200).problems(NOT_FOUND);
     let mut remove = api.delete("/v1/replicas/{name}", "Removes a replica");
     remove.query::<RemoveParameters>().answers_empty(204).problems(NOT_FOUND);
     api.post("/v1/replicas/{name}/retire", "Gives up a removed cluster for good").answers_empty(204);
@@ -94,12 +96,22 @@ async fn enrol(
     Ok(Json(Enrolled { replica, cluster, may: edge.rights.into(), receipt, linked }))
 }
 
-async fn list(State(services): State<Services>) -> Result<Json<Replicas>, ProblemResponse> {
-    Ok(Json(Replicas { replicas: all(&services).await?.into_iter().map(|(_, replica)| replica).collect() }))
+async fn list(State(services): State<Services>) -> Result<Json<AllReplicas>, ProblemResponse> {
+    let (all, enrolled) = (all(&services).await?, services.access.edges().await?.into_iter().collect());
+    Ok(Json(AllReplicas { replicas: all.into_iter().map(|(_, replica)| with_selectors(replica, &enrolled)).collect() }))
 }
 
-async fn show(State(services): State<Services>, Named(name): Named<Origin>) -> Result<Json<Replica>, ProblemResponse> {
-    Ok(Json(find(&services, &name).await?.1))
+async fn show(
+    State(services): State<Services>,
+    Named(name): Named<Origin>,
+) -> Result<Json<WithSelectors<Replica>>, ProblemResponse> {
+    let (_, replica) = find(&services, &name).await?;
+    Ok(Json(with_selectors(replica, &services.access.edges().await?.into_iter().collect())))
+}
+
+fn with_selectors(replica: Replica, enrolled: &BTreeMap<Origin, StoredEdge>) -> WithSelectors<Replica> {
+    let edge = enrolled.get(&replica.name).filter(|_| replica.kind == ReplicaKind::Edge);
+    WithSelectors::new(replica, edge.map_or(&Rights::none(), |edge| &edge.rights))
 }
 
 async fn link(

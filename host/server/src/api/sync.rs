@@ -17,10 +17,12 @@ use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
 use skerry_channel::message::{Answer, Hello, OLDEST_PROTOCOL, Pull, Push, Refusal, Request};
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 
+use super::limits::WAITING_SELECTION_BYTES_MAX;
 use super::parts::{self, PartParameters};
 use crate::env::executor::compute;
 use crate::node::Node;
@@ -42,7 +44,7 @@ pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics, frames:
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
-    const PROBLEMS: &[ProblemKind] = &[ProblemKind::CursorGone, ProblemKind::Paused];
+    const PROBLEMS: &[ProblemKind] = &[ProblemKind::CursorGone, ProblemKind::Paused, ProblemKind::QueryTooCostly];
     let mut frame = api.post(SYNC, "Syncs with an edge: takes a frame and answers with one");
     frame.takes_as(frame::MEDIA_TYPE).answers_as(200, frame::MEDIA_TYPE).problems(PROBLEMS);
     parts::describe_routes(api, FRAMES, PROBLEMS);
@@ -114,7 +116,7 @@ async fn answer(
     }
     if let Request::Pull(pull) = &mut request.message {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
-        if is_small(pull) {
+        if turn.is_some() && is_small(pull, request.with.selection.as_deref()) {
             turn = None;
         } else if turn.is_some() {
             pull.wait_ms = 0;
@@ -147,11 +149,15 @@ fn is_of_first_release(headers: &HeaderMap, request: &Request) -> bool {
 }
 
 /// Whether a pull takes little memory. A subscription with valid prefixes takes at most about 150 KiB.
-fn is_small(pull: &Pull) -> bool {
+fn is_small(pull: &Pull, selection: Option<&Selection>) -> bool {
+    let selected_bytes: usize = selection.and_then(Selection::entries).iter().flatten().map(String::len).sum();
     let has_short_prefixes = match &pull.subscription {
         Subscription::All => true,
         Subscription::Only(entries) => entries.iter().all(|entry| entry.prefix.len() <= KEY_BYTES_MAX),
     };
     let has_short_version = pull.report.as_ref().is_none_or(|report| report.version.len() <= VERSION_CHARS_MAX);
-    has_short_prefixes && has_short_version && pull.manifests.is_empty()
+    has_short_prefixes
+        && has_short_version
+        && pull.manifests.is_empty()
+        && selected_bytes <= WAITING_SELECTION_BYTES_MAX
 }

@@ -20,7 +20,7 @@ use crate::consensus::identity::{self, Identities};
 use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
 };
-use crate::consensus::network::message::{Request, Response};
+use crate::consensus::network::message::{Request, RequestEnvelope, Response};
 use crate::consensus::network::raft::VoteRequest;
 use crate::consensus::network::refusals::{Reason, Refusal, Refusals};
 use crate::consensus::network::server::Handler;
@@ -112,7 +112,11 @@ impl Handler for PeerServer {
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(self.answer(shard, request))
+        self.call_envelope(shard, request.into())
+    }
+
+    fn call_envelope(&self, shard: ShardId, envelope: RequestEnvelope) -> BoxFuture<'_, Response> {
+        Box::pin(self.answer(shard, envelope))
     }
 
     fn serve_http(&self, routes: HttpRoutes, connection: Box<dyn Stream>) -> BoxFuture<'_, ()> {
@@ -242,7 +246,7 @@ impl PeerServer {
         Ok(known() == Some(hello.folder))
     }
 
-    async fn answer(&self, id: ShardId, request: Request) -> Response {
+    async fn answer(&self, id: ShardId, RequestEnvelope { request, rights }: RequestEnvelope) -> Response {
         let Some(shard) = self.node().shard(id) else { return Response::Failed(format!("there is no shard {id}")) };
         let Services { node, documents, transactions, plugins, sync, archive, access, links, .. } = &self.services;
         match request {
@@ -296,18 +300,22 @@ impl PeerServer {
                 stored => Response::SegmentStored(stored.map_err(|error| error.to_string())),
             },
             Request::Write(at, write) => {
-                answer(documents.write_here(shard, None, at, write).await, |done| Response::Written(Box::new(done)))
+                answer(documents.write_here_within(shard, rights, None, at, write).await, |done| {
+                    Response::Written(Box::new(done))
+                })
             }
             Request::WriteAs(user, at, write) => {
-                answer(documents.write_here(shard, Some(user), at, write).await, |done| {
+                answer(documents.write_here_within(shard, rights, Some(user), at, write).await, |done| {
                     Response::Written(Box::new(done))
                 })
             }
             Request::Transaction(request) => {
-                answer(transactions.answer_here(shard, request).await, |done| Response::Transaction(Box::new(done)))
+                answer(transactions.answer_here_within(shard, rights, request).await, |done| {
+                    Response::Transaction(Box::new(done))
+                })
             }
             Request::Open(sender, id, request) => {
-                Response::Open(Box::new(transactions.answer_open(&sender, id, request).await))
+                Response::Open(Box::new(transactions.answer_open_within(&sender, rights, id, request).await))
             }
             Request::Push(push, rights) => {
                 answer(sync.push_here(shard, &push, &rights, None).await, |done| Response::Pushed(Box::new(done)))

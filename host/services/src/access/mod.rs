@@ -123,6 +123,7 @@ impl AccessService {
         if Vec::from(grant.rights.clone()).contains(&Right::Peer) {
             self.0.node.await_format(Format::LINKS, "tokens with the right peer").await?;
         }
+        self.await_format_for(&grant.rights).await?;
         let token = given.unwrap_or_else(|| Token::new(&*self.0.random));
         let created_ms = self.0.node.clock().now_ms();
         let lifetime = grant.lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
@@ -136,6 +137,14 @@ impl AccessService {
         };
         self.change(token.id(), Some(stored.clone())).await?;
         Ok((token, stored))
+    }
+
+    /// Older nodes cannot read all rights.
+    async fn await_format_for(&self, rights: &Rights) -> Result<(), Problem> {
+        if !fit_older_nodes(rights) {
+            self.0.node.await_format(Format::SELECTORS, "selectors, required claims and more than 64 rights").await?;
+        }
+        Ok(())
     }
 
     /// Revokes a token. Every node refuses it as soon as it has applied this.
@@ -380,6 +389,10 @@ fn principal(id: TokenId, stored: StoredToken) -> Principal {
 /// All tokens that this node has applied.
 fn stored(shard: &Shard) -> Result<Vec<(TokenId, StoredToken)>, Problem> {
     rows(shard, &token::all(), (usize::MAX, Direction::Forward), token::decode_key, token::decode)
+}
+
+fn fit_older_nodes(rights: &Rights) -> bool {
+    rights.for_older_releases().as_ref() == Some(rights)
 }
 
 fn no_ticket_secret() -> Problem {

@@ -6,7 +6,11 @@
 //!    be the same as in the cluster that wrote the archive.
 //! 3. [`StoppedNode::make_sole_member`] makes the folder a cluster of one node, on a new timeline.
 //!
+//! Access that the archive knows to have ended after the moment stays ended (`restore/access.rs`).
+//!
 //! All this happens in an [`UnfinishedFolder`].
+
+mod access;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,7 +38,7 @@ use crate::consensus::network::hello::Founding;
 use crate::consensus::snapshot::{self, Generations};
 use crate::consensus::state_machine::{self, Parts, ShardState, StateMachine};
 use crate::env::executor::{Executor, Threads};
-use crate::lost_quorum::{self, Choices, Recovered, StoppedNode};
+use crate::lost_quorum::{self, Choices, LaterAccess, Recovered, StoppedNode};
 use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
@@ -399,7 +403,8 @@ impl Archive {
         // All shards end at the same SCN. Otherwise a transaction could be there in part.
         let to = to.or(Some(route.last).filter(|_| route.logs.len() > 1));
         let last = self.fill(&route, to, &databases, tell).await?;
-        self.found(route.base, last, target, databases, environment).await
+        let later = self.later_access(to.unwrap_or(last)).await;
+        self.found((route.base, &later), last, target, databases, environment).await
     }
 
     /// Writes the rows of all shards. Returns the highest SCN in them.
@@ -478,7 +483,7 @@ impl Archive {
     /// Makes the restored rows a cluster of one node.
     async fn found(
         &self,
-        base: &Manifest,
+        (base, later): (&Manifest, &[LaterAccess]),
         last: Scn,
         target: Target,
         Databases { log, state, mode, .. }: Databases,
@@ -512,7 +517,7 @@ impl Archive {
             only_admins: target.only_admins,
         };
         let stopped = StoppedNode::on(log, state, mode)?;
-        match stopped.make_sole_member(self.line.cluster, choices, clock, random).await {
+        match stopped.make_sole_member_revoking(self.line.cluster, choices, later, (clock, random)).await {
             Err(lost_quorum::Error::NoMember { node }) => Err(Error::NodeGone(node)),
             recovered => Ok(recovered?),
         }

@@ -18,7 +18,7 @@ use super::queues::QueuedWrite;
 use super::worker::{Stamps, refuse};
 use super::write_path::{Footprint, WriteAttempt, behind};
 use crate::env::slots::HeldSlot;
-use crate::evaluate::{Context, WorkingDocument, evaluate_writes};
+use crate::evaluate::{Context, WorkingDocument, evaluate_writes_within};
 use crate::node::Shard;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -152,7 +152,8 @@ fn evaluate(
         return None;
     }
     let working = WorkingDocument::strict_with_head(rows, collection, key, stored, &requests).ok()?;
-    let mut evaluation = evaluate_writes(rows, context, collection, working, &requests);
+    let writes = [(&batched.write.request, batched.write.rights.as_deref())];
+    let mut evaluation = evaluate_writes_within(rows, context, collection, working, &writes);
     Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.user.as_ref())))
 }
 

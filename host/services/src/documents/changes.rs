@@ -6,6 +6,7 @@
 mod reader;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::{ANSWERS, Reserved};
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
 use skerry_model::{CollectionName, DocumentKey, Origin, Scn, ShardId, Timeline, VersionId, cbor};
@@ -24,6 +26,7 @@ use super::DocumentService;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::node::Node;
+use crate::queries::QueryService;
 use crate::shard::DocumentId;
 use crate::shard::keys::horizon;
 use crate::shard::read::Error;
@@ -75,6 +78,9 @@ pub struct Change {
     /// Whether the document was deleted with its collection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     collection_deleted: bool,
+    /// Whether the version has taken the document out of the reader's rights.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unsubscribed: bool,
 }
 
 /// Where a client continues. In answers it is hexadecimal CBOR.
@@ -105,6 +111,8 @@ enum Place {
 pub struct Changes {
     documents: DocumentService,
     filter: Filter,
+    /// Only if they depend on the documents.
+    rights: Option<Arc<Rights>>,
     place: Place,
     deleting: Deleting,
     /// The SCN up to which all shards are being read.
@@ -178,7 +186,17 @@ impl DocumentService {
         // Another connection may have ended in the middle of a transaction.
         let (cut, owes_mark) = (None, since.is_some());
         // The client gets a cursor at once. Without one, it would miss the changes that happen while it reconnects.
-        Ok(Changes { documents: self.clone(), filter, place, deleting, cut, owes_mark, resolve, speak_at: now })
+        Ok(Changes {
+            documents: self.clone(),
+            filter,
+            rights: None,
+            place,
+            deleting,
+            cut,
+            owes_mark,
+            resolve,
+            speak_at: now,
+        })
     }
 
     fn parse(&self, cursor: &str) -> Result<(Place, Deleting), Problem> {
@@ -210,6 +228,13 @@ fn check_kept(rows: &ShardStore, after: VersionId) -> Result<(), Problem> {
 }
 
 impl Changes {
+    /// The same feed for a reader whose rights have selectors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(self, rights: Option<Arc<Rights>>) -> Self {
+        Self { rights, ..self }
+    }
+
     /// Waits for the next lines. They end with the cursor after them.
     pub async fn next(&mut self) -> Result<Batch, Problem> {
         loop {
@@ -237,11 +262,9 @@ impl Changes {
     }
 
     fn cursor(&self) -> String {
-        let cursor = Cursor {
-            timeline: self.documents.node.timeline(),
-            place: self.place.clone(),
-            deleting: self.deleting.clone(),
-        };
+        // With selectors, this could be the key of somebody else. The next connection repeats some deletes instead.
+        let deleting = if self.rights.is_some() { Deleting::new() } else { self.deleting.clone() };
+        let cursor = Cursor { timeline: self.documents.node.timeline(), place: self.place.clone(), deleting };
         hex::encode(cbor::encode(&cursor))
     }
 
@@ -282,7 +305,9 @@ impl Changes {
     /// The next page of the copy.
     async fn copy(&mut self, scn: Scn, at: Option<(CollectionName, Option<String>)>) -> Result<Vec<Line>, Problem> {
         let catalog = self.documents.node.catalog_shard().state.catalog();
-        let wanted = |name: &&CollectionName| self.filter.covers(name);
+        let wanted = |name: &&CollectionName| {
+            self.filter.covers(name) && self.rights.as_ref().is_none_or(|rights| rights.concern(Some(*name)))
+        };
         let names = || catalog.collections().map(|(name, _)| name).filter(wanted);
         let after = |known: &CollectionName| names().find(|name| *name > known).cloned();
         let (name, cursor) = match at {
@@ -302,7 +327,11 @@ impl Changes {
         };
         let moment = Consistency::AsOf(Moment(scn.to_string()));
         let scan = Scan { prefix: self.filter.prefix.clone(), limit: SCAN_LIMIT_MAX, cursor, consistency: moment };
-        let (documents, cursor) = match self.documents.page(&name, &scan).await {
+        let page = match &self.rights {
+            Some(rights) => QueryService::new(self.documents.clone()).page(rights, &name, scan).await,
+            None => self.documents.page(&name, &scan).await,
+        };
+        let (documents, cursor) = match page {
             Ok(page) => (page.documents, page.cursor),
             // The collection was created after the SCN of the copy.
             Err(problem) if problem.kind == ProblemKind::CollectionNotFound => (Vec::new(), None),
@@ -323,6 +352,7 @@ impl Changes {
                 time: None,
                 value,
                 collection_deleted: false,
+                unsubscribed: false,
             }))
         };
         let lines = documents.into_iter().map(line).collect();
@@ -349,7 +379,8 @@ impl Changes {
                 break;
             }
             let deleting = self.deleting.remove(&shard.id);
-            let reader = Reader::new(shard, node.timeline(), self.filter.clone(), (*after, self.cut), deleting);
+            let wanted = (self.filter.clone(), self.rights.clone());
+            let reader = Reader::new(shard, node.timeline(), wanted, (*after, self.cut), deleting);
             let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the changes could not be read; the log has the details");

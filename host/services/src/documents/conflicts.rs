@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skerry_api::bodies::{ConflictPage, ConflictedDocument};
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::DocumentService;
 use super::changes::Filter;
 use crate::documents::limits::SCAN_STEP;
 use crate::env::executor::compute;
-use crate::evaluate::storage_problem;
+use crate::evaluate::{may_read_newest, storage_problem};
 use crate::membership::limits::STEER_PAUSE;
 use crate::node::steps::known;
 use crate::node::{Node, Shard};
 use crate::shard::conflicts::{ConflictSource, unindexed};
 use crate::shard::keys::conflict::{self, IndexPosition};
 use crate::shard::keys::head;
+use crate::shard::read;
 use crate::shard::record::Effect;
 
 impl DocumentService {
@@ -27,11 +29,23 @@ impl DocumentService {
         cursor: Option<&str>,
         limit: usize,
     ) -> Result<ConflictPage, Problem> {
+        self.conflicted_within(None, filter, cursor, limit).await
+    }
+
+    /// The same, with the documents that rights with selectors cover.
+    #[doc(hidden)]
+    pub async fn conflicted_within(
+        &self,
+        rights: Option<Arc<Rights>>,
+        filter: &Filter,
+        cursor: Option<&str>,
+        limit: usize,
+    ) -> Result<ConflictPage, Problem> {
         let after = cursor.map(position).transpose()?;
         let mut oldest = BTreeMap::new();
         for shard in self.node.shards() {
             // One more document tells whether there is another page.
-            oldest.extend(self.conflicted_in(shard, filter, after.as_ref(), limit + 1).await?);
+            oldest.extend(self.conflicted_in(shard, (filter, &rights), after.as_ref(), limit + 1).await?);
         }
         let last = oldest.keys().take(limit).next_back().filter(|_| oldest.len() > limit);
         let cursor = last.map(|last| hex::encode(conflict::key(last)));
@@ -42,7 +56,7 @@ impl DocumentService {
     async fn conflicted_in(
         &self,
         shard: &Shard,
-        filter: &Filter,
+        (filter, rights): (&Filter, &Option<Arc<Rights>>),
         after: Option<&IndexPosition>,
         limit: usize,
     ) -> Result<BTreeMap<IndexPosition, ConflictedDocument>, Problem> {
@@ -62,8 +76,17 @@ impl DocumentService {
         };
         let (mut oldest, mut rest) = (BTreeMap::new(), Some(range));
         while let Some(range) = rest {
-            let rows = rows.clone();
-            let step = compute(self.node.readers(), move || source.search(&rows, range, SCAN_STEP)).await;
+            let (rows, rights, present) = (rows.clone(), rights.clone(), Arc::clone(&catalog));
+            let search = move || {
+                let mut step = source.search(&rows, range, SCAN_STEP)?;
+                for (at, conflicts) in std::mem::take(&mut step.documents) {
+                    if may_read_newest(rights.as_deref(), &present, (at.collection, &at.key), &rows)? {
+                        step.documents.push((at, conflicts));
+                    }
+                }
+                Ok::<_, read::Error>(step)
+            };
+            let step = compute(self.node.readers(), search).await;
             let failed = || Problem::new(ProblemKind::Internal, "the index could not be read; the log has the details");
             let step = step.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
             for (position, conflicts) in step.documents.into_iter().filter(|(position, _)| is_wanted(position)) {

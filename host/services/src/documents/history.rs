@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use skerry_api::bodies::PastVersion;
 use skerry_api::issuers::{HistoryWithUsers, VersionWithUser};
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
 use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
@@ -12,8 +13,9 @@ use skerry_store::{Limit, ShardStore};
 use super::DocumentService;
 use super::requests::{collection_at, not_found};
 use crate::env::executor::compute;
-use crate::evaluate::{etag, storage_problem};
+use crate::evaluate::{etag, may_read, may_read_newest, storage_problem};
 use crate::node::steps::known;
+use crate::shard::catalog::Catalog;
 use crate::shard::keys::version;
 use crate::shard::read::{self, Error};
 
@@ -35,6 +37,17 @@ const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
 impl DocumentService {
     /// Reads a page of a document's versions, newest first.
     pub async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<HistoryWithUsers, Problem> {
+        self.history_within(None, at, wanted).await
+    }
+
+    /// The same, with the versions that rights with selectors cover. They must also cover the newest one.
+    #[doc(hidden)]
+    pub async fn history_within(
+        &self,
+        rights: Option<Arc<Rights>>,
+        at: Address,
+        wanted: HistoryRequest,
+    ) -> Result<HistoryWithUsers, Problem> {
         let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
         self.node.read_index(&shard).await?;
         shard.await_writers_of([&at]).await?;
@@ -49,12 +62,16 @@ impl DocumentService {
             }
             None => (known(&catalog, &at.collection)?.id, from),
         };
-        let reader =
-            Reader { timeline: self.node.timeline(), rows: shard.state.store(), collection, key: at.key.clone() };
+        let (timeline, rows, key) = (self.node.timeline(), shard.state.store(), at.key.clone());
+        let is_readable = may_read_newest(rights.as_deref(), &catalog, (collection, &key), &rows);
+        if !is_readable.map_err(|error| storage_problem(&error))? {
+            return Err(not_found(&at));
+        }
+        let reader = Reader { timeline, rows, collection, key, rights, catalog };
         let read = compute(self.node.readers(), move || reader.page(from, &wanted)).await;
         let failed = || Problem::new(ProblemKind::Internal, "the history could not be read; the log has the details");
         let history = read.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
-        if history.versions.is_empty() && from == NEWEST {
+        if history.versions.is_empty() && history.cursor.is_none() && from == NEWEST {
             return Err(not_found(&at));
         }
         Ok(history)
@@ -66,6 +83,8 @@ struct Reader {
     rows: ShardStore,
     collection: CollectionId,
     key: DocumentKey,
+    rights: Option<Arc<Rights>>,
+    catalog: Arc<Catalog>,
 }
 
 impl Reader {
@@ -80,11 +99,14 @@ impl Reader {
             }
             let stored = version::decode(&row)?;
             page.cursor = stored.previous.map(|previous| previous.to_string());
-            let view = match wanted.with_values {
+            let view = match wanted.with_values || self.rights.is_some() {
                 true => read::version(&self.rows, self.collection, &self.key, id)?.view,
                 false => None,
             };
             bytes += view.as_ref().map_or(0, |view| view.bytes().len());
+            if !may_read(self.rights.as_deref(), &self.catalog, (self.collection, &self.key), view.as_ref()) {
+                continue;
+            }
             let version = PastVersion {
                 etag: etag(self.timeline, id, stored.plugin),
                 scn: format!("{}.{}", self.timeline, id.scn),
@@ -94,7 +116,7 @@ impl Reader {
                 conflicts: stored.conflicts,
                 fallback: stored.fallback,
                 deleted: stored.body == version::StoredView::Deleted,
-                value: view.and_then(|view| view.object().ok()),
+                value: view.filter(|_| wanted.with_values).and_then(|view| view.object().ok()),
             };
             page.versions.push(VersionWithUser { version, user: stored.user.map(|user| user.to_string()) });
         }

@@ -1,8 +1,10 @@
 //! The queues of waiting writes, one for each document.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
+use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
@@ -38,6 +40,8 @@ impl Queue {
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
     pub(super) user: Option<User>,
+    /// Only if they depend on the document.
+    pub(super) rights: Option<Arc<Rights>>,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,
@@ -93,5 +97,12 @@ impl Queues {
             queue.bytes += waiting.bytes;
             queue.waiting.push_front(waiting);
         }
+    }
+}
+
+impl QueuedWrite {
+    /// A copy of what the evaluation needs.
+    pub(super) fn for_evaluation(&self) -> (WriteRequest, Option<Arc<Rights>>) {
+        (self.request.clone(), self.rights.clone())
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use skerry_api::documents::Documents;
+use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use super::DocumentService;
 use super::queues::QueuedWrite;
 use super::recent::DocumentState;
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
 use crate::documents::limits::TRANSACTION_PATIENCE;
 use crate::evaluate::{WorkingDocument, automerge_id, etag, storage_problem};
 use crate::fusion::slots::Slot;
@@ -76,25 +77,13 @@ impl Documents for DocumentService {
         self.write_as(None, at, request)
     }
 
-    async fn write_as(&self, user: Option<User>, at: Address, request: WriteRequest) -> Result<Written, Problem> {
-        let shard = self.node.shard_of(&at.collection, &at.key);
-        let here = || self.write_here(shard, user.clone(), at.clone(), request.clone());
-        let asked = || match &user {
-            Some(user) => Request::WriteAs(user.clone(), at.clone(), request.clone()),
-            None => Request::Write(at.clone(), request.clone()),
-        };
-        let answer = |response| match response {
-            Response::Written(written) => Some(*written),
-            _ => None,
-        };
-        let give_up = Instant::now() + TRANSACTION_PATIENCE;
-        loop {
-            match self.node.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
-                // The leader answers `locked` after a short wait, because a long silence would look like a fault.
-                Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {}
-                written => return written,
-            }
-        }
+    fn write_as(
+        &self,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> impl Future<Output = Result<Written, Problem>> + Send {
+        self.write_within(None, user, at, request)
     }
 
     async fn scan(&self, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
@@ -205,6 +194,37 @@ impl DocumentService {
         seen.view.map(|view| Read { view, stamp, conflicts, fallback })
     }
 
+    /// Has the leader carry out a write. It comes with the `rights` of its sender if they depend on the document.
+    pub(crate) async fn write_within(
+        &self,
+        rights: Option<Arc<Rights>>,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let here = || self.write_here_within(shard, rights.clone(), user.clone(), at.clone(), request.clone());
+        let asked = || {
+            let request = match &user {
+                Some(user) => Request::WriteAs(user.clone(), at.clone(), request.clone()),
+                None => Request::Write(at.clone(), request.clone()),
+            };
+            RequestEnvelope { request, rights: rights.clone() }
+        };
+        let answer = |response| match response {
+            Response::Written(written) => Some(*written),
+            _ => None,
+        };
+        let give_up = Instant::now() + TRANSACTION_PATIENCE;
+        loop {
+            match self.node.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
+                // The leader answers `locked` after a short wait, because a long silence would look like a fault.
+                Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {}
+                written => return written,
+            }
+        }
+    }
+
     /// Answers a write on the leader.
     pub async fn write_here(
         &self,
@@ -213,9 +233,23 @@ impl DocumentService {
         at: Address,
         request: WriteRequest,
     ) -> Result<Written, Refused> {
+        self.write_here_within(shard, None, user, at, request).await
+    }
+
+    /// The same, with the rights of the sender if they depend on the document.
+    #[doc(hidden)]
+    pub async fn write_here_within(
+        &self,
+        shard: &Arc<Shard>,
+        rights: Option<Arc<Rights>>,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        self.submit(shard, (collection, at.key), QueuedWrite { bytes: size_of(&request.write), request, user, answer });
+        let write = QueuedWrite { bytes: size_of(&request.write), request, user, rights, answer };
+        self.submit(shard, (collection, at.key), write);
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }
 

@@ -5,8 +5,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::request::{DocumentChange, Stamp, VersionState, Written};
+use skerry_model::request::{DocumentChange, Stamp, VersionState, WriteRequest, Written};
 use skerry_model::{DocumentKey, Epoch, PluginDigest, VersionId};
 
 use super::DocumentService;
@@ -15,7 +16,7 @@ use super::limits::EVALUATED_INLINE_BYTES_MAX;
 use super::queues::QueuedWrite;
 use super::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt, behind, collection_deleted};
 use crate::evaluate::{
-    Context, EvaluatedWrite, WorkingDocument, WriteEvaluation, etag, evaluate_writes, storage_problem,
+    Context, EvaluatedWrite, WorkingDocument, WriteEvaluation, etag, evaluate_writes_within, storage_problem,
 };
 use crate::node::Shard;
 use crate::node::limits::EVALUATIONS_MAX;
@@ -146,12 +147,12 @@ async fn evaluate(
     let stored = head.as_ref().map_or(0, |stored| stored.head.stored.bytes as usize);
     let weight = batch.iter().map(|waiting| waiting.bytes + stored).sum::<usize>();
     if !collection.policy.merges() && weight <= EVALUATED_INLINE_BYTES_MAX {
-        let requests: Vec<_> = batch.iter().map(|waiting| waiting.request.clone()).collect();
+        let writes: Vec<_> = batch.iter().map(QueuedWrite::for_evaluation).collect();
         let (context, collection, key) = (attempt.context.clone(), collection.clone(), id.1.clone());
         let evaluation = rows.read(move |rows| {
-            let requests: Vec<_> = requests.iter().collect();
+            let requests: Vec<_> = writes.iter().map(|(request, _)| request).collect();
             let working = WorkingDocument::strict_with_head(rows, &collection, &key, head, &requests)?;
-            Ok::<_, Problem>(evaluate_writes(rows, &context, &collection, working, &requests))
+            Ok::<_, Problem>(evaluate_writes_within(rows, &context, &collection, working, &borrowed(&writes)))
         });
         return evaluation.await;
     }
@@ -161,14 +162,17 @@ async fn evaluate(
         permit = attempt.permit([id], weight) => permit,
         _ = gone => return Err(Problem::new(ProblemKind::Overloaded, "nobody waits for this write any more")),
     };
-    let requests: Vec<_> = batch.iter().map(|waiting| waiting.request.clone()).collect();
+    let writes: Vec<_> = batch.iter().map(QueuedWrite::for_evaluation).collect();
     let (id, collection) = (id.clone(), collection.clone());
     let job = move |loader: &mut Loader| {
         let working = loader.load(&id)?;
-        let requests: Vec<_> = requests.iter().collect();
-        Ok(evaluate_writes(&loader.rows, &loader.context, &collection, working, &requests))
+        Ok(evaluate_writes_within(&loader.rows, &loader.context, &collection, working, &borrowed(&writes)))
     };
     attempt.evaluate(permit, job).await?
+}
+
+fn borrowed(writes: &[(WriteRequest, Option<Arc<Rights>>)]) -> Vec<(&WriteRequest, Option<&Rights>)> {
+    writes.iter().map(|(request, rights)| (request, rights.as_deref())).collect()
 }
 
 /// Names the user of each write in the version that it has made.

@@ -5,6 +5,7 @@
 mod changes;
 mod indexes;
 pub mod limits;
+mod selected;
 
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ impl QueryService {
             };
             let exists =
                 |id| self.node.shards().iter().all(|shard| shard.state.catalog().index(collection, id).is_some());
-            if reader.used_index().is_none_or(exists) {
+            if reader.used_indexes().all(exists) {
                 let moment = moment.map(|scn| format!("{}.{scn}", self.node.timeline()));
                 return Ok(reader.finish_as(was_whole && self.is_whole(query.collection()), moment.as_deref()));
             }

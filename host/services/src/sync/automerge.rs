@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use backon::{ExponentialBuilder, Retryable};
-use skerry_api::documents::Documents as _;
+use skerry_channel::rights::{Right, Rights};
 use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine::json::JsonDocument;
@@ -16,7 +16,7 @@ use skerry_model::{CollectionId, Epoch, VersionId};
 
 use super::SyncService;
 use crate::documents::write_path::panicked;
-use crate::evaluate::{load_merge, storage_problem};
+use crate::evaluate::{load_merge, may_read_newest, storage_problem};
 use crate::node::Shard;
 use crate::node::steps::known;
 use crate::shard::read;
@@ -107,6 +107,24 @@ impl SyncService {
         Ok(ended.map_or((present, None), |epoch| (epoch, id(epoch.next()))))
     }
 
+    /// Whether rights cover a document as this node has applied it, or allow creating it.
+    ///
+    /// # Errors
+    /// A problem if rows cannot be read.
+    #[doc(hidden)]
+    pub fn may_open(&self, shared: &AutomergeDocument, rights: &Rights) -> Result<bool, Problem> {
+        let AutomergeDocument { at: Address { collection: name, key }, collection, .. } = shared;
+        if rights.include(&Right::to_read(name.clone(), key)) {
+            return Ok(true);
+        }
+        if self.version_here(shared)?.is_none() {
+            return Ok(rights.may_select(&Right::to_write(name.clone(), key)));
+        }
+        let state = &self.node.shard_of(name, key).state;
+        may_read_newest(Some(rights), &state.catalog(), (*collection, key), &state.store())
+            .map_err(|error| storage_problem(&error))
+    }
+
     /// The newest version of a document that this node has applied.
     ///
     /// # Errors
@@ -175,14 +193,29 @@ impl SyncService {
         changes: Vec<Delta>,
         user: Option<User>,
     ) -> Result<(), Problem> {
+        self.merge_shared_within(shared, changes, user, None).await
+    }
+
+    /// The same, with the rights of the client if they depend on the document.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn merge_shared_within(
+        &self,
+        shared: &AutomergeDocument,
+        changes: Vec<Delta>,
+        user: Option<User>,
+        rights: Option<Arc<Rights>>,
+    ) -> Result<(), Problem> {
         let patience = ExponentialBuilder::default()
             .without_max_times()
             .with_total_delay(Some(CLIENT_WRITE_PATIENCE))
             .with_jitter();
         let (epoch, _) = self.epoch(shared)?;
         for delta in changes {
-            let merge = || Write::Merge { delta: delta.clone(), epoch };
-            let write = || self.documents.write_as(user.clone(), shared.at.clone(), WriteRequest::new(merge()));
+            let merge = || WriteRequest::new(Write::Merge { delta: delta.clone(), epoch });
+            let write = || self.documents.write_within(rights.clone(), user.clone(), shared.at.clone(), merge());
             // Merging the same change twice has no effect, so a write with an unknown outcome can be repeated.
             write.retry(patience).when(may_pass).await?;
         }

@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use skerry_channel::limits::{DELTAS_BYTES_MAX, DOCUMENT_CONTENT_BYTES_MAX, PULL_BYTES_TARGET, PULL_DOCUMENTS_MAX};
 use skerry_channel::message::{Batch, Document, Manifest, MergeState, Pull, SavedDocument, StatePatch};
 use skerry_channel::pull::{Cursor, Position};
-use skerry_channel::subscription::Subscription;
+use skerry_channel::selection::{Coverage, Selection};
+use skerry_channel::subscription::{Entry, Subscription};
 use skerry_model::engine::json::JsonEngine;
 use skerry_model::engine::{Delta, Engine as _, Version, state};
 use skerry_model::policy::EngineKind;
 use skerry_model::{CollectionId, DocumentKey, Origin, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
+use super::selected::Update;
 use crate::consensus::state_machine::Progress;
 use crate::documents::limits::SCAN_STEP;
 use crate::evaluate::{json_engine, load_merge};
@@ -42,6 +44,8 @@ pub struct Feed<'a> {
     pub takes_compact: bool,
     /// The name of the receiver, if it takes echoes of its own changes.
     pub echoes_to: Option<&'a Origin>,
+    /// Takes the place of the subscription (`selected.rs`).
+    pub(super) selection: Option<&'a Selection>,
     /// Engines of the json collections that were read so far.
     engines: RefCell<BTreeMap<CollectionId, Option<JsonEngine>>>,
     /// Documents that were saved whole for this batch. They are stored, so that later pulls are faster.
@@ -62,6 +66,7 @@ impl<'a> Feed<'a> {
             takes_patches,
             takes_compact: false,
             echoes_to: None,
+            selection: None,
             engines,
             folds,
         }
@@ -81,6 +86,10 @@ impl<'a> Feed<'a> {
         }
     }
 
+    pub(super) fn selecting(self, selection: Option<&'a Selection>) -> Self {
+        Self { selection, ..self }
+    }
+
     /// The documents that were saved whole for the batch, to be stored as folds.
     #[must_use]
     pub fn into_folds(self) -> Vec<(DocumentId, Fold)> {
@@ -97,7 +106,7 @@ impl Feed<'_> {
         let (Position::Copy { feed_after: after, .. } | Position::Feed { after }) = &from.position else {
             return Ok(true);
         };
-        self.has_all_after(*after)
+        Ok(self.has_all_after(*after)? && from.in_feed().map_or(Ok(true), |after| self.knows_who_had(after))?)
     }
 
     pub(crate) fn has_all_after(&self, after: VersionId) -> Result<bool, Error> {
@@ -157,21 +166,33 @@ impl Feed<'_> {
         subscription: &Subscription,
         manifest: Option<&Manifest>,
     ) -> Result<Option<Batch>, Error> {
+        self.batch_with(from, subscription, manifest, |_, heads| Ok(heads))
+    }
+
+    /// The same. In a copy, `add` puts the heads that selectors match into each step after a document.
+    pub(super) fn batch_with<E: From<Error>>(
+        &self,
+        from: &Cursor,
+        subscription: &Subscription,
+        manifest: Option<&Manifest>,
+        add: impl Fn(Option<&DocumentId>, Vec<StoredHead>) -> Result<Vec<StoredHead>, E>,
+    ) -> Result<Option<Batch>, E> {
         match &from.position {
             Position::Start => {
                 // After the copy the receiver reads the feed from here.
                 let feed_after = self.progress.feed_end();
-                let batch = self.copy(from, feed_after, None, subscription, manifest)?;
+                let batch = self.copy(from, (feed_after, None), subscription, manifest, add)?;
                 // With a manifest not all documents are sent, so their number would say nothing about the copy's size.
-                let counted = manifest.is_none().then(|| self.count(subscription)).transpose()?;
+                let counted =
+                    (manifest.is_none() && self.selection.is_none()).then(|| self.count(subscription)).transpose()?;
                 Ok(Some(Batch { counted, ..batch }))
             }
             // This node has applied less than the node where the copy began, so it cannot continue the copy yet.
             Position::Copy { feed_after, .. } if feed_after.ordinal.index > self.progress.index => Ok(None),
             Position::Copy { feed_after, after } => {
-                self.copy(from, *feed_after, Some(after), subscription, manifest).map(Some)
+                self.copy(from, (*feed_after, Some(after)), subscription, manifest, add).map(Some)
             }
-            Position::Feed { after } => self.changes(from, *after, subscription),
+            Position::Feed { after } => Ok(self.changes(from, *after, subscription)?),
         }
     }
 
@@ -187,14 +208,14 @@ impl Feed<'_> {
         Ok(counted)
     }
 
-    fn copy(
+    fn copy<E: From<Error>>(
         &self,
         from: &Cursor,
-        feed_after: VersionId,
-        after: Option<&(CollectionId, DocumentKey)>,
+        (feed_after, after): (VersionId, Option<&DocumentId>),
         subscription: &Subscription,
         manifest: Option<&Manifest>,
-    ) -> Result<Batch, Error> {
+        add: impl Fn(Option<&DocumentId>, Vec<StoredHead>) -> Result<Vec<StoredHead>, E>,
+    ) -> Result<Batch, E> {
         let mut last = after.cloned();
         let mut batch = BatchBuilder::new(self);
         batch.documents.reserve(PULL_DOCUMENTS_MAX);
@@ -207,7 +228,7 @@ impl Feed<'_> {
             false => Deleted::After(feed_after),
         };
         for _ in 0..PULL_STEPS_MAX {
-            let heads = self.heads_after(&ranges, last.as_ref(), deleted)?;
+            let heads = add(last.as_ref(), self.heads_after(&ranges, last.as_ref(), deleted)?)?;
             let more = heads.len() == SCAN_STEP;
             for stored in heads {
                 let StoredHead { collection, head, .. } = stored;
@@ -219,9 +240,14 @@ impl Feed<'_> {
                 // will send that deletion as a change to the document, so the receiver needs the document. And in a
                 // collection with the state engine, an operation on a deleted document continues from its state.
                 let wanted = (head.live || head.version > feed_after || self.delta_is_everything(collection))
-                    && self.covers(subscription, collection, &place.1);
+                    && self.coverage(subscription, collection, &place.1) != Coverage::Outside;
                 if held.differs(&place, head.version, wanted) && wanted {
-                    batch.add(self.document(&stored, stored.newest(self.rows)?, VersionId::ZERO, None)?);
+                    batch.add(Update::Document(self.document(
+                        &stored,
+                        stored.newest(self.rows)?,
+                        VersionId::ZERO,
+                        None,
+                    )?));
                 }
                 last = Some(place);
                 if let (true, Some(after)) = (batch.is_full(), last.clone()) {
@@ -240,16 +266,19 @@ impl Feed<'_> {
         Ok(batch.finish_copy(from, Position::Copy { feed_after, after }, held))
     }
 
-    /// The ranges of heads that a subscription covers, in the order of their first keys. They can overlap.
+    /// The ranges of heads that are covered by their keys alone, in the order of their first keys. They can overlap.
     fn ranges(&self, subscription: &Subscription) -> Vec<(CollectionId, KeyRange)> {
-        let parts: BTreeSet<(CollectionId, &str)> = match subscription {
-            Subscription::All => self.catalog.collections().map(|(_, collection)| (collection.id, "")).collect(),
-            Subscription::Only(entries) => entries
-                .iter()
-                .filter_map(|entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.as_str())))
-                .collect(),
+        let part = |entry: &Entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.clone()));
+        let parts: BTreeSet<_> = match (self.selection.and_then(Selection::scopes), subscription) {
+            (Some(scopes), _) => {
+                scopes.iter().filter(|scope| scope.selector.is_empty()).filter_map(|scope| part(&scope.entry)).collect()
+            }
+            (None, Subscription::All) => {
+                self.catalog.collections().map(|(_, collection)| (collection.id, String::new())).collect()
+            }
+            (None, Subscription::Only(entries)) => entries.iter().filter_map(part).collect(),
         };
-        parts.into_iter().map(|(collection, prefix)| (collection, head::range(collection, prefix))).collect()
+        parts.into_iter().map(|(collection, prefix)| (collection, head::range(collection, &prefix))).collect()
     }
 
     /// The next [`SCAN_STEP`] heads in these ranges, or all that are left.
@@ -283,10 +312,11 @@ impl Feed<'_> {
         'steps: for _ in 0..PULL_STEPS_MAX {
             let entries = self.next_entries(to)?;
             let is_last = entries.len() < FEED_STEP;
-            for (version, feed::Entry { collection, key, .. }) in entries {
-                let wanted = self.covers(subscription, collection, &key) && seen.insert((collection, key.clone()));
-                if wanted && let Some(document) = self.changed(&(collection, key), after, None)? {
-                    batch.add(document);
+            for (version, entry) in entries {
+                let id = (entry.collection, entry.key.clone());
+                if !seen.contains(&id) && self.concerns(subscription, version, &entry)? {
+                    self.changed(subscription, &id, after, None)?.into_iter().for_each(|update| batch.add(update));
+                    seen.insert(id);
                 }
                 to = version;
                 if batch.is_full() {
@@ -309,10 +339,11 @@ impl Feed<'_> {
     /// epoch since, because the changes of ended epochs are deleted soon.
     pub(super) fn changed(
         &self,
+        subscription: &Subscription,
         (collection, key): &DocumentId,
         after: VersionId,
         as_of: Option<Scn>,
-    ) -> Result<Option<Document>, Error> {
+    ) -> Result<Option<Update>, Error> {
         let Some(stored) = read::stored_head(self.rows, *collection, key)? else { return Ok(None) };
         let past = match as_of.filter(|scn| stored.head.version.scn > *scn) {
             Some(scn) => read::version_at(self.rows, *collection, key, VersionId::last_of(scn))?,
@@ -322,17 +353,30 @@ impl Feed<'_> {
             Some(past) => past,
             None => stored.newest(self.rows)?,
         };
-        self.document(&stored, seen, after, self.echoes_to).map(Some)
+        if self.coverage(subscription, *collection, key) == Coverage::ByContent {
+            return self.selected_update(&stored, seen, after).map(Some);
+        }
+        self.document(&stored, seen, after, self.echoes_to).map(Update::Document).map(Some)
     }
 
     /// Whether a subscription covers a document. Documents of deleted collections are never sent, because edges learn
     /// from the catalog that the collection was deleted.
-    pub(super) fn covers(&self, subscription: &Subscription, collection: CollectionId, key: &DocumentKey) -> bool {
-        self.catalog.collection_by_id(collection).is_some_and(|(name, _)| subscription.covers(name, key))
+    pub(super) fn coverage(
+        &self,
+        subscription: &Subscription,
+        collection: CollectionId,
+        key: &DocumentKey,
+    ) -> Coverage {
+        let name = self.catalog.collection_by_id(collection).map(|(name, _)| name);
+        let Some(name) = name.filter(|name| subscription.covers(name, key)) else { return Coverage::Outside };
+        match self.selection.map_or(Coverage::Inside, |selection| selection.coverage(name, key)) {
+            Coverage::ByContent if self.delta_is_everything(collection) => Coverage::Outside,
+            coverage => coverage,
+        }
     }
 
     /// Whether each delta of the collection's engine contains the whole state of its document.
-    fn delta_is_everything(&self, collection: CollectionId) -> bool {
+    pub(super) fn delta_is_everything(&self, collection: CollectionId) -> bool {
         let collection = self.catalog.collection_by_id(collection);
         collection.is_some_and(|(_, collection)| self.catalog.engine(&collection.policy) == EngineKind::State)
     }
@@ -439,7 +483,7 @@ impl Feed<'_> {
     }
 
     /// A document at the version `seen`, with the history that a receiver at `after` lacks.
-    fn document(
+    pub(super) fn document(
         &self,
         stored: &StoredHead,
         seen: VersionedView,
@@ -575,6 +619,7 @@ impl<'m> ManifestCursor<'m> {
 
 struct BatchBuilder {
     documents: Vec<Document>,
+    gone: Vec<DocumentId>,
     bytes: usize,
     bytes_target: usize,
     is_compact: bool,
@@ -582,16 +627,22 @@ struct BatchBuilder {
 
 impl BatchBuilder {
     fn new(feed: &Feed<'_>) -> Self {
-        Self { documents: Vec::new(), bytes: 0, bytes_target: feed.bytes_target, is_compact: feed.takes_compact }
+        Self {
+            documents: Vec::new(),
+            gone: Vec::new(),
+            bytes: 0,
+            bytes_target: feed.bytes_target,
+            is_compact: feed.takes_compact,
+        }
     }
 
-    fn add(&mut self, document: Document) {
-        self.bytes += document.content_bytes();
-        self.documents.push(document);
+    fn add(&mut self, update: Update) {
+        self.bytes += update.content_bytes();
+        update.add_to(&mut self.documents, &mut self.gone);
     }
 
     fn is_full(&self) -> bool {
-        self.documents.len() >= PULL_DOCUMENTS_MAX || self.bytes >= self.bytes_target
+        self.documents.len() + self.gone.len() >= PULL_DOCUMENTS_MAX || self.bytes >= self.bytes_target
     }
 
     fn finish(self, from: &Cursor, to: Position, more: bool) -> Batch {
@@ -600,7 +651,7 @@ impl BatchBuilder {
             from: from.clone(),
             to,
             documents: self.documents,
-            gone: None,
+            gone: Some(self.gone).filter(|gone| !gone.is_empty()),
             more,
             counted: None,
             is_compact: self.is_compact,

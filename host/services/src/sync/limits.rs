@@ -58,3 +58,7 @@ pub const PUSH_PART_DOCUMENTS_MIN: usize = 64;
 pub const CLIENT_WRITE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long the hello of an edge waits for its move to this cluster. The edge then asks again.
 pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Entries of the feeds that a node counts to find out whether an edge with a selection had better compare its documents.
+pub(crate) const BACKLOG_COUNTED_MAX: usize = 100_000;
+/// Pushes a day that a node takes from a user without any right to write, to shards that do not know the edge yet.
+pub(crate) const DEMOTED_FIRST_PUSHES_MAX: u32 = 256;

@@ -37,9 +37,11 @@ impl SyncService {
             shard.await_all_writers().await?;
         }
         let (mut contained, ended) = (vec![false; changes.len()], BTreeMap::from_iter(ended));
+        // Whatever the documents contain by now, because a false "no" would repeat a change.
+        let may = |right: Right| rights.include(&right) || rights.may_select(&right);
         let mut by_document: BTreeMap<Address, (Vec<usize>, Vec<Version>)> = BTreeMap::new();
         for (position, (at, version)) in changes.into_iter().enumerate() {
-            if !rights.include(&Right::to_read(at.collection.clone(), &at.key)) {
+            if !may(Right::to_read(at.collection.clone(), &at.key)) {
                 continue;
             }
             if let Some(epoch) = ended.get(&position)
@@ -56,7 +58,7 @@ impl SyncService {
             if !Mistake::HeldLookedUp.is_made() {
                 self.check_not_held(&at)?;
             }
-            let may_write = rights.include(&Right::to_write(at.collection.clone(), &at.key));
+            let may_write = may(Right::to_write(at.collection.clone(), &at.key));
             let included = match may_write && !names_originals && reissue::is_needed(&self.node, &at) {
                 true => reissue::ask(&self.documents, at, versions).await?,
                 false => self.included(at, versions).await?,

@@ -19,6 +19,7 @@ mod push;
 pub(crate) mod read_ahead;
 pub(crate) mod reissue;
 pub mod retention;
+mod selected;
 mod service;
 mod users;
 mod watchers;
@@ -34,6 +35,7 @@ use tokio::sync::Semaphore;
 
 use contacts::Contacts;
 use pipeline::Pipelines;
+use users::DemotedUsers;
 use watchers::Watchers;
 
 use crate::documents::DocumentService;
@@ -49,6 +51,7 @@ pub struct SyncService {
     /// The budget for large answers.
     answers: &'static Memory,
     contacts: Arc<Contacts>,
+    demoted: Arc<DemotedUsers>,
     pipelines: Arc<Pipelines>,
     watchers: Arc<Watchers>,
     /// For each shard, a log index and a position. At that index, the feed had no complete entry after that position.
@@ -65,6 +68,7 @@ impl SyncService {
             pulls: Arc::default(),
             answers,
             contacts: Arc::default(),
+            demoted: Arc::default(),
             pipelines: Arc::default(),
             watchers: Arc::default(),
             feed_ends: Arc::default(),

@@ -10,15 +10,16 @@ use std::collections::BTreeSet;
 
 use skerry_channel::envelope::Wholeness;
 use skerry_channel::limits::PULL_DOCUMENTS_MAX;
-use skerry_channel::message::{Batch, Document, Pull};
+use skerry_channel::message::{Batch, Pull};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_model::{Scn, VersionId};
 
 use super::cut::Cut;
 use super::feed::Feed;
 use super::limits::PULL_STEPS_MAX;
+use super::selected::Update;
 use crate::shard::DocumentId;
-use crate::shard::keys::feed::{Entry, Tie};
+use crate::shard::keys::feed::Tie;
 use crate::shard::limits::FEED_STEP;
 use crate::shard::mistake::FurtherMistake;
 use crate::shard::read::Error;
@@ -54,7 +55,7 @@ struct BacklogEntry {
 
 /// The first entries of a backlog, each with its document if it has one.
 struct Selection {
-    documents: Vec<Option<Document>>,
+    documents: Vec<Option<Update>>,
     /// The SCN that the documents show. `None` for pieces.
     moment: Option<Scn>,
 }
@@ -101,10 +102,10 @@ impl<'a> CutReader<'a> {
             if seen.len() >= PULL_DOCUMENTS_MAX || backlog.entries.len() >= PULL_STEPS_MAX * FEED_STEP {
                 return Ok(backlog);
             }
-            for (shard, (version, Entry { collection, key, tie, .. })) in entries {
-                let is_held = self.feeds[shard].covers(&self.pull.subscription, collection, &key);
-                let document = is_held.then_some((collection, key)).filter(|id| seen.insert(id.clone()));
-                let is_piece = is_held && tie == Some(Tie::Piece);
+            for (shard, (version, entry)) in entries {
+                let is_held = self.feeds[shard].concerns(&self.pull.subscription, version, &entry)?;
+                let document = is_held.then_some((entry.collection, entry.key)).filter(|id| seen.insert(id.clone()));
+                let is_piece = is_held && entry.tie == Some(Tie::Piece);
                 backlog.entries.push(BacklogEntry { shard, version, document, is_piece });
             }
             backlog.scns.push((scn, backlog.entries.len()));
@@ -122,7 +123,7 @@ impl<'a> CutReader<'a> {
             let as_of = moment.filter(|_| !FurtherMistake::EdgesGetHeads.is_made());
             documents = self.documents(&backlog.entries[..count], as_of, documents)?;
             if documents.len() == count {
-                let is_later = |document: &Document| as_of.is_some_and(|scn| document.version.scn > scn);
+                let is_later = |update: &Update| as_of.is_some_and(|scn| update.scn() > scn);
                 return Ok(Selection {
                     moment: moment.filter(|_| !documents.iter().flatten().any(is_later)),
                     documents,
@@ -134,7 +135,7 @@ impl<'a> CutReader<'a> {
             let fitting = scns.partition_point(|(_, count)| *count <= documents.len());
             // If no document has changed again, fewer SCNs make none of them shorter.
             let reached = scns[fitting.saturating_sub(1)].0;
-            let may_shrink = as_of.is_some() && documents.iter().flatten().any(|it| it.version.scn > reached);
+            let may_shrink = as_of.is_some() && documents.iter().flatten().any(|it| it.scn() > reached);
             scns = &scns[..fitting.max(if may_shrink { scns.len() / SHRINK_FACTOR } else { 0 }).max(1)];
         }
     }
@@ -144,18 +145,20 @@ impl<'a> CutReader<'a> {
         &self,
         entries: &[BacklogEntry],
         as_of: Option<Scn>,
-        earlier: Vec<Option<Document>>,
-    ) -> Result<Vec<Option<Document>>, Error> {
+        earlier: Vec<Option<Update>>,
+    ) -> Result<Vec<Option<Update>>, Error> {
         let (mut documents, mut earlier, mut count, mut bytes) = (Vec::new(), earlier.into_iter(), 0, 0);
         for BacklogEntry { shard, document, .. } in entries {
-            let kept = earlier.next().flatten().filter(|it| as_of.is_none_or(|scn| it.version.scn <= scn));
+            let kept = earlier.next().flatten().filter(|it| as_of.is_none_or(|scn| it.scn() <= scn));
             let document = match (document, kept) {
                 (Some(_), _) if count == PULL_DOCUMENTS_MAX || bytes >= self.pull.bytes_target() => break,
-                (Some(id), None) => self.feeds[*shard].changed(id, self.after[*shard], as_of)?,
+                (Some(id), None) => {
+                    self.feeds[*shard].changed(&self.pull.subscription, id, self.after[*shard], as_of)?
+                }
                 (_, kept) => kept,
             };
             count += usize::from(document.is_some());
-            bytes += document.as_ref().map_or(0, Document::content_bytes);
+            bytes += document.as_ref().map_or(0, Update::content_bytes);
             documents.push(document);
         }
         Ok(documents)
@@ -165,23 +168,24 @@ impl<'a> CutReader<'a> {
     fn batches(
         &self,
         backlog: &Backlog,
-        documents: Vec<Option<Document>>,
+        documents: Vec<Option<Update>>,
         more_up_to: Option<Scn>,
     ) -> Result<Vec<Batch>, Error> {
-        let mut shards: Vec<_> = self.after.iter().map(|after| (*after, Vec::new())).collect();
+        let mut shards: Vec<_> = self.after.iter().map(|after| (*after, Vec::new(), Vec::new())).collect();
         for (entry, document) in backlog.entries.iter().zip(documents) {
-            let (to, documents) = &mut shards[entry.shard];
+            let (to, documents, gone) = &mut shards[entry.shard];
             assert!(*to < entry.version, "a cursor passes the entries of its shard in their order");
             *to = entry.version;
-            documents.extend(document);
+            document.into_iter().for_each(|update| update.add_to(documents, gone));
         }
         let mut batches = Vec::new();
-        for ((feed, from), (after, documents)) in self.feeds.iter().zip(&self.pull.cursors).zip(shards) {
+        for ((feed, from), (after, documents, gone)) in self.feeds.iter().zip(&self.pull.cursors).zip(shards) {
             let more = more_up_to.map_or(Ok(false), |scn| feed.has_more_between(after, scn))?;
             let to = Cursor { position: Position::Feed { after }, ..from.clone() };
             if more || to != *from {
                 let (from, is_compact) = (from.clone(), feed.takes_compact);
-                batches.push(Batch { from, to, documents, gone: None, more, counted: None, is_compact });
+                let gone = Some(gone).filter(|gone| !gone.is_empty());
+                batches.push(Batch { from, to, documents, gone, more, counted: None, is_compact });
             }
         }
         Ok(batches)

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use skerry_api::memory::Reserved;
-use skerry_channel::envelope::{AnswerAdditions, AnswerEnvelope, Wholeness};
+use skerry_channel::envelope::{AnswerAdditions, AnswerEnvelope, RequestAdditions, Wholeness};
 use skerry_channel::limits::{PULL_BYTES_MIN, PULL_WAIT_MS_MAX};
 use skerry_channel::message::{self, Answer, Pull, Pulled};
 use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::selection::{Scope, Selection};
 use skerry_channel::subscription::Subscription;
 use skerry_model::Scn;
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
@@ -23,6 +24,7 @@ use super::feed::Feed;
 use super::limits::CUT_WAIT_MAX;
 use super::moment::CutReader;
 use super::read_ahead::ReadAhead;
+use super::selected::BatchError;
 use super::watchers::Skipped;
 use crate::consensus::state_machine::Progress;
 use crate::env::executor::compute;
@@ -32,7 +34,6 @@ use crate::node::limits::CUT_PAUSE;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::keys::fold::Fold;
-use crate::shard::read;
 
 /// The answer to a pull.
 struct Delivery {
@@ -61,22 +62,22 @@ enum Versions {
 }
 
 impl SyncService {
-    /// An edge that says what it has `shown` so far gets its documents as of a cut, and the other additions.
+    /// An edge that says what it has shown so far gets its documents as of a cut, and the other additions.
     pub(super) async fn pull(
         &self,
         pull: Pull,
-        shown: Option<Wholeness>,
+        with: &RequestAdditions,
     ) -> Result<(AnswerEnvelope, Option<Reserved>), Problem> {
         let replica = pull.replica.clone();
-        let Delivery { pulled, shows, delay, reserved } = self.deliver(pull, shown).await?;
-        let Some(shown) = shown else { return Ok((Answer::Pulled(pulled).into(), reserved)) };
+        let Delivery { pulled, shows, delay, reserved } = self.deliver(pull, with).await?;
+        let Some(shown) = with.shows else { return Ok((Answer::Pulled(pulled).into(), reserved)) };
         let closed = control(self.node.catalog_shard(), &replica)?.closed;
         let moved = closed.into_iter().map(|chains| (chains.owner, chains.up_to)).collect();
         let with = AnswerAdditions { shows: shows.or(Some(shown)), delay, moved };
         Ok((AnswerEnvelope { message: Answer::Pulled(pulled), with }, reserved))
     }
 
-    async fn deliver(&self, mut pull: Pull, shown: Option<Wholeness>) -> Result<Delivery, Problem> {
+    async fn deliver(&self, mut pull: Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
         let timeline = self.node.timeline();
         if pull.cursors.len() != self.node.shards().len() {
             let (found, expected) = (pull.cursors.len(), self.node.shards().len());
@@ -86,7 +87,7 @@ impl SyncService {
         if pull.cursors.iter().any(|cursor| cursor.timeline != timeline) {
             return Ok(Pulled::nothing(timeline).into());
         }
-        let digest = pull.subscription.digest();
+        let digest = with.selection.as_deref().map_or_else(|| pull.subscription.digest(), Selection::digest);
         let in_order = |(at, cursor): (usize, &Cursor)| usize::from(cursor.shard.get()) == at;
         if pull.cursors.iter().any(|cursor| cursor.subscription != digest)
             || !pull.cursors.iter().enumerate().all(in_order)
@@ -101,9 +102,14 @@ impl SyncService {
         if self.went_back(&pull.cursors).await? {
             return Ok(Pulled { went_back: true, ..Pulled::nothing(timeline) }.into());
         }
-        self.catch_up_for(&pull, shown).await?;
+        self.catch_up_for(&pull, with.shows).await?;
+        if let (Some(_), Some(most)) = (&with.selection, with.compare_beyond)
+            && self.has_backlog_beyond(&pull.cursors, most).await?
+        {
+            return Ok(Pulled { too_old: pull.cursors, ..Pulled::nothing(timeline) }.into());
+        }
         let cursors = pull.cursors.clone();
-        let mut delivery = self.poll(&mut pull, shown).await?;
+        let mut delivery = self.poll(&mut pull, with).await?;
         // Checked after the poll, because its batches may lead past the command. The command itself ends a poll.
         self.admit(&pull.replica)?;
         let too_old = self.before_recopy(&pull.replica, &cursors)?;
@@ -116,25 +122,28 @@ impl SyncService {
 
     /// Reads news, and waits for some if there are none. Moves the cursors of the pull past entries of the feed that are not
     /// in its subscription.
-    async fn poll(&self, pull: &mut Pull, shown: Option<Wholeness>) -> Result<Delivery, Problem> {
+    async fn poll(&self, pull: &mut Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
         let deadline = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)));
-        let watched = match &pull.subscription {
-            Subscription::Only(entries) if follows_feeds(pull) && pull.wait_ms > 0 => Some(entries.clone()),
-            Subscription::Only(_) | Subscription::All => None,
+        let watched: Option<Vec<Scope>> = match (&with.selection, &pull.subscription) {
+            _ if !follows_feeds(pull) || pull.wait_ms == 0 => None,
+            (Some(selection), _) => selection.scopes().map(<[_]>::to_vec),
+            (None, Subscription::Only(entries)) => Some(entries.iter().cloned().map(Scope::from).collect()),
+            (None, Subscription::All) => None,
         };
         let mut has_moved = false;
         loop {
             // Watches the shards before it reads them, so that a change applied meanwhile ends the wait below.
             let mut progress: Vec<_> = self.node.shards().iter().map(|shard| shard.state.watch()).collect();
             progress.iter_mut().for_each(|progress| drop(progress.borrow_and_update()));
-            let watcher =
-                watched.as_ref().filter(|_| !has_moved).map(|entries| self.watchers.watch(&self.node, entries));
-            let mut delivery = self.news(pull, shown).await?;
+            let watcher = watched.as_ref().filter(|_| !has_moved).map(|scopes| self.watchers.watch(&self.node, scopes));
+            let mut delivery = self.news(pull, with).await?;
             let catalog = self.newest_local_catalog();
             delivery.pulled.catalog = (catalog.version > pull.catalog).then(|| catalog.for_edges());
             let Delivery { pulled: Pulled { batches, too_old, catalog, .. }, shows, delay, .. } = &delivery;
-            let is_news = |batch: &message::Batch| watcher.is_none() || batch.more || !batch.documents.is_empty();
-            let is_mended = (shown, *shows) == (Some(Wholeness::Pieces), Some(Wholeness::Whole));
+            let is_news = |batch: &message::Batch| {
+                watcher.is_none() || batch.more || !batch.documents.is_empty() || batch.gone.is_some()
+            };
+            let is_mended = (with.shows, *shows) == (Some(Wholeness::Pieces), Some(Wholeness::Whole));
             let has_news = batches.iter().any(is_news) || catalog.is_some() || !too_old.is_empty();
             if delay.is_some() && !has_news {
                 // A node that is cut off or removed would stay delayed for ever. The edge must ask another one.
@@ -155,18 +164,18 @@ impl SyncService {
     }
 
     /// Reads what this node has applied after the cursors.
-    async fn news(&self, pull: &Pull, shown: Option<Wholeness>) -> Result<Delivery, Problem> {
-        let shown = shown.filter(|_| follows_feeds(pull));
+    async fn news(&self, pull: &Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
+        let (shown, selection) = (with.shows.filter(|_| follows_feeds(pull)), &with.selection);
         if shown != Some(Wholeness::Pieces) && self.has_all(pull)? {
             return Ok(Pulled::nothing(self.node.timeline()).into());
         }
-        let Some(shown) = shown else { return self.read_reserved(pull, Versions::Newest).await };
+        let Some(shown) = shown else { return self.read_reserved(pull, selection, Versions::Newest).await };
         // Before the wait, so that the cut includes the last piece of a link that this catalog calls whole.
         let may_mend =
             shown == Wholeness::Pieces && !has_linked_pieces(&self.newest_local_catalog(), &pull.subscription);
         let delay = self.unless_ending(self.reach_cut()).await?;
         let versions = Versions::OfCut { shown, may_mend: may_mend && delay.is_none() };
-        Ok(Delivery { delay, ..self.read_reserved(pull, versions).await? })
+        Ok(Delivery { delay, ..self.read_reserved(pull, selection, versions).await? })
     }
 
     /// Waits for a cut with all that this node has applied. If that takes too long, returns the reason.
@@ -277,15 +286,20 @@ impl SyncService {
     }
 
     /// Reserves memory for the answer, then reads it outside of the tokio workers.
-    async fn read_reserved(&self, pull: &Pull, versions: Versions) -> Result<Delivery, Problem> {
+    async fn read_reserved(
+        &self,
+        pull: &Pull,
+        selection: &Option<Arc<Selection>>,
+        versions: Versions,
+    ) -> Result<Delivery, Problem> {
         let mut bytes = pull.bytes_target() + DOCUMENT_BYTES_MAX;
         loop {
             let reserved = self.answers.reserve(bytes).await?;
-            let (service, pull) = (self.clone(), pull.clone());
-            let read = compute(self.node.readers(), move || service.read(&pull, versions)).await;
+            let (service, pull, selection) = (self.clone(), pull.clone(), selection.clone());
+            let read = compute(self.node.readers(), move || service.read(&pull, selection.as_deref(), versions)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the change feed could not be read: see this node's log");
-            let (delivery, folds) = read.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
+            let (delivery, folds) = read.ok_or_else(failed)?.map_err(|BatchError(problem)| problem)?;
             for (shard, place, fold) in folds {
                 self.documents.save_fold(&shard, &place, Some(fold)).await;
             }
@@ -299,7 +313,12 @@ impl SyncService {
     }
 
     /// Also returns folds to store.
-    fn read(&self, pull: &Pull, versions: Versions) -> Result<(Delivery, Folds), read::Error> {
+    fn read(
+        &self,
+        pull: &Pull,
+        selection: Option<&Selection>,
+        versions: Versions,
+    ) -> Result<(Delivery, Folds), BatchError> {
         let shards = self.node.shards();
         // The progress before the catalogs and the rows. Newer rows are left for the next batch.
         let progress: Vec<_> = shards.iter().map(|shard| shard.state.progress()).collect();
@@ -307,7 +326,7 @@ impl SyncService {
         let rows: Vec<_> = stores.iter().map(|(catalog, rows)| (catalog, ReadAhead::new(rows))).collect();
         let mut feeds = Vec::new();
         for ((catalog, rows), progress) in rows.iter().zip(progress) {
-            feeds.push(Feed::new(rows, catalog, progress).for_pull(pull));
+            feeds.push(Feed::new(rows, catalog, progress).for_pull(pull).selecting(selection));
         }
         let (mut batches, shows) = match (versions, CutReader::new(&feeds, pull)) {
             (Versions::OfCut { shown, may_mend }, Some(reader)) => reader.read(shown, may_mend)?,
@@ -329,7 +348,7 @@ impl SyncService {
     }
 
     /// Reads each shard by itself, until the answer is full.
-    fn newest_batches(&self, feeds: &mut [Feed<'_>], pull: &Pull) -> Result<Vec<message::Batch>, read::Error> {
+    fn newest_batches(&self, feeds: &mut [Feed<'_>], pull: &Pull) -> Result<Vec<message::Batch>, BatchError> {
         let (mut batches, mut bytes) = (Vec::new(), 0);
         // Begins with another shard each time, so that a shard with many changes cannot starve the others.
         let first = self.pulls.fetch_add(1, Ordering::Relaxed) % feeds.len();
@@ -337,7 +356,9 @@ impl SyncService {
             let (feed, cursor) = (&mut feeds[at], &pull.cursors[at]);
             feed.bytes_target = pull.bytes_target().saturating_sub(bytes).max(PULL_BYTES_MIN);
             let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
-            let batch = feed.batch(cursor, &pull.subscription, manifest)?;
+            let (feed, shard) = (&*feed, &*self.node.shards()[at]);
+            let add = |after: Option<&DocumentId>, heads| feed.add_selected((shard, cursor.timeline), after, heads);
+            let batch = feed.batch_with(cursor, &pull.subscription, manifest, add)?;
             bytes += message::content_bytes(&batch);
             batches.extend(batch);
             if bytes >= pull.bytes_target() {

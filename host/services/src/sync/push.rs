@@ -33,7 +33,7 @@ use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt
 use crate::env::executor::compute;
 use crate::evaluate::{
     ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
-    judge_documents, storage_problem,
+    judge_documents_within, storage_problem,
 };
 use crate::evaluator::limits::EVALUATION_THREADS;
 use crate::node::Shard;
@@ -153,7 +153,7 @@ impl SyncService {
         &'a self,
         (shard, context): (&'a Arc<Shard>, &Context),
         push: &Arc<Push>,
-        DecodedBatch { groups, refused, operations }: DecodedBatch,
+        DecodedBatch { groups, refused, operations, rights }: DecodedBatch,
         (footprints, latching): (&'a [Footprint], Latching),
     ) -> Result<ControlFlow<PushStep, (LatchedGroups<'a>, Vec<Judged>)>, Refused> {
         let (unmixed, mut writes, mut judged) = (unmixed_changes(&groups), Vec::new(), vec![refused]);
@@ -167,8 +167,10 @@ impl SyncService {
             if attempt.context.catalog.version != context.catalog.version || has_judged(shard, push, push.first)? {
                 return Ok(Break(PushStep::Stale));
             }
-            let parts: Vec<_> =
-                parts(group).into_iter().map(|part| self.judge_part(&attempt, push, &operations, part)).collect();
+            let parts: Vec<_> = parts(group)
+                .into_iter()
+                .map(|part| self.judge_part(&attempt, (push, rights.clone()), &operations, part))
+                .collect();
             for part in futures::future::join_all(parts).await {
                 judged.push(part?);
             }
@@ -235,14 +237,15 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations"));
         }
         let (changes, refused) = by_document(checked);
-        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations })
+        let rights = rights.have_selectors().then(|| Arc::new(rights.clone()));
+        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, rights })
     }
 
     /// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
     async fn judge_part(
         &self,
         attempt: &WriteAttempt<'_>,
-        push: &Arc<Push>,
+        (push, rights): (&Arc<Push>, Option<Arc<Rights>>),
         operations: &[usize],
         part: ByDocument,
     ) -> Result<Judged, Problem> {
@@ -260,7 +263,7 @@ impl SyncService {
                 let new = if sizes.contains_key(&id) { None } else { WorkingDocument::unwritten(&loader.context, &id) };
                 loaded.push((new.map_or_else(|| loader.load(&id), Ok)?, changes));
             }
-            judge_documents(&loader.context, &push, loaded)
+            judge_documents_within(&loader.context, &push, rights.as_deref(), loaded)
         };
         attempt.evaluate(permit, job).await?
     }
@@ -337,13 +340,13 @@ pub(super) fn for_edges(refused: Refused) -> Refused {
     }
 }
 
-/// Refuses the changes that their sender has no right to make.
+/// Refuses the changes that their sender has no right to make, as far as keys decide.
 fn refuse_beyond(changes: &mut [Result<Change, Refusal>], catalog: &Catalog, rights: &Rights) {
     for checked in changes {
         let Ok(change) = checked else { continue };
         let Some((name, _)) = catalog.collection_by_id(change.collection) else { continue };
         let needed = Right::to_write(name.clone(), &change.key);
-        if !rights.include(&needed) {
+        if !rights.include(&needed) && !rights.may_select(&needed) {
             let detail = format!("this edge lacks the right {needed}");
             *checked = Err(Refusal { kind: ProblemKind::NotAllowed.name().to_owned(), detail });
         }
@@ -357,6 +360,8 @@ pub(super) struct DecodedBatch {
     pub(super) refused: Judged,
     /// The number of operations in each change.
     pub(super) operations: Vec<usize>,
+    /// Only if they depend on the documents.
+    pub(super) rights: Option<Arc<Rights>>,
 }
 
 impl DecodedBatch {

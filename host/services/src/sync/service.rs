@@ -5,17 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
-use skerry_channel::envelope::{self, AnswerEnvelope, MOVE_WAITS, RequestEnvelope};
+use skerry_channel::envelope::{self, AnswerEnvelope, MOVE_WAITS, RIGHTS_CHANGED, RequestEnvelope};
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    self, Answer, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Push, Refusal,
-    Restored, Welcome, newest_protocol,
+    self, Answer, Catalog, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Push,
+    Refusal, Restored, Welcome, newest_protocol,
 };
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::push::sender::Confirmed;
-use skerry_channel::rights::Rights;
-use skerry_model::Origin;
+
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{CatalogVersion, Origin};
 
 use super::SyncService;
 use super::moves::Arrival;
@@ -76,13 +76,28 @@ impl SyncService {
                 joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
                 Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?)
             }
-            message::Request::Pull(pull) => {
+            message::Request::Pull(_) if with.rights.is_some_and(|known| known != sender.rights.digest()) => {
+                let detail = format!("the rights of {sender} have changed");
+                Answer::Refused(Refusal { kind: RIGHTS_CHANGED.to_owned(), detail })
+            }
+            message::Request::Pull(mut pull) => {
                 self.admit(&pull.replica)?;
-                if let Some(missing) = sender.rights.missing_for(&pull.subscription) {
+                let missing = match &with.selection {
+                    Some(selection) => {
+                        pull.subscription = selection.keys();
+                        sender.rights.missing_in(selection)
+                    }
+                    None => sender.rights.missing_for(&pull.subscription).map(|right| right.to_string()),
+                };
+                if let Some(missing) = missing {
                     return Err(sender.lacks(&missing));
                 }
+                if !sender.rights.concern(None) {
+                    // Then no catalog is newer.
+                    pull.catalog = CatalogVersion::new(u64::MAX);
+                }
                 self.contacts.note(&pull, self.node.clock().now_ms());
-                return self.pull(pull, with.shows).await;
+                return self.pull(pull, &with).await;
             }
         };
         Ok((answer.into(), None))
@@ -119,6 +134,13 @@ impl SyncService {
             let detail = format!("the core speaks sync protocol {OLDEST_PROTOCOL}, the edge only {}", hello.protocol);
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         }
+        let rights = &*sender.rights;
+        let may = if hello.protocol >= envelope::PROTOCOL { Some(rights.clone()) } else { rights.for_older_releases() };
+        let Some(may) = may else {
+            let detail =
+                format!("this edge is too old for the rights of {sender}: upgrade it, which keeps its unsent changes");
+            return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
+        };
         let (founding, is_move) = match self.await_move(hello, sender).await? {
             Arrival::Waits(reason) if hello.protocol >= envelope::PROTOCOL => {
                 return Ok(Answer::Refused(Refusal { kind: MOVE_WAITS.to_owned(), detail: reason.to_string() }));
@@ -158,9 +180,13 @@ impl SyncService {
             timeline: founding.timeline,
             shards: founding.shards,
             now_ms: self.node.clock().now_ms(),
-            catalog: self.newest_local_catalog().for_edges(),
+            catalog: match rights.concern(None) {
+                true => self.newest_local_catalog().for_edges(),
+                // The edge keeps its own, because this one is older.
+                false => Catalog { version: CatalogVersion::default(), collections: Vec::new() },
+            },
             restored,
-            may: Rights::clone(&sender.rights),
+            may,
         }))
     }
 
@@ -230,7 +256,11 @@ impl SyncService {
         if !may_leave_rows(sender) {
             let known =
                 read::watermark(&shard.state.store(), &push.replica).map_err(|error| storage_problem(&error))?;
-            known.ok_or_else(|| sender.lacks(&"write"))?;
+            if known.is_none()
+                && !sender.user().is_some_and(|user| self.demoted.admit(user, self.node.clock().now_ms()))
+            {
+                return Err(sender.lacks(&"write"));
+            }
         }
         Ok(shard)
     }

@@ -1,5 +1,7 @@
 //! The replicas of users. A name belongs to the first user who pushes under it, and its watermarks say who that is.
 
+use parking_lot::Mutex;
+use quick_cache::unsync::Cache;
 use skerry_channel::message::Request;
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::user::User;
@@ -7,6 +9,7 @@ use skerry_model::Origin;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::SyncService;
+use super::limits::{CONTACTS_MAX, DEMOTED_FIRST_PUSHES_MAX};
 use crate::evaluate::storage_problem;
 use crate::shard::read;
 
@@ -34,4 +37,25 @@ pub(super) fn check_owner(known: Option<&Watermark>, replica: &Origin, user: &Us
     let detail =
         format!("the replica {replica} belongs to somebody else than the user {user}: use another folder and name");
     Err(Problem::new(ProblemKind::WrongReplica, detail))
+}
+
+/// A user who may no longer write must hear that the core refuses the unsent changes. But refusals leave rows, so they are counted:
+/// for each user, the day and the number of pushes on it.
+pub(super) struct DemotedUsers(Mutex<Cache<String, (u64, u32)>>);
+
+impl Default for DemotedUsers {
+    fn default() -> Self {
+        Self(Mutex::new(Cache::new(CONTACTS_MAX)))
+    }
+}
+
+impl DemotedUsers {
+    /// Counts a push. Returns whether it is within the limit.
+    pub(super) fn admit(&self, user: &User, now_ms: u64) -> bool {
+        const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+        let (mut users, today) = (self.0.lock(), now_ms / DAY_MS);
+        let earlier = users.get(user.as_str()).filter(|(day, _)| *day == today).map_or(0, |(_, count)| *count);
+        users.insert(user.to_string(), (today, earlier.saturating_add(1)));
+        earlier < DEMOTED_FIRST_PUSHES_MAX
+    }
 }

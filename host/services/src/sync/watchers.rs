@@ -2,21 +2,28 @@
 //! feed, only to find that it is about another document.
 //!
 //! One task for each shard reads the new entries once, and wakes the polls whose subscription covers an entry. A woken poll
-//! skips the earlier entries. Other polls are answered after a delay, so that their cursors move.
+//! skips the earlier entries. For selectors, the task reads the version of an entry and the previous one.
+//! Other polls are answered after a delay, so that their cursors move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use skerry_channel::selection::Scope;
 use skerry_channel::subscription::Entry;
+use skerry_model::document::View;
 use skerry_model::{CollectionName, DocumentKey, VersionId};
+use skerry_query::SelectorIndex;
+use skerry_store::OrderedStore;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::SyncService;
 use super::feed::Feed;
 use crate::node::{Node, Shard};
+use crate::shard::keys::feed;
+use crate::shard::read;
 use crate::sync::limits::HELD_FOR_EACH_POLL;
 
 /// For each shard, the last entry of the feed that is known not to concern a poll.
@@ -36,6 +43,8 @@ struct WatcherState {
     waiting: BTreeMap<u64, oneshot::Sender<Skipped>>,
     /// The polls under each entry of their subscriptions.
     by_prefix: BTreeMap<CollectionName, BTreeMap<String, BTreeSet<u64>>>,
+    /// The polls under each selector, whatever its prefix is.
+    by_selector: BTreeMap<CollectionName, SelectorIndex>,
     /// How far the feed of each shard has been read. Valid only while a poll waits.
     read: Vec<FeedProgress>,
 }
@@ -56,22 +65,32 @@ impl FeedProgress {
 
 impl WatcherState {
     /// Adds a poll. `ends` gives the present end of each shard's feed.
-    fn add(&mut self, entries: &[Entry], ends: impl FnOnce() -> Vec<VersionId>) -> (u64, oneshot::Receiver<Skipped>) {
+    fn add(&mut self, scopes: &[Scope], ends: impl FnOnce() -> Vec<VersionId>) -> (u64, oneshot::Receiver<Skipped>) {
         if self.waiting.is_empty() {
             self.read = ends().into_iter().map(FeedProgress::Began).collect();
         }
         let (id, (sender, woken)) = (self.next_id, oneshot::channel());
         self.next_id += 1;
         self.waiting.insert(id, sender);
-        for Entry { collection, prefix } in entries {
-            self.by_prefix.entry(collection.clone()).or_default().entry(prefix.clone()).or_default().insert(id);
+        for Scope { entry: Entry { collection, prefix }, selector } in scopes {
+            if selector.is_empty() {
+                self.by_prefix.entry(collection.clone()).or_default().entry(prefix.clone()).or_default().insert(id);
+            } else {
+                self.by_selector.entry(collection.clone()).or_default().insert(id, selector);
+            }
         }
         (id, woken)
     }
 
-    fn remove(&mut self, id: u64, entries: &[Entry]) {
+    fn remove(&mut self, id: u64, scopes: &[Scope]) {
         self.waiting.remove(&id);
-        for Entry { collection, prefix } in entries {
+        for Scope { entry: Entry { collection, prefix }, selector } in scopes {
+            if let Some(index) = self.by_selector.get_mut(collection) {
+                index.remove(id, selector);
+                if index.is_empty() {
+                    self.by_selector.remove(collection);
+                }
+            }
             let Some(prefixes) = self.by_prefix.get_mut(collection) else { continue };
             if prefixes.get_mut(prefix).is_some_and(|polls| polls.remove(&id) && polls.is_empty()) {
                 prefixes.remove(prefix);
@@ -87,10 +106,23 @@ impl WatcherState {
         self.read.get(shard).filter(|_| !self.waiting.is_empty()).map(|read| read.position())
     }
 
-    /// Takes the next entry of a shard's feed. `document` is `None` if its collection was deleted.
-    fn take_entry(&mut self, shard: usize, version: VersionId, document: Option<(&CollectionName, &DocumentKey)>) {
+    /// Takes the next entry of a shard's feed. `document` is `None` if its collection was deleted. Without the `views` before and
+    /// after the entry, it may concern any selector.
+    fn take_entry(
+        &mut self,
+        shard: usize,
+        version: VersionId,
+        document: Option<(&CollectionName, &DocumentKey)>,
+        views: Option<&[View]>,
+    ) {
         if let Some((collection, key)) = document {
-            self.take_concerned(collection, key.as_str()).into_iter().for_each(|id| self.wake(id));
+            let mut concerned = self.take_concerned(collection, key.as_str());
+            match (self.by_selector.get(collection), views) {
+                (Some(index), Some(views)) => concerned.extend(views.iter().flat_map(|view| index.matching(key, view))),
+                (Some(index), None) => concerned.extend(index.ids()),
+                (None, _) => {}
+            }
+            concerned.into_iter().for_each(|id| self.wake(id));
         }
         self.read[shard] = FeedProgress::Entry(version);
     }
@@ -129,19 +161,19 @@ impl WatcherState {
 /// One poll among the [`Watchers`], until it is dropped.
 pub(super) struct Watcher<'a> {
     watchers: &'a Watchers,
-    entries: &'a [Entry],
+    scopes: &'a [Scope],
     id: u64,
     woken: oneshot::Receiver<Skipped>,
 }
 
 impl Watchers {
     /// Begins to watch for changes to these documents. The caller must then read the feeds to their ends.
-    pub(super) fn watch<'a>(&'a self, node: &Node, entries: &'a [Entry]) -> Watcher<'a> {
-        let (id, woken) = self.state.lock().add(entries, || {
+    pub(super) fn watch<'a>(&'a self, node: &Node, scopes: &'a [Scope]) -> Watcher<'a> {
+        let (id, woken) = self.state.lock().add(scopes, || {
             self.began.send_replace(());
             node.shards().iter().map(|shard| shard.state.progress().feed_end()).collect()
         });
-        Watcher { watchers: self, entries, id, woken }
+        Watcher { watchers: self, scopes, id, woken }
     }
 }
 
@@ -160,7 +192,7 @@ impl Watcher<'_> {
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
-        self.watchers.state.lock().remove(self.id, self.entries);
+        self.watchers.state.lock().remove(self.id, self.scopes);
     }
 }
 
@@ -195,6 +227,11 @@ impl SyncService {
         let (at, progress) = (usize::from(shard.id.get()), shard.state.progress());
         let (catalog, rows) = (shard.state.catalog(), shard.state.store());
         let entries = Feed::new(&rows, &catalog, progress).entries_after(after);
+        let selected: BTreeSet<_> = self.watchers.state.lock().by_selector.keys().cloned().collect();
+        let is_selected = |id| catalog.collection_by_id(id).is_some_and(|(name, _)| selected.contains(name));
+        let all = entries.iter().flatten().flatten();
+        let views: Vec<_> =
+            all.map(|(version, entry)| is_selected(entry.collection).then(|| views(&rows, *version, entry))?).collect();
         let mut state = self.watchers.state.lock();
         // All polls have ended meanwhile, and others may have begun at a later position.
         if state.position(at) != Some(after) {
@@ -205,12 +242,21 @@ impl SyncService {
             state.wake_all();
             return false;
         };
-        for (version, entry) in &entries {
+        for ((version, entry), views) in entries.iter().zip(views) {
             let collection = catalog.collection_by_id(entry.collection);
-            state.take_entry(at, *version, collection.map(|(name, _)| (name, &entry.key)));
+            state.take_entry(at, *version, collection.map(|(name, _)| (name, &entry.key)), views.as_deref());
         }
         !entries.is_empty()
     }
+}
+
+/// The views before and after a feed entry, unless they cannot be read.
+fn views(rows: &dyn OrderedStore, version: VersionId, entry: &feed::Entry) -> Option<Vec<View>> {
+    let mut views = Vec::new();
+    for version in entry.previous.into_iter().chain([version]) {
+        views.extend(read::version(rows, entry.collection, &entry.key, version).ok()?.view);
+    }
+    Some(views)
 }
 
 #[cfg(test)]
@@ -226,7 +272,7 @@ mod tests {
 
     fn write(state: &mut WatcherState, shard: usize, scn: u64, document: &str) {
         let (collection, key) = document.split_once('/').unwrap();
-        state.take_entry(shard, version(scn), Some((&collection.parse().unwrap(), &key.parse().unwrap())));
+        state.take_entry(shard, version(scn), Some((&collection.parse().unwrap(), &key.parse().unwrap())), None);
     }
 
     #[test]
@@ -242,6 +288,20 @@ mod tests {
         assert_eq!(state.position(0), None);
     }
 
+    #[test]
+    fn a_poll_wakes_when_a_document_enters_or_leaves_its_selector() {
+        let mut state = WatcherState::default();
+        let scopes = ["ann", "bob", "cy"].map(|name| [format!("orders:to={name}").parse().unwrap()]);
+        let mut polls = scopes.each_ref().map(|scopes| state.add(scopes, || vec![version(1)]));
+        let views = ["ann", "bob"].map(|name| View::from_canonical(format!(r#"{{"to":"{name}"}}"#).into()));
+        state.take_entry(0, version(2), Some((&"orders".parse().unwrap(), &"1".parse().unwrap())), Some(&views));
+        assert_eq!(polls.each_mut().map(|(_, woken)| woken.try_recv().is_ok()), [true, true, false]);
+        write(&mut state, 0, 3, "orders/2");
+        assert_eq!(polls[2].1.try_recv().unwrap(), [Some(version(2))]);
+        polls.iter().zip(&scopes).for_each(|((id, _), scopes)| state.remove(*id, scopes));
+        assert!(state.by_selector.is_empty());
+    }
+
     proptest! {
         #[test]
         fn exactly_the_polls_with_a_prefix_of_the_key_are_woken(
@@ -249,11 +309,11 @@ mod tests {
             keys in proptest::collection::vec("[aäö]{1,4}", 1..4),
         ) {
             let mut state = WatcherState::default();
-            let entries: Vec<[Entry; 1]> = prefixes.iter().map(|prefix| [format!("c/{prefix}").parse().unwrap()]).collect();
+            let entries: Vec<[Scope; 1]> = prefixes.iter().map(|prefix| [format!("c/{prefix}").parse().unwrap()]).collect();
             let mut polls: Vec<_> = entries.iter().map(|entries| state.add(entries, || vec![version(0)])).collect();
             (1..).zip(&keys).for_each(|(scn, key)| write(&mut state, 0, scn, &format!("c/{key}")));
             for ((id, woken), entries) in polls.iter_mut().zip(&entries) {
-                prop_assert_eq!(woken.try_recv().is_ok(), keys.iter().any(|key| key.starts_with(&entries[0].prefix)));
+                prop_assert_eq!(woken.try_recv().is_ok(), keys.iter().any(|key| key.starts_with(&entries[0].entry.prefix)));
                 state.remove(*id, entries);
             }
             prop_assert!(state.waiting.is_empty() && state.by_prefix.is_empty());

@@ -62,6 +62,7 @@ use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use skerry_channel::rights::Rights;
 use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::memory::Share;
@@ -71,7 +72,7 @@ use tokio::sync::Semaphore;
 
 use self::deadlocks::Detector;
 use self::open::OpenTransactions;
-use crate::consensus::network::message::{Request, Response};
+use crate::consensus::network::message::{Request, RequestEnvelope, Response};
 use crate::documents::DocumentService;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -169,15 +170,33 @@ impl TransactionService {
         shard: &'a Shard,
         request: TransactionRequest,
     ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
-        // Boxed, because the future is large and deeply nested.
-        Box::pin(self.answer(shard, request))
+        self.answer_here_within(shard, None, request)
     }
 
-    async fn answer(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Refused> {
+    /// The same, with the rights of the sender if they depend on the documents.
+    #[doc(hidden)]
+    pub fn answer_here_within<'a>(
+        &'a self,
+        shard: &'a Shard,
+        rights: Option<Arc<Rights>>,
+        request: TransactionRequest,
+    ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
+        // Boxed, because the future is large and deeply nested.
+        Box::pin(self.answer(shard, rights, request))
+    }
+
+    async fn answer(
+        &self,
+        shard: &Shard,
+        rights: Option<Arc<Rights>>,
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, Refused> {
         let Inner { node, documents, .. } = &*self.0;
         node.ensure_leads(shard).await?;
         Ok(match request {
-            TransactionRequest::Visit(visit) => TransactionReply::Visited(self.visit_here(shard, &visit).await?),
+            TransactionRequest::Visit(visit) => {
+                TransactionReply::Visited(self.visit_here(shard, &visit, rights).await?)
+            }
             TransactionRequest::Refuse(key, problem) => {
                 TransactionReply::Stored(self.refuse_here(shard, key, problem).await?)
             }
@@ -203,13 +222,22 @@ impl TransactionService {
 
     /// Has the leader of a shard answer a request.
     async fn ask(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Problem> {
-        let here = || self.answer_here(shard, request.clone());
+        self.ask_within(shard, None, request).await
+    }
+
+    async fn ask_within(
+        &self,
+        shard: &Shard,
+        rights: Option<Arc<Rights>>,
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, Problem> {
+        let here = || self.answer_here_within(shard, rights.clone(), request.clone());
         let answer = |response| match response {
             Response::Transaction(reply) => Some(*reply),
             _ => None,
         };
-        let (lane, asked) = (request.lane(), || Request::Transaction(request.clone()));
-        self.0.node.at_leader(shard, (lane, PROPOSAL_TIMEOUT), here, asked, answer).await
+        let asked = || RequestEnvelope { request: Request::Transaction(request.clone()), rights: rights.clone() };
+        self.0.node.envelope_at_leader(shard, (request.lane(), PROPOSAL_TIMEOUT), here, asked, answer).await
     }
 
     /// Waits until the cluster writes a format that has transactions. A new cluster does so once all its nodes have met.

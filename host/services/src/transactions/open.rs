@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use skerry_api::extract::{memory_of, memory_of_fields};
 use skerry_api::transactions::Locking;
+use skerry_channel::rights::{Right, Rights};
 use skerry_channel::user::User;
 use skerry_model::engine::Write;
 use skerry_model::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_DOCUMENTS_MAX};
@@ -32,8 +33,8 @@ use super::snapshot::scn_of;
 use crate::documents::limits::{EVALUATED_INLINE_BYTES_MAX, TRANSACTION_PATIENCE};
 use crate::documents::requests::{not_found as no_document, size_of};
 use crate::documents::write_path::panicked;
-use crate::evaluate::transaction::{Trial, changed, try_writes};
-use crate::evaluate::{Context, storage_problem};
+use crate::evaluate::transaction::{Trial, changed, try_writes_within};
+use crate::evaluate::{Context, may_read, storage_problem};
 use crate::messages::transaction::{DocumentPlan, OpenReply, OpenRequest, SeenVersion};
 use crate::node::steps::known;
 use crate::shard::read;
@@ -42,7 +43,7 @@ use crate::transactions::limits::{
     DOCUMENT_WEIGHT_MIN, LOCK_IDLE_MAX, OPEN_BYTES_MAX, OPEN_IDLE_MAX, OPEN_LIFETIME, OPEN_REQUESTS_MAX,
 };
 
-type Call = (OpenRequest, oneshot::Sender<Result<OpenReply, Problem>>);
+type Call = (OpenRequest, Option<Arc<Rights>>, oneshot::Sender<Result<OpenReply, Problem>>);
 
 /// The open transactions of this node.
 pub(super) struct OpenTransactions {
@@ -70,6 +71,8 @@ struct OpenTransaction {
     service: TransactionService,
     id: TransactionId,
     sender: Arc<str>,
+    /// The last rights with selectors that a request has come with.
+    rights: Option<Arc<Rights>>,
     /// `None` if the client wants no locks.
     locking: Option<Locking>,
     locks: Option<HeldLocks>,
@@ -114,6 +117,7 @@ impl TransactionService {
             service,
             id,
             sender,
+            rights: None,
             locking,
             locks: None,
             documents,
@@ -132,13 +136,25 @@ impl TransactionService {
         id: TransactionId,
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
+        self.answer_open_within(sender, None, id, request).await
+    }
+
+    /// The same, with the rights of the sender if they depend on the documents.
+    #[doc(hidden)]
+    pub async fn answer_open_within(
+        &self,
+        sender: &str,
+        rights: Option<Arc<Rights>>,
+        id: TransactionId,
+        request: OpenRequest,
+    ) -> Result<OpenReply, Problem> {
         let handle = self.0.open.handles.lock().get(&id.nonce).cloned();
         let Some(handle) = handle.filter(|handle| *handle.sender == *sender) else { return Ok(OpenReply::NotOpen) };
         if matches!(request, OpenRequest::Abort) {
             handle.aborted.cancel();
         }
         let (answer, answered) = oneshot::channel();
-        if handle.calls.send((request, answer)).await.is_err() {
+        if handle.calls.send((request, rights, answer)).await.is_err() {
             return Ok(OpenReply::NotOpen);
         }
         answered.await.unwrap_or(Ok(OpenReply::NotOpen))
@@ -157,7 +173,7 @@ impl OpenTransaction {
         let (ends, ending) = (Instant::now() + OPEN_LIFETIME, self.service.0.node.ending().clone());
         let mut idle_ends = Instant::now() + OPEN_IDLE_MAX;
         let outcome = loop {
-            let (request, mut answer) = tokio::select! {
+            let (request, rights, mut answer) = tokio::select! {
                 biased;
                 () = sleep_until(ends.min(idle_ends)) => break "expired",
                 Some(call) = calls.recv() => call,
@@ -167,6 +183,7 @@ impl OpenTransaction {
                     continue;
                 }
             };
+            self.rights = rights.or(self.rights.take());
             let stops = [&aborted, &ending];
             let reply = match request {
                 OpenRequest::Abort => Ok(OpenReply::Aborted),
@@ -213,7 +230,9 @@ impl OpenTransaction {
             let detail = format!("a transaction can have {writes} writes with {bytes} bytes together: split it");
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
-        self.admit(&at, true).await?;
+        let needed = || Right::to_write(at.collection.clone(), &at.key);
+        let may_lock = self.rights.as_ref().is_none_or(|rights| rights.include(&needed()));
+        self.admit(&at, may_lock).await?;
         let memory = self.reserve(DOCUMENT_WEIGHT_MIN + memory_of_write(&request.write))?;
         // The commit checks that the document is still at the version that met the conditions.
         let conditions = std::mem::take(&mut request.conditions);
@@ -249,7 +268,8 @@ impl OpenTransaction {
             return answer;
         }
         let is_used = |plan: &DocumentPlan| plan.seen.is_some() || !plan.writes.is_empty();
-        let plan = Plan::new(&service.0.node, std::mem::take(&mut self.documents).into_values().filter(is_used));
+        let documents = std::mem::take(&mut self.documents).into_values().filter(is_used);
+        let plan = Plan::new(&service.0.node, documents, self.rights.as_ref());
         let answer =
             service.commit_plan(&plan, Some(Repeatable::of_commit(&self.sender, self.id)), self.locks.take()).await;
         // `locked` would ask the client to commit again, but the transaction ends here.
@@ -293,7 +313,7 @@ impl OpenTransaction {
         let Some(Locking { documents: named, age }) = &mut self.locking else { return Ok(()) };
         let (service, mut wanted) = (&self.service, std::mem::take(named));
         wanted.insert(at.clone());
-        let plan = Plan::new(&service.0.node, wanted.into_iter().map(DocumentPlan::new));
+        let plan = Plan::new(&service.0.node, wanted.into_iter().map(DocumentPlan::new), None);
         let owner = || service.0.documents.lock_owner(true).older_by(OPEN_LIFETIME.min(*age));
         let locks = self.locks.get_or_insert_with(|| HeldLocks::new(owner()));
         match service.lock_more(locks, &plan, |_| true, Instant::now() + TRANSACTION_PATIENCE).await {
@@ -352,6 +372,8 @@ impl OpenTransaction {
         if plan.writes.is_empty() {
             let seen = newest.as_ref().map(|(head, _)| head.version).into();
             let read = newest.and_then(|(_, newest)| documents.read_of(&context.catalog, &collection, &at.key, newest));
+            let (rights, id) = (self.rights.as_deref(), (collection.id, &at.key));
+            let read = read.filter(|read| may_read(rights, &context.catalog, id, Some(&read.view)));
             return Ok((seen, Ok((read, DocumentChange::Unchanged))));
         }
         let stored = newest.map_or(0, |(head, _)| head.stored.bytes as usize);
@@ -365,9 +387,9 @@ impl OpenTransaction {
             state: VersionState::Provisional,
             automerge: None,
         };
-        let plan = plan.clone();
+        let (plan, rights) = (plan.clone(), self.rights.clone());
         let job = move || {
-            let Trial { seen, result } = try_writes(&rows, &context, &collection, &plan)?;
+            let Trial { seen, result } = try_writes_within(&rows, &context, rights.as_deref(), &collection, &plan)?;
             Ok((seen, result.map(|(working, change)| (working.into_read(stamp), change))))
         };
         if is_inline { job() } else { documents.evaluator().run(plugins, weight, job).await.ok_or_else(panicked)? }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use skerry_channel::user::User;
+use skerry_api::access::Principal;
+use skerry_channel::rights::Rights;
 use skerry_model::request::Address;
 use skerry_model::transaction::{Action, Transaction};
 
@@ -17,6 +18,8 @@ use crate::shard::mistake::Mistake;
 pub(super) struct PartPlan {
     pub(super) shard: Arc<Shard>,
     pub(super) documents: Arc<[DocumentPlan]>,
+    /// The rights of the sender, if they depend on the documents.
+    pub(super) rights: Option<Arc<Rights>>,
 }
 
 impl PartPlan {
@@ -30,13 +33,21 @@ impl PartPlan {
 pub(super) struct Plan(Arc<[PartPlan]>);
 
 impl Plan {
-    pub(super) fn new(node: &Node, documents: impl IntoIterator<Item = DocumentPlan>) -> Self {
+    pub(super) fn new(
+        node: &Node,
+        documents: impl IntoIterator<Item = DocumentPlan>,
+        rights: Option<&Arc<Rights>>,
+    ) -> Self {
         let mut by_shard: BTreeMap<_, (&Arc<Shard>, Vec<_>)> = BTreeMap::new();
         for document in documents {
             let shard = node.shard_of(&document.at.collection, &document.at.key);
             by_shard.entry(shard.id).or_insert_with(|| (shard, Vec::new())).1.push(document);
         }
-        let part = |(shard, documents): (_, Vec<_>)| PartPlan { shard: Arc::clone(shard), documents: documents.into() };
+        let part = |(shard, documents): (_, Vec<_>)| PartPlan {
+            shard: Arc::clone(shard),
+            documents: documents.into(),
+            rights: rights.cloned(),
+        };
         let mut parts: Vec<_> = by_shard.into_values().map(part).collect();
         if Mistake::Unordered.is_made() && node.id().get().is_multiple_of(2) {
             parts.reverse();
@@ -44,15 +55,15 @@ impl Plan {
         Self(parts.into())
     }
 
-    pub(super) fn of_request(node: &Node, transaction: Transaction, user: Option<&User>) -> Self {
+    pub(super) fn of_request(node: &Node, transaction: Transaction, sender: &Principal) -> Self {
         let document = |(at, action)| match action {
             Action::Read => DocumentPlan { is_asked: true, ..DocumentPlan::new(at) },
             Action::Check(conditions) => DocumentPlan { conditions, ..DocumentPlan::new(at) },
             Action::Write(request) => {
-                DocumentPlan { writes: vec![request], user: user.cloned(), ..DocumentPlan::new(at) }
+                DocumentPlan { writes: vec![request], user: sender.user().cloned(), ..DocumentPlan::new(at) }
             }
         };
-        Self::new(node, transaction.into_actions().into_iter().map(document))
+        Self::new(node, transaction.into_actions().into_iter().map(document), sender.selectors().as_ref())
     }
 
     pub(super) fn parts(&self) -> &[PartPlan] {

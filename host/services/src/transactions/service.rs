@@ -15,7 +15,7 @@ use super::keys::{MarkedAnswer, Repeatable, repeat};
 use super::open::not_found;
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
 use crate::consensus::network::peers;
 use crate::evaluate::etag;
 use crate::messages::transaction::{OpenReply, OpenRequest};
@@ -49,7 +49,7 @@ impl Transactions for TransactionService {
             Ok(repeatable) => repeatable,
             Err(problem) => return Marked::first(Err(problem)),
         };
-        let plan = Plan::of_request(&self.0.node, transaction, sender.user());
+        let plan = Plan::of_request(&self.0.node, transaction, sender);
         let answer = self.run_plan(&plan, repeatable).await;
         self.count_result(&answer.result, plan.parts().len());
         answer.map(|result| result.map(|answer| self.committed(answer)))
@@ -120,7 +120,8 @@ impl Transactions for TransactionService {
     }
 }
 
-/// A lock delays writers, so a sender that may only read a document cannot lock it.
+/// A lock delays writers, so a sender that may only read a document cannot lock it. Nor can one whose right has a
+/// selector, because the lock comes before the check.
 fn may_lock(sender: &Principal, at: &Address) -> bool {
     sender.rights.include(&Right::to_write(at.collection.clone(), &at.key))
 }
@@ -174,19 +175,19 @@ impl TransactionService {
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
         self.await_format().await?;
-        let (node, sender) = (&self.0.node, sender.owner_name());
+        let (node, rights, sender) = (&self.0.node, sender.selectors(), sender.owner_name());
         if id.node == node.id() {
-            return self.answer_open(&sender, id, request).await;
+            return self.answer_open_within(&sender, rights, id, request).await;
         }
         if node.peers().address(id.node).is_none() || node.has_left(id.node) {
             return Ok(OpenReply::NotOpen);
         }
-        let request = Request::Open(sender, id, request);
+        let request = RequestEnvelope { request: Request::Open(sender, id, request), rights };
         let silent = |outcome| {
             let detail = format!("node {} keeps this transaction, but does not answer: begin a new one", id.node);
             Problem::unavailable(outcome, detail)
         };
-        match node.peers().call(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
+        match node.peers().call_envelope(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
             Ok(Response::Open(reply)) => *reply,
             Ok(_) => Err(unexpected_reply()),
             Err(peers::Error::Unreachable { .. }) => Err(silent(Outcome::NotProposed)),

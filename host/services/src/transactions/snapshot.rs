@@ -17,9 +17,9 @@ use super::plan::{PartPlan, Plan};
 use crate::documents::limits::TRANSACTION_PATIENCE;
 use crate::documents::write_path::panicked;
 use crate::env::executor::compute;
-use crate::evaluate::transaction::{check_conditions, read_outcome, too_much_read};
+use crate::evaluate::transaction::{check_conditions, read_outcome_within, too_much_read};
 use crate::evaluate::{Context, storage_problem};
-use crate::messages::transaction::{DocumentPlan, SeenVersion};
+use crate::messages::transaction::SeenVersion;
 use crate::node::Shard;
 use crate::node::steps::known;
 use crate::shard::catalog::Catalog;
@@ -119,7 +119,7 @@ impl TransactionService {
 
     async fn read_part(&self, part: &PartPlan, scn: Scn, bytes_left: usize) -> Result<PartSnapshot, Problem> {
         let (context, rows) = (self.0.documents.context(&part.shard), part.shard.state.store());
-        let plans = Arc::clone(&part.documents);
+        let plans = part.clone();
         let job = move || snapshot(&rows, &context, &plans, VersionId::last_of(scn), bytes_left);
         if part.documents.len() <= DOCUMENTS_READ_INLINE_MAX {
             return part.shard.state.store().read(move |_| job()).await;
@@ -149,16 +149,16 @@ impl TransactionService {
 fn snapshot(
     rows: &dyn OrderedStore,
     context: &Context,
-    plans: &[DocumentPlan],
+    PartPlan { documents: plans, rights, .. }: &PartPlan,
     newest: VersionId,
     mut bytes_left: usize,
 ) -> Result<PartSnapshot, Problem> {
     let mut snapshot = PartSnapshot { documents: Vec::with_capacity(plans.len()), unmet: None };
-    for plan in plans {
+    for plan in plans.iter() {
         let collection = known(&context.catalog, &plan.at.collection)?;
         let version = read::newest_up_to(rows, collection.id, &plan.at.key, newest);
         let version = version.map_err(|error| storage_problem(&error))?;
-        let outcome = read_outcome(rows, context, collection, plan, version)?;
+        let outcome = read_outcome_within(rows, context, rights.as_deref(), collection, plan, version)?;
         bytes_left = bytes_left.checked_sub(outcome.read_bytes()).ok_or_else(too_much_read)?;
         let unmet = || check_conditions(context, plan, &outcome).err().map(|problem| problem.about(&plan.at));
         snapshot.unmet = snapshot.unmet.or_else(unmet);

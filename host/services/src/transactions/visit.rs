@@ -4,6 +4,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
@@ -15,7 +16,7 @@ use crate::documents::latches::Latching;
 use crate::documents::limits::EVALUATED_INLINE_BYTES_MAX;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt, behind};
 use crate::evaluate::storage_problem;
-use crate::evaluate::transaction::{PartEvaluation, PartRefusal, PlannedDocument, evaluate_part};
+use crate::evaluate::transaction::{PartEvaluation, PartRefusal, PlannedDocument, evaluate_part_within};
 use crate::messages::transaction::{DocumentPlan, Role, Visit, Visited};
 use crate::node::Shard;
 use crate::node::propose::Proposed;
@@ -25,7 +26,12 @@ use crate::shard::{DocumentId, read};
 use crate::transactions::limits::{ATTEMPT_DEADLINE, DOCUMENT_WEIGHT_MIN, UNQUEUED_READS_MAX, VISIT_PATIENCE};
 
 impl TransactionService {
-    pub(super) async fn visit_here(&self, shard: &Shard, visit: &Visit) -> Result<Visited, Refused> {
+    pub(super) async fn visit_here(
+        &self,
+        shard: &Shard,
+        visit: &Visit,
+        rights: Option<Arc<Rights>>,
+    ) -> Result<Visited, Refused> {
         let node = &self.0.node;
         let give_up = Instant::now() + VISIT_PATIENCE;
         shard.propose_after(visit.after);
@@ -59,7 +65,7 @@ impl TransactionService {
                 continue;
             }
             attempt.context.catalog.restores.admit(visit.documents.iter().map(|plan| &plan.at.collection))?;
-            let evaluated = evaluate(&attempt, visit, &footprint, ids).await?;
+            let evaluated = evaluate(&attempt, (visit, rights.clone()), &footprint, ids).await?;
             if attempt.is_outdated().await {
                 continue;
             }
@@ -126,7 +132,7 @@ fn footprint(plans: &[DocumentPlan], ids: &[DocumentId]) -> Footprint {
 /// Evaluates the part. A small one with strict documents needs no permit, and stays on the reader thread.
 async fn evaluate(
     attempt: &WriteAttempt<'_>,
-    visit: &Visit,
+    (visit, rights): (&Visit, Option<Arc<Rights>>),
     footprint: &Footprint,
     ids: Vec<DocumentId>,
 ) -> Result<Result<PartEvaluation, Box<PartRefusal>>, Problem> {
@@ -144,7 +150,8 @@ async fn evaluate(
             let live = (merges && !plan.writes.is_empty()).then(|| loader.take_live(id)).flatten();
             PlannedDocument { plan, collection, live }
         });
-        let mut evaluation = evaluate_part(&loader.rows, &loader.context, planned.collect(), read_bytes_left)?;
+        let mut evaluation =
+            evaluate_part_within(&loader.rows, &loader.context, rights.as_deref(), planned.collect(), read_bytes_left)?;
         loader.folds.append(&mut evaluation.folds);
         Ok(evaluation)
     };

@@ -11,8 +11,9 @@ use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
 use skerry_store::OrderedStore;
 
+use super::rights::{WriteRights, may_read};
 use super::{Context, WorkingDocument, chooser, schema, storage_problem};
-use crate::shard::catalog::Collection;
+
 use crate::shard::read::{self, Error};
 
 /// An earlier version of a document, on which a write is based.
@@ -41,8 +42,7 @@ pub(super) struct Based<'a> {
 /// not merge.
 pub(super) fn find<'a>(
     rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
+    WriteRights { rights, context, collection }: WriteRights<'_>,
     working: &WorkingDocument,
     (write, named): (&'a Write, &ETag),
 ) -> Result<Based<'a>, Problem> {
@@ -60,6 +60,9 @@ pub(super) fn find<'a>(
         Error::Missing { .. } => unknown(),
         error => storage_problem(&error),
     })?;
+    if !may_read(rights, &context.catalog, (collection.id, working.key()), found.view.as_ref()) {
+        return Err(unknown());
+    }
     let past = PastVersion {
         seen: found.version.seen.ok_or_else(unknown)?,
         view: found.view,

@@ -33,6 +33,8 @@ pub const BACKLOG_AGE_MS: i64 = 10_000;
 pub const UNAIDED_LATE_CHANGES_MAX: usize = 8_192;
 /// Bytes of a history that a linked cluster can get in one piece.
 pub const LINKED_HISTORY_BYTES_MAX: usize = LINKED_VERSION_BYTES_MAX / 2;
+/// Versions of a deleted document that are read to find its last content.
+pub(super) const DELETIONS_PASSED_MAX: usize = 16;
 
 const _: () = assert!(PART_BYTES_MAX + skerry_model::limits::TRANSACTION_BYTES_MAX < RECORD_BYTES_MAX);
 const _: () = assert!(RECORD_BYTES_MAX > skerry_model::limits::STATE_BYTES_MAX);

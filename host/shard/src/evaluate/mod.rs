@@ -12,6 +12,7 @@ pub mod query;
 mod reissue;
 mod renew;
 mod review;
+mod rights;
 mod roster;
 mod schema;
 pub mod transaction;
@@ -37,10 +38,16 @@ use crate::shard::read;
 pub use deprecated::evaluate_linked;
 pub use health::Health;
 pub use link::{LinkEvaluation, evaluate_linked_with_rows};
+#[doc(hidden)]
+pub use push::judge_documents_within;
 pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
 pub use renew::{RenewalRule, purge_shared, renew_shared};
 pub use review::{diverges, review};
+#[doc(hidden)]
+pub use rights::{may_read, may_read_newest};
 pub use working_document::{WorkingDocument, load_merge};
+#[doc(hidden)]
+pub use write::evaluate_writes_within;
 pub use write::{EvaluatedWrite, WriteEvaluation, evaluate_writes};
 
 /// Provides compiled plugins, and the facts that they need.

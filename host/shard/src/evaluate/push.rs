@@ -10,6 +10,7 @@ use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied;
 use skerry_channel::push::receiver::Watermark;
+use skerry_channel::rights::Rights;
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use super::authors::PushAuthors;
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
+use super::rights::WriteRights;
 use super::schema::{self, NextVersion};
 use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
@@ -111,6 +113,19 @@ pub fn judge_documents(
     push: &Push,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
+    judge_documents_within(context, push, None, documents)
+}
+
+/// Like [`judge_documents`], with the rights of the edge if they depend on the documents.
+///
+/// # Errors
+/// The same.
+pub fn judge_documents_within(
+    context: &Context,
+    push: &Push,
+    rights: Option<&Rights>,
+    documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
+) -> Result<Judged, Problem> {
     let authors = PushAuthors::new(context, push);
     let working_documents = Vec::with_capacity(documents.len());
     let mut judged = Judged { working_documents, ..Judged::default() };
@@ -118,6 +133,12 @@ pub fn judge_documents(
     for (mut working, changes) in documents {
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
+        let rights = WriteRights { rights, context, collection };
+        if let Err(Problem { kind, detail, .. }) = rights.check_present(&working) {
+            let verdict = Verdict::Refused(refusal(kind, detail));
+            judged.verdicts.extend(changes.iter().map(|(at, _)| (*at, verdict.clone())));
+            continue;
+        }
         let (engine, resolver) = match engines.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert((context.engine(collection)?, context.resolver(&collection.policy)?)),
@@ -125,8 +146,16 @@ pub fn judge_documents(
         let engine = engine.as_deref().expect("check has refused changes to strict collections");
         let author = authors.of(context, collection, &changes);
         let deduplication = Deduplication::new(context, collection, &working);
-        let mut document =
-            DocumentPush { context, push, collection, engine, author, deduplication, resolver: resolver.as_ref() };
+        let mut document = DocumentPush {
+            context,
+            push,
+            collection,
+            rights,
+            engine,
+            author,
+            deduplication,
+            resolver: resolver.as_ref(),
+        };
         for (at, change) in &changes {
             if !can_take(context, collection, &working, change)? {
                 judged.ended = Some(judged.ended.map_or(*at, |first| first.min(*at)));
@@ -253,6 +282,7 @@ struct DocumentPush<'a> {
     context: &'a Context,
     push: &'a Push,
     collection: &'a Collection,
+    rights: WriteRights<'a>,
     engine: &'a dyn Engine,
     author: &'a Author,
     deduplication: Deduplication<'a>,
@@ -296,7 +326,13 @@ impl DocumentPush<'_> {
         // After a panic or a refusal, the merge gives the verdict.
         let first = catch_unwind(AssertUnwindSafe(|| {
             let first = self.engine.first_version(&change.delta, self.author, now_ms);
-            first.filter(|first| schema::check(self.collection, None, Some(&first.view)).is_ok())
+            first.filter(|first| {
+                let view = Some(&first.view);
+                self.rights
+                    .check_result(&change.key, view)
+                    .and_then(|()| schema::check(self.collection, None, view))
+                    .is_ok()
+            })
         }));
         let Ok(Some(first)) = first else { return false };
         let plugin = self.context.catalog.digest(&self.collection.policy);
@@ -335,6 +371,10 @@ impl DocumentPush<'_> {
         working: &mut WorkingDocument,
         changes: &[(usize, Change)],
     ) -> Result<Result<Vec<(usize, Verdict)>, Refusal>, Problem> {
+        // Earlier changes of the push may have handed the document over.
+        if let Err(Problem { kind, detail, .. }) = self.rights.check_present(working) {
+            return Ok(Err(refusal(kind, detail)));
+        }
         let before = unmerged.version();
         if changes.first().is_some_and(|(_, change)| working.stays_deleted(&change.delta)) {
             let detail = "the core does not have the document any more: it was deleted long ago";
@@ -366,6 +406,7 @@ impl DocumentPush<'_> {
             )?);
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
+            self.rights.check_result(working.key(), new.view.as_ref())?;
             let next = NextVersion { context: self.context, collection: self.collection, working, new: &new };
             next.check_pushed(self.push, changes)?;
             Ok::<_, Problem>(new)

@@ -1,5 +1,6 @@
 //! Evaluates the documents of a transaction in one shard: all of them succeed, or the transaction is refused.
 
+use skerry_channel::rights::Rights;
 use skerry_model::engine::MergeDocument;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -8,6 +9,7 @@ use skerry_model::{Epoch, Ordinal, PluginDigest, VersionId};
 use skerry_store::OrderedStore;
 
 use super::renew::renew_if_overgrown;
+use super::rights::{WriteRights, may_read};
 use super::write::evaluate;
 use super::{Context, WorkingDocument, etag, storage_problem};
 use crate::evaluate::limits::PART_BYTES_MAX;
@@ -52,10 +54,26 @@ pub fn evaluate_part(
     documents: Vec<PlannedDocument<'_>>,
     read_bytes_left: usize,
 ) -> Result<PartEvaluation, Box<PartRefusal>> {
+    evaluate_part_within(rows, context, None, documents, read_bytes_left)
+}
+
+/// Like [`evaluate_part`], with the rights of the sender if they depend on the documents.
+///
+/// # Errors
+/// The same.
+#[doc(hidden)]
+pub fn evaluate_part_within(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    rights: Option<&Rights>,
+    documents: Vec<PlannedDocument<'_>>,
+    read_bytes_left: usize,
+) -> Result<PartEvaluation, Box<PartRefusal>> {
     let writes = Documents { catalog: context.catalog.version, documents: Vec::new(), push: None, notes: Vec::new() };
     let part = Part { writes, reads: Vec::new() };
     let evaluation = PartEvaluation { part, outcomes: Vec::new(), live: Vec::new(), folds: Vec::new() };
-    let mut builder = PartBuilder { rows, context, evaluation, read_bytes_left, versions: 0, logged: 0, loaded: 0 };
+    let mut builder =
+        PartBuilder { rows, context, rights, evaluation, read_bytes_left, versions: 0, logged: 0, loaded: 0 };
     for planned in documents {
         let (at, document) = (&planned.plan.at, (planned.collection.id, planned.plan.at.key.clone()));
         let mut evaluated = ReadVersion { document, version: None };
@@ -69,6 +87,7 @@ pub fn evaluate_part(
 struct PartBuilder<'a> {
     rows: &'a dyn OrderedStore,
     context: &'a Context,
+    rights: Option<&'a Rights>,
     evaluation: PartEvaluation,
     read_bytes_left: usize,
     /// The number of new versions so far.
@@ -89,7 +108,8 @@ impl PartBuilder<'_> {
             return Err(changed());
         }
         if plan.writes.is_empty() {
-            let outcome = read_outcome(self.rows, self.context, collection, plan, evaluated.version)?;
+            let outcome =
+                read_outcome_within(self.rows, self.context, self.rights, collection, plan, evaluated.version)?;
             check_conditions(self.context, plan, &outcome)?;
             self.read_bytes_left = self.read_bytes_left.checked_sub(outcome.read_bytes()).ok_or_else(too_much_read)?;
             self.evaluation.part.reads.push(evaluated.clone());
@@ -101,7 +121,8 @@ impl PartBuilder<'_> {
             return Err(changed());
         }
         self.evaluation.folds.extend(fold.map(|fold| (working.place(), fold)));
-        let change = write_all(self.rows, self.context, collection, &mut working, plan)?;
+        let rights = WriteRights { rights: self.rights, context: self.context, collection };
+        let change = write_all(self.rows, rights, &mut working, plan)?;
         renew_if_overgrown(self.context, collection, &mut working);
         self.add_written(plan, collection, working, change, evaluated)
     }
@@ -161,9 +182,27 @@ pub fn read_outcome(
     plan: &DocumentPlan,
     version: Option<VersionId>,
 ) -> Result<DocumentOutcome, Problem> {
+    read_outcome_within(rows, context, None, collection, plan, version)
+}
+
+/// Like [`read_outcome`]. A document that the rights do not cover counts as missing.
+///
+/// # Errors
+/// The same.
+#[doc(hidden)]
+pub fn read_outcome_within(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    rights: Option<&Rights>,
+    collection: &Collection,
+    plan: &DocumentPlan,
+    version: Option<VersionId>,
+) -> Result<DocumentOutcome, Problem> {
     context.catalog.links.check_read(&plan.at.collection, collection, context.timeline)?;
     let found = version.map(|version| read::version(rows, collection.id, &plan.at.key, version)).transpose();
-    let found = found.map_err(|error| storage_problem(&error))?.filter(|found| found.view.is_some());
+    let found = found.map_err(|error| storage_problem(&error))?.filter(|found| {
+        found.view.is_some() && may_read(rights, &context.catalog, (collection.id, &plan.at.key), found.view.as_ref())
+    });
     let version = found.as_ref().map(|found| {
         let version = (OutcomeId::Old(found.id), found.version.plugin, found.version.epoch);
         outcome_version(context, collection, &plan.at, version)
@@ -202,9 +241,24 @@ pub fn try_writes(
     collection: &Collection,
     plan: &DocumentPlan,
 ) -> Result<Trial, Problem> {
+    try_writes_within(rows, context, None, collection, plan)
+}
+
+/// Like [`try_writes`], with the rights of the sender if they depend on the document.
+///
+/// # Errors
+/// The same.
+#[doc(hidden)]
+pub fn try_writes_within(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    rights: Option<&Rights>,
+    collection: &Collection,
+    plan: &DocumentPlan,
+) -> Result<Trial, Problem> {
     let (mut working, _) = load(rows, context, collection, plan, None)?;
     let seen = working.head().map(|head| head.version).into();
-    let last = write_each(rows, context, collection, &mut working, plan);
+    let last = write_each(rows, WriteRights { rights, context, collection }, &mut working, plan);
     Ok(Trial { seen, result: last.map(|change| (working, change)) })
 }
 
@@ -225,13 +279,12 @@ fn load(
 /// Evaluates the writes to a document, into at most one version. Returns the change by the last write.
 fn write_each(
     rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     plan: &DocumentPlan,
 ) -> Result<DocumentChange, Problem> {
     plan.writes.iter().try_fold(DocumentChange::Unchanged, |_, request| {
-        let change = evaluate(rows, context, collection, working, request)?.change;
+        let change = evaluate(rows, rights, working, request)?.change;
         working.squash();
         if working.bytes > PART_BYTES_MAX { Err(too_much_written()) } else { Ok(change) }
     })
@@ -240,13 +293,12 @@ fn write_each(
 /// Evaluates all writes to a document. Returns their change together.
 fn write_all(
     rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     plan: &DocumentPlan,
 ) -> Result<DocumentChange, Problem> {
     let existed = working.exists;
-    write_each(rows, context, collection, working, plan)?;
+    write_each(rows, rights, working, plan)?;
     Ok(match (existed, working.exists) {
         _ if working.versions.is_empty() => DocumentChange::Unchanged,
         (false, true) => DocumentChange::Created,

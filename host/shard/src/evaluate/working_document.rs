@@ -11,6 +11,7 @@ use skerry_model::request::{Conditions, ETag, Read, Stamp, WriteRequest};
 use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, VersionId};
 use skerry_store::OrderedStore;
 
+use super::limits::DELETIONS_PASSED_MAX;
 use super::renew::most_writers_are_gone;
 use super::{Context, chooser, etag, storage_problem};
 use crate::shard::ancestry::Ancestry;
@@ -52,6 +53,8 @@ pub struct WorkingDocument {
     was_deleted_long_ago: bool,
     /// The present view. Also `None` if no write of this evaluation needs it.
     pub(super) view: Option<View>,
+    /// The last view of a deleted document of the json engine. `None` if that version is deleted by now.
+    pub(super) last_content: Option<View>,
     stored: StoredSize,
     /// Whether it is time to leave out the past of the replicas that are gone.
     pub(super) most_writers_are_gone: bool,
@@ -107,7 +110,9 @@ impl WorkingDocument {
             }
             None => (None, None, None),
         };
-        let mut working = Self::new(collection, key, head, seen, merge);
+        let deletion = seen.as_ref().filter(|seen| seen.view.is_none() && merge.is_some() && state.is_none());
+        let last_content = deletion.and_then(|deletion| last_content(rows, collection.id, key, deletion));
+        let mut working = Self { last_content, ..Self::new(collection, key, head, seen, merge) };
         if state.is_some()
             && let Some(merge) = working.merge.as_deref()
         {
@@ -206,6 +211,7 @@ impl WorkingDocument {
             exists: head.is_some_and(|head| head.live),
             was_deleted_long_ago: false,
             view: seen.and_then(|seen| seen.view),
+            last_content: None,
             stored: head.map_or(StoredSize::default(), |head| head.stored),
             head,
             most_writers_are_gone: false,
@@ -382,7 +388,8 @@ impl WorkingDocument {
         self.bytes += version.approximate_bytes();
         self.versions.push(version);
         self.exists = new.view.is_some();
-        self.view = new.view;
+        let replaced = std::mem::replace(&mut self.view, new.view);
+        self.last_content = replaced.or(self.last_content.take()).filter(|_| !self.exists);
         self.stored = stored;
     }
 
@@ -457,6 +464,17 @@ impl WorkingDocument {
             versions,
         })
     }
+}
+
+/// The newest view before a deletion.
+fn last_content(
+    rows: &dyn OrderedStore,
+    id: CollectionId,
+    key: &DocumentKey,
+    deletion: &read::VersionedView,
+) -> Option<View> {
+    let before = |seen: &read::VersionedView| read::version(rows, id, key, seen.version.previous?).ok();
+    std::iter::successors(before(deletion), before).take(DELETIONS_PASSED_MAX).find_map(|seen| seen.view)
 }
 
 pub(super) fn shared(document: &mut dyn MergeDocument) -> &mut dyn SharedDocument {

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
+use skerry_channel::rights::Rights;
 use skerry_model::Scn;
 use skerry_model::document::{self, View};
 use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
@@ -16,6 +17,7 @@ use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
+use super::rights::WriteRights;
 use super::schema::{self, NextVersion};
 use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser, storage_problem};
@@ -51,11 +53,24 @@ pub fn evaluate_writes(
     rows: &dyn OrderedStore,
     context: &Context,
     collection: &Collection,
-    mut working: WorkingDocument,
+    working: WorkingDocument,
     requests: &[&WriteRequest],
 ) -> WriteEvaluation {
+    let requests: Vec<_> = requests.iter().map(|request| (*request, None)).collect();
+    evaluate_writes_within(rows, context, collection, working, &requests)
+}
+
+/// Like [`evaluate_writes`]. A write comes with the rights of its sender if they depend on the document.
+#[must_use]
+pub fn evaluate_writes_within(
+    rows: &dyn OrderedStore,
+    context: &Context,
+    collection: &Collection,
+    mut working: WorkingDocument,
+    requests: &[(&WriteRequest, Option<&Rights>)],
+) -> WriteEvaluation {
     // After a panic or a refusal on this short way, the full evaluation gives the answer.
-    if let [request] = requests
+    if let [(request, None)] = requests
         && let Ok(Some(first)) =
             catch_unwind(AssertUnwindSafe(|| first_version(context, collection, &working, request)))
     {
@@ -64,9 +79,10 @@ pub fn evaluate_writes(
         return WriteEvaluation { effect: working.effect(), working: Some(working), answers };
     }
     let mut answers = Vec::with_capacity(requests.len());
-    for request in requests {
+    for &(request, rights) in requests {
+        let rights = WriteRights { rights, context, collection };
         // A panic may damage the document in memory. It is dropped below and never used again.
-        let evaluated = catch_unwind(AssertUnwindSafe(|| evaluate(rows, context, collection, &mut working, request)));
+        let evaluated = catch_unwind(AssertUnwindSafe(|| evaluate(rows, rights, &mut working, request)));
         let Ok(answer) = evaluated else {
             tracing::error!(key = %working.key(), "an evaluation panicked");
             let detail = "evaluating this write failed because of a bug; the document has not changed";
@@ -111,11 +127,16 @@ fn first_version(
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
 pub(super) fn evaluate(
     rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     request: &WriteRequest,
 ) -> Result<EvaluatedWrite, Problem> {
+    let WriteRights { context, collection, .. } = rights;
+    if collection.policy.merges() {
+        rights.check_present(working)?;
+    } else if rights.rights.is_some() {
+        rights.check_view(working.key(), present_view(rows, collection, working)?.as_ref())?;
+    }
     let is_shared_strict = !collection.policy.merges() && collection.shared().is_some();
     if is_shared_strict && let Some((name, _)) = context.catalog.collection_by_id(collection.id) {
         context.catalog.links.check_write(name, collection, context.timeline)?;
@@ -135,13 +156,13 @@ pub(super) fn evaluate(
         return Err(Problem::new(ProblemKind::Refused, "the document has begun a new epoch"));
     }
     let based = match &request.base {
-        Some(named) => base::find(rows, context, collection, working, (&request.write, named))?,
+        Some(named) => base::find(rows, rights, working, (&request.write, named))?,
         None => Based { write: Cow::Borrowed(&request.write), base: None, losers: Vec::new(), is_checked: false },
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
-        true => merge(context, collection, working, based)?,
-        false => strict(rows, context, collection, working, &request.write)?,
+        true => merge(rights, working, based)?,
+        false => strict(rows, rights, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
         _ if !changed => DocumentChange::Unchanged,
@@ -154,11 +175,11 @@ pub(super) fn evaluate(
 
 fn strict(
     rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     write: &Write,
 ) -> Result<bool, Problem> {
+    let WriteRights { context, collection, .. } = rights;
     let view = match write {
         Write::Put(object) => Some(View::of(object)?),
         Write::Patch(patch) => Some(View::of(&patched(seen(working)?, patch)?)?),
@@ -174,6 +195,7 @@ fn strict(
             return Err(Problem::new(ProblemKind::Refused, "documents of policy strict are not Automerge documents"));
         }
     };
+    rights.check_result(working.key(), view.as_ref())?;
     if let Some(schema) = schema::of(collection)? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -210,11 +232,11 @@ fn patched(seen: Option<Map<String, Value>>, patch: &Value) -> Result<Map<String
 }
 
 fn merge(
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     Based { write, base, mut losers, is_checked }: Based<'_>,
 ) -> Result<bool, Problem> {
+    let WriteRights { context, collection, .. } = rights;
     let (write, base) = (&*write, base.as_ref());
     let resolver = context.resolver(&collection.policy)?;
     let seen = match base {
@@ -245,6 +267,7 @@ fn merge(
         repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
+        rights.check_result(working.key(), new.view.as_ref())?;
         let next = NextVersion { context, collection, working, new: &new };
         match write {
             _ if is_checked => {}

@@ -42,11 +42,13 @@ impl Format {
     pub const QUERIES: Self = Self(14);
     /// Links carry whole transactions with their idempotency keys, and shared documents have epochs.
     pub const LINKED_TRANSACTIONS: Self = Self(15);
+    /// Rights have selectors, and travel with writes. Issuers require claims.
+    pub const SELECTORS: Self = Self(16);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        Self(Self::LINKED_TRANSACTIONS.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
+        Self(Self::SELECTORS.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
     }
 
     /// Whether this program can read the format.

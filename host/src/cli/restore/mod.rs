@@ -86,8 +86,7 @@ pub(super) struct Restore {
     #[arg(long, value_enum, requires = "data")]
     edges: Option<Edges>,
     /// Revoke all tokens without the right admin, remove all issuers, and block all edges.
-    /// Without this option, everybody who had access at
-    /// that moment has it again, even if it was revoked later
+    /// Without this option, everybody who had access at that moment has it again, unless the archive knows that it was revoked later
     #[arg(long, requires = "data")]
     only_admins: bool,
 }

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::{BadEntry, Subscription};
 use skerry_model::problem::{Problem, ProblemKind};
 
@@ -21,7 +22,7 @@ pub struct SubscriptionBody {
 pub enum Holds {
     /// All documents, also those of collections created later.
     All(All),
-    /// Only these collections, and parts of collections: the documents whose keys begin with a prefix.
+    /// Only these collections, and parts of them: `orders/eu-` by the beginning of keys, `orders:status=open` by fields.
     Only(Vec<String>),
 }
 
@@ -51,5 +52,25 @@ impl From<Subscription> for SubscriptionBody {
             Subscription::Only(entries) => Holds::Only(entries.iter().map(ToString::to_string).collect()),
         };
         Self { subscription }
+    }
+}
+
+impl Holds {
+    /// Unlike a [`Subscription`], this can have selectors.
+    ///
+    /// # Errors
+    /// A problem if an entry is malformed, or there are too many.
+    #[doc(hidden)]
+    pub fn selection(self) -> Result<Selection, Problem> {
+        let Self::Only(entries) = self else { return Ok(Subscription::All.into()) };
+        Selection::parse(entries).map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()))
+    }
+}
+
+impl SubscriptionBody {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(selection: &Selection) -> Self {
+        Self { subscription: selection.entries().map_or(Holds::All(All::All), Holds::Only) }
     }
 }

@@ -11,6 +11,7 @@ mod issuers;
 mod queries;
 mod replicas;
 mod schemas;
+mod selectors;
 mod transactions;
 
 use std::borrow::Cow;

@@ -94,7 +94,11 @@ fn parse_write(write: WriteBody) -> CheckedWrite {
 fn authorize(sender: &Principal, collection: &CollectionName, write: CheckedWrite) -> CheckedWrite {
     let (key, request) = write?;
     let right = Right::to_write(collection.clone(), &key);
-    if sender.rights.include(&right) { Ok((key, request)) } else { Err(sender.lacks(&right)) }
+    if sender.rights.include(&right) || sender.rights.may_select(&right) {
+        Ok((key, request))
+    } else {
+        Err(sender.lacks(&right))
+    }
 }
 
 /// Counts the request once among the refused ones, if a write lacks its right.
@@ -124,8 +128,8 @@ async fn write_checked<D: Documents>(
             let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();
             edge.write_through(writes).await
         }
-        None if sender.user().is_some() => {
-            write_concurrently(&served.documents, sender.user().cloned(), collection, writes).await
+        None if sender.user().is_some() || sender.rights.have_selectors() => {
+            write_concurrently(|at, request| served.write(Some(sender), at, request), collection, writes).await
         }
         None => served.documents.write_bulk(collection, writes).await,
     };

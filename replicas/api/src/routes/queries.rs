@@ -23,7 +23,8 @@ use skerry_query::limits::REQUEST_BYTES_MAX;
 use skerry_query::{Answer, Find, IndexList, Query};
 use tokio::time::timeout;
 
-use super::{DOCUMENT_FORMATS, Level, ReadParameters};
+use super::{DOCUMENT_FORMATS, Level, MaybeSelected, ReadParameters, Sender};
+use crate::access::Principal;
 use crate::extract::{Body, Format, Named, PARSING, Parameters, optional_parameters};
 use crate::limits::{LARGE_QUERY_BYTES_MIN, LIVE_SILENCE_MAX, PAGE_BYTES_MAX};
 use crate::memory::ANSWERS;
@@ -52,6 +53,7 @@ pub(crate) fn queried_collection(path: &str) -> Option<&str> {
 pub(crate) struct QueryHandler {
     pub(super) queries: Arc<dyn Queries>,
     pub(super) transactions: MaybeTransactions,
+    pub(super) selected: MaybeSelected,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -113,15 +115,17 @@ async fn indexes(
 async fn query(
     State(handler): State<QueryHandler>,
     Named(collection): Named<CollectionName>,
+    sender: Sender,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    handler.respond(collection, request).await
+    handler.respond(collection, sender.map(|Extension(sender)| sender), request).await
 }
 
 impl QueryHandler {
     pub(crate) async fn respond(
         &self,
         collection: CollectionName,
+        sender: Option<Principal>,
         request: Request,
     ) -> Result<Response, ProblemResponse> {
         let malformed = |detail: &str| Err(Problem::new(ProblemKind::Malformed, detail).into());
@@ -142,12 +146,20 @@ impl QueryHandler {
         let (is_live, format) = (wants_events(&head.headers), Format::wanted(&head.headers, DOCUMENT_FORMATS));
         // The head is a part of the connection's read buffer.
         drop(head);
-        let query = compile(collection, prefix, text).await?;
+        let rights = sender.and_then(|sender| sender.selectors_in(Some(&collection), &prefix));
+        let mut query = compile(collection, prefix, text).await?;
+        if let Some(rights) = &rights {
+            query = self.selected.documents()?.restrict(rights, &query);
+        }
         let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
         if is_live {
             return Ok(events(LiveQuery::open(Arc::clone(&self.queries), query, consistency).await?));
         }
         let answer = self.queries.query(query, consistency).await?;
+        if rights.is_some() && matches!(answer, Answer::Explanation(_)) {
+            let detail = "explain counts the documents of others, so it needs a right without a selector";
+            return Err(Problem::new(ProblemKind::NotAllowed, detail).into());
+        }
         let body = if format == Format::Json { answer.to_json() } else { respond::encoded(&answer, format) };
         Ok(([(CONTENT_TYPE, respond::content_type(format))], reserved.hold(body)).into_response())
     }

@@ -88,7 +88,7 @@ async fn run(
         .checking_json(TransactionBody::check_fields);
     let convert = |value| Transaction::try_from(TransactionBody::from_value(value)?);
     let Parsed { value: transaction, memory: _until_answered } = body.converted(&[media::JSON], convert).await?;
-    check_rights(&sender, &transaction)?;
+    check_rights(&sender, &transaction, transactions.at_core().is_ok())?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
     let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;
@@ -100,12 +100,14 @@ async fn run(
     Ok(Marked { result: response.await, is_repeated }.into_response())
 }
 
-fn check_rights(sender: &Principal, transaction: &Transaction) -> Result<(), Problem> {
+/// A core node checks selectors when it evaluates the transaction.
+fn check_rights(sender: &Principal, transaction: &Transaction, is_core: bool) -> Result<(), Problem> {
     let mut needed = transaction.actions().iter().map(|(at, action)| match action {
         Action::Read | Action::Check(_) => Right::to_read(at.collection.clone(), &at.key),
         Action::Write(_) => Right::to_write(at.collection.clone(), &at.key),
     });
-    needed.find(|right| !sender.rights.include(right)).map_or(Ok(()), |right| Err(sender.lacks(&right)))
+    let passes = |right: &Right| sender.rights.include(right) || (is_core && sender.rights.may_select(right));
+    needed.find(|right| !passes(right)).map_or(Ok(()), |right| Err(sender.lacks(&right)))
 }
 
 async fn begin(

@@ -42,7 +42,7 @@ impl<T: IntoResponse> IntoResponse for Marked<T> {
 }
 
 /// Runs transactions. A transaction and an idempotency key belong to their sender: other senders do not find them. The
-/// caller has checked the sender's rights to the documents.
+/// caller has checked the sender's rights to the documents, as far as keys decide.
 #[async_trait]
 pub trait Transactions: Send + Sync + 'static {
     /// Runs a transaction in one request.

@@ -4,7 +4,8 @@ use axum::http::Method;
 use maud::{Markup, PreEscaped, html};
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};
-use skerry_api::bodies::{Cluster, NewToken, Replica, ReplicaKind, Replicas, TokenCreated};
+use skerry_api::bodies::{Cluster, Replica, ReplicaKind, TokenCreated};
+use skerry_api::selectors::{AllReplicas, TokenRequest, WithSelectors};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken, check_cores};
 use skerry_model::Origin;
 use skerry_model::env::{Clock as _, SystemClock};
@@ -16,7 +17,7 @@ use crate::limits::{LISTED_MAX, SILENCE_WARNING_MS};
 use crate::links::Action;
 
 pub(super) fn page(api: &Api, prefix: &str) -> Result<Markup, Problem> {
-    let Replicas { replicas: mut edges } = api.get("/v1/replicas")?;
+    let AllReplicas { replicas: mut edges } = api.get("/v1/replicas")?;
     edges.retain(|edge| edge.kind == ReplicaKind::Edge && edge.name.as_str().starts_with(prefix));
     edges.sort_by_key(|edge| (stranded(edge) == 0, silent_since(edge).is_none()));
     let may_block = api.may(Method::POST, "/v1/replicas/any/block") && edges.iter().any(|edge| edge.enrolled.is_some());
@@ -67,7 +68,7 @@ pub(super) fn contact(edge: &Replica) -> Markup {
     }
 }
 
-fn row(edge: &Replica, may_block: bool) -> Markup {
+fn row(edge: &WithSelectors<Replica>, may_block: bool) -> Markup {
     let name = edge.name.clone();
     html! {
         tr data-key=(name) {
@@ -92,7 +93,7 @@ fn row(edge: &Replica, may_block: bool) -> Markup {
             } @else {
                 @for _ in 0..3 { td { "–" } }
             }
-            td { @match &edge.may { Some(may) => code { (text(&joined(may))) }, None => "not enrolled" } }
+            td { @match &edge.may { Some(may) => code { (text(&edge.words(may))) }, None => "not enrolled" } }
             @if may_block {
                 td {
                     @if edge.blocked { (button(&Action::Unblock { edge: name }, "Unblock", &[])) }
@@ -149,7 +150,7 @@ pub(super) fn enrol(api: &Api, form: &Form) -> Result<Markup, Problem> {
     let (cores, authority) = (core_urls(api, form)?, authority(api, form)?);
     check_cores(&cores, authority.as_deref()).map_err(malformed)?;
     let (name, enrol) = (names.token_name(created_ms), Some(names.clone()));
-    let wanted = NewToken { name, may, days: None, secret: None, enrol, uses: None, replace_key: false };
+    let wanted = TokenRequest { name, may, days: None, secret: None, enrol, uses: None, replace_key: false };
     let created: TokenCreated = api.post("/v1/tokens", &wanted)?.json()?;
     let token = EnrolmentToken {
         cores,

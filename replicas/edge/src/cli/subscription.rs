@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use skerry_api::bodies::{All, Holds, SubscriptionBody};
 use skerry_api::cli::Output;
 use skerry_api::client::Client;
-use skerry_channel::subscription::{BadEntry, Entry};
+use skerry_channel::selection::{BadSelection, Scope};
 
 use super::Error;
 
@@ -24,14 +24,14 @@ pub(super) enum Holding {
 
 #[derive(Debug, Args)]
 pub(super) struct Set {
-    /// A collection, or the part of it whose keys begin with a prefix
+    /// A collection, or a part of it: orders/eu- by keys, orders:status=open by fields
     #[arg(
         value_name = "COLLECTION[/PREFIX]",
         required_unless_present = "all",
         conflicts_with = "all",
         value_parser = held_alone
     )]
-    entries: Vec<Entry>,
+    entries: Vec<Scope>,
     /// All documents, also in collections that are created later
     #[arg(long)]
     all: bool,
@@ -39,9 +39,9 @@ pub(super) struct Set {
 
 #[derive(Debug, Args)]
 pub(super) struct Entries {
-    /// A collection, or the part of it whose keys begin with a prefix
+    /// A collection, or a part of it: orders/eu- by keys, orders:status=open by fields
     #[arg(value_name = "COLLECTION[/PREFIX]", required = true)]
-    entries: Vec<Entry>,
+    entries: Vec<Scope>,
 }
 
 impl Holding {
@@ -72,14 +72,14 @@ impl Holding {
 
 /// Rejects the bare word `all`. The user probably means `--all`; a collection named `all` would replace everything else
 /// that the edge holds.
-fn held_alone(text: &str) -> Result<Entry, String> {
+fn held_alone(text: &str) -> Result<Scope, String> {
     if text == "all" {
         return Err("use --all to hold everything, or all/ for the collection named all".to_owned());
     }
-    text.parse().map_err(|error: BadEntry| error.to_string())
+    text.parse().map_err(|error: BadSelection| error.to_string())
 }
 
-fn names(entries: &[Entry]) -> Vec<String> {
+fn names(entries: &[Scope]) -> Vec<String> {
     entries.iter().map(ToString::to_string).collect()
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use skerry_channel::message::TREE_PROTOCOL;
 use skerry_channel::rights::Rights;
-use skerry_channel::subscription::Subscription;
+use skerry_channel::selection::Selection;
 use skerry_model::limits::ORIGIN_CHARS_MAX;
 use skerry_model::{ClusterId, CollectionId, CollectionName, Incarnation, Origin, Secret, Timeline, Writer};
 
@@ -45,7 +45,7 @@ pub(crate) struct Identity {
     pub(crate) may: Option<Rights>,
     /// What the application wants to hold, if the edge may not read all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) asked: Option<Subscription>,
+    pub(crate) asked: Option<Selection>,
     /// The sync protocol of the last welcome. `None` in a folder of an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<u16>,

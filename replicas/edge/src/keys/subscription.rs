@@ -1,7 +1,10 @@
 //! The subscription of this edge. One row.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
-use skerry_channel::subscription::Subscription;
+use skerry_channel::selection::Selection;
+use skerry_channel::subscription::{Digest, Subscription};
 
 use super::{RowKind, Rows};
 
@@ -15,12 +18,24 @@ pub(crate) struct Subscribed {
     pub(crate) joining: Option<Subscription>,
     /// Whether documents may be stored that are no longer wanted.
     pub(crate) leaving: bool,
+    /// Only with selectors. Then `wanted` and `held` are its keys, and nothing is joining.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) selected: Option<Arc<Selection>>,
 }
 
 impl Subscribed {
     /// A subscription in which no documents are joining or leaving.
     pub(crate) fn to(wanted: Subscription) -> Self {
-        Self { held: wanted.clone(), wanted, joining: None, leaving: false }
+        Self { held: wanted.clone(), wanted, joining: None, leaving: false, selected: None }
+    }
+
+    pub(crate) fn selection(&self) -> Selection {
+        self.selected.as_deref().cloned().unwrap_or_else(|| self.wanted.clone().into())
+    }
+
+    /// What the main cursors are for.
+    pub(crate) fn digest(&self) -> Digest {
+        self.selected.as_deref().map_or_else(|| self.held.digest(), Selection::digest)
     }
 }
 

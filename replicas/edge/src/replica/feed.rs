@@ -228,6 +228,7 @@ impl PageBuilder<'_> {
                 None => FeedDocument::Deleted(shown.state),
             },
             (Ok(_), None) if !self.known.subscription.covers(&at.collection, &at.key) => FeedDocument::Unsubscribed,
+            (Ok(_), None) if self.known.is_selected_by_content(&at.collection, &at.key) => FeedDocument::Unsubscribed,
             (Ok(_), None) => FeedDocument::Deleted(VersionState::Committed),
         };
         self.changes.push((at, document));

@@ -155,7 +155,8 @@ impl BatchSource {
 enum InstallError {
     Stop(Error),
     Diverged,
-    /// The batch has a patch for another state than the one here, or an echo of unknown changes.
+    /// The batch has a patch for another state than the one here, an echo of unknown changes, or continues a document that has
+    /// left the selection here.
     OtherState,
 }
 
@@ -445,8 +446,8 @@ impl Replica {
         };
         self.needs_whole_states.remove(&id);
         let gone = match (is_copy, standing.copying, &batch.gone) {
-            (false, ..) | (true, CopyMode::First, _) => Vec::new(),
-            (true, CopyMode::Compared, Some(gone)) => {
+            (false, _, None) | (true, CopyMode::First, _) => Vec::new(),
+            (false, _, Some(gone)) | (true, CopyMode::Compared, Some(gone)) => {
                 gone.iter().map(|(collection, key)| DocumentId { collection: *collection, key: key.clone() }).collect()
             }
             (true, CopyMode::Compared | CopyMode::Anew, _) => {
@@ -559,6 +560,9 @@ impl Replica {
                 }
                 None => self.with_whole_state(&place, stored.head.as_ref(), document)?,
             };
+            if !is_copy && self.continues_dropped(&place, stored.head.as_ref(), document) {
+                return Err(InstallError::OtherState);
+            }
             let mut withheld = document.withheld.clone();
             let (content, seen) = match (&document.merge, self.engines.get(&document.collection)) {
                 (Some(state), Some(engine)) => {
@@ -615,6 +619,16 @@ impl Replica {
             evaluated.push(EvaluatedDocument { place, collection, head, stored, content, withheld });
         }
         Ok(evaluated)
+    }
+
+    /// Whether a document of the feed lacks the history that this edge has dropped, because it had left the selection for a while.
+    fn continues_dropped(&self, place: &DocumentId, before: Option<&Head>, document: &Document) -> bool {
+        let (Some(state), Some(engine)) = (&document.merge, self.engines.get(&place.collection)) else { return false };
+        before.is_none()
+            && self.is_selected_by_content(place)
+            && state.saved.is_none()
+            && state.seen.is_some()
+            && !is_whole(engine.as_ref(), state)
     }
 
     /// A document of a batch. If it came as the difference to the state here, it has the whole state afterwards.
@@ -824,10 +838,17 @@ impl Replica {
         Ok(held.into_keys().filter(|place| !kept.contains(place)).collect())
     }
 
-    /// Deletes what is stored of a document that the core no longer has. Pending changes of this edge are kept, on an
+    /// Deletes what is stored of a document that the core no longer has, or no longer sends.
+    /// Pending changes of this edge are kept, on an
     /// empty document, until the core judges them.
     fn drop_published(&mut self, place: &DocumentId) -> Result<(), Error> {
         let mut stored = self.stored(place)?;
+        if self.is_selected_by_content(place) {
+            if stored.head.is_none() {
+                return Ok(());
+            }
+            self.note_guessed_view(place);
+        }
         self.forget_published(place, &mut stored);
         self.live.forget(place);
         let known = self.known.clone();

@@ -7,13 +7,17 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use skerry_channel::message::{Catalog, Collection};
 use skerry_channel::rights::{Right, Rights};
-use skerry_channel::subscription::Subscription;
-use skerry_model::policy::Policy;
+use skerry_channel::selection::{Coverage, Selection};
+use skerry_channel::subscription::{Entry, Subscription};
+use skerry_model::document::View;
+use skerry_model::policy::{EngineKind, Policy};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, Origin, PluginDigest};
+use skerry_model::{CatalogVersion, CollectionId, CollectionName, DocumentKey, Origin, PluginDigest};
+use skerry_query::Query;
 
 use crate::keys::identity::KnownCluster;
+use crate::keys::subscription::Subscribed;
 
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterView {
@@ -21,6 +25,8 @@ pub(crate) struct ClusterView {
     /// The core's base URL, for messages to people.
     pub(crate) core: String,
     pub(crate) subscription: Subscription,
+    /// See [`Subscribed::selected`].
+    selected: Option<Arc<Selection>>,
     /// The part of the subscription that has been copied. `None` unless the edge shows it at one moment.
     pub(super) complete: Option<Subscription>,
     pub(crate) home: Option<KnownCluster>,
@@ -41,6 +47,7 @@ impl ClusterView {
             replica,
             core,
             subscription,
+            selected: None,
             complete: None,
             home,
             may: None,
@@ -60,8 +67,17 @@ impl ClusterView {
         }
     }
 
-    pub(crate) fn with_subscription(self, subscription: Subscription) -> Self {
-        Self { subscription, ..self }
+    pub(crate) fn with_subscription(self, subscribed: &Subscribed) -> Self {
+        Self { subscription: subscribed.wanted.clone(), selected: subscribed.selected.clone(), ..self }
+    }
+
+    pub(crate) fn selection(&self) -> Selection {
+        self.selected.as_deref().cloned().unwrap_or_else(|| self.subscription.clone().into())
+    }
+
+    /// Whether the content of a document decides if this edge holds it. Then a missing document may exist at the core.
+    pub(super) fn is_selected_by_content(&self, collection: &CollectionName, key: &DocumentKey) -> bool {
+        self.selected.as_ref().is_some_and(|selected| selected.coverage(collection, key) == Coverage::ByContent)
     }
 
     pub(crate) fn with_replica(self, replica: Origin) -> Self {
@@ -79,19 +95,40 @@ impl ClusterView {
     /// Checks that the core would take a change to this document from this edge.
     pub(crate) fn check_right_to_write(&self, at: &Address) -> Result<(), Problem> {
         let needed = Right::to_write(at.collection.clone(), &at.key);
-        let Some(may) = self.may.as_ref().filter(|may| !may.include(&needed)) else { return Ok(()) };
+        let Some(may) = self.may.as_ref().filter(|may| !may.include(&needed) && !may.may_select(&needed)) else {
+            return Ok(());
+        };
         let detail = format!("this needs the right {needed}, but the core lets this edge only: {may}");
         Err(Problem::new(ProblemKind::NotAllowed, detail))
     }
 
-    /// Whether this edge shows all documents of a collection whose keys begin with `prefix`, at one moment of the core.
-    pub(super) fn has_all(&self, collection: &CollectionName, prefix: &str) -> bool {
-        match &self.complete {
-            None => false,
-            Some(Subscription::All) => true,
-            Some(Subscription::Only(entries)) => {
-                entries.iter().any(|entry| entry.collection == *collection && prefix.starts_with(&entry.prefix))
+    /// Checks the same by the document before and after the change, for rights with selectors.
+    pub(super) fn check_selectors(
+        &self,
+        collection: &Collection,
+        key: &DocumentKey,
+        before: Option<&View>,
+        after: Option<&View>,
+    ) -> Result<(), Problem> {
+        let Some(may) = self.may.as_ref().filter(|may| may.have_selectors()) else { return Ok(()) };
+        let rights = may.to(&collection.name, key, collection.policy.engine(collection.world));
+        rights.check_present(before).and_then(|()| rights.check_result(after))
+    }
+
+    /// Whether this edge shows all documents that a query can match, at one moment of the core.
+    pub(super) fn has_all(&self, query: &Query) -> bool {
+        let has_keys =
+            |entry: &Entry| entry.collection == *query.collection() && query.prefix().starts_with(&entry.prefix);
+        match (&self.complete, self.selected.as_deref().and_then(Selection::scopes)) {
+            (None, _) => false,
+            (Some(_), Some(scopes)) => {
+                let collection = self.by_name.get(query.collection());
+                let is_state = collection.is_some_and(|it| it.policy.engine(it.world) == EngineKind::State);
+                let mut scopes = scopes.iter().filter(|scope| !is_state || scope.selector.is_empty());
+                scopes.any(|scope| has_keys(&scope.entry) && query.is_within(&scope.selector))
             }
+            (Some(Subscription::All), None) => true,
+            (Some(Subscription::Only(entries)), None) => entries.iter().any(has_keys),
         }
     }
 

@@ -58,7 +58,7 @@ impl Reader {
         let mut source = self.collection_snapshot(query.collection())?;
         source.indexes.retain(|index| index.phase == IndexPhase::Ready);
         let ready = source.indexes.iter().map(StoredIndex::compile).collect::<Result<Vec<_>, _>>()?;
-        let is_complete = source.known.has_all(query.collection(), query.prefix());
+        let is_complete = source.known.has_all(query);
         Ok(RunningQuery { execution: Execution::new(query, &ready, 1), source, is_complete }.step()?)
     }
 

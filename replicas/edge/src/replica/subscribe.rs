@@ -1,14 +1,17 @@
 //! Changes the subscription of a running edge. New documents are copied first, and then join the main feed. Documents
 //! that are no longer wanted are deleted as soon as none of their changes is unsent.
 //!
+//! With selectors, only the core knows which documents join and leave. So any change compares all documents with it.
+//!
 //! Invariant: the edge has everything that the subscription of the main cursors covers, up to their positions.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use skerry_channel::envelope::Wholeness;
+use skerry_channel::envelope::{self, RequestAdditions, Wholeness};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::rights::Rights;
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::{CollectionId, DocumentKey, VersionId};
 use skerry_store::{Direction, Limit};
@@ -55,35 +58,70 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn subscribe(&mut self, asked: Subscription) -> Result<(), Error> {
-        let wanted = match self.identity.may.as_ref().map(Rights::readable) {
+        self.select(asked.into())
+    }
+
+    /// Like [`Self::subscribe`], with selectors. A core that knows none sends all documents with their keys.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn select(&mut self, asked: Selection) -> Result<(), Error> {
+        let is_core_older = self.identity.protocol.is_some_and(|protocol| protocol < envelope::PROTOCOL);
+        let wanted = if is_core_older { asked.keys().into() } else { asked.clone() };
+        let wanted = match self.identity.may.as_ref().map(Rights::selection) {
             // Together they may have too many parts. The rights alone never do.
-            Some(readable) => asked.both(&readable).unwrap_or(readable),
-            None => asked.clone(),
+            Some(readable) => wanted.both(&readable).unwrap_or(readable),
+            None => wanted,
         };
         let asked = (asked != wanted).then_some(asked);
         if self.identity.asked != asked {
             self.identity.asked = asked;
             self.put_identity();
         }
-        self.hold(wanted)
+        if wanted.has_selectors() || self.subscribed.selected.is_some() {
+            self.hold_selection(wanted);
+            return Ok(());
+        }
+        self.hold(wanted.keys())
+    }
+
+    /// What protocol 3 adds to a pull with these cursors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pull_additions(&self, cursors: &[Cursor]) -> RequestAdditions {
+        let (selection, rights) = (self.subscribed.selected.clone(), self.identity.may.as_ref().map(Rights::digest));
+        RequestAdditions { shows: Some(self.shows(cursors)), selection, compare_beyond: None, rights }
     }
 
     /// Takes the rights that the core states in its welcome.
     pub(super) fn take_rights(&mut self, may: Rights) -> Result<(), Error> {
         let may = Some(may).filter(|may| !may.are_all());
-        if self.identity.may == may {
-            return Ok(());
+        if self.identity.may != may {
+            tracing::info!(may = may.as_ref().map(ToString::to_string), "the core has changed the rights of this edge");
+            self.known = Arc::new((*self.known).clone().with_rights(may.clone()));
+            self.identity.may = may;
+            self.put_identity();
         }
-        tracing::info!(may = may.as_ref().map(ToString::to_string), "the core has changed the rights of this edge");
-        self.known = Arc::new((*self.known).clone().with_rights(may.clone()));
-        self.identity.may = may;
-        self.put_identity();
-        let asked = self.identity.asked.clone().unwrap_or_else(|| self.subscribed.wanted.clone());
-        self.subscribe(asked)
+        // Also with the same rights, because the core may have learnt selectors.
+        let asked = self.identity.asked.clone().unwrap_or_else(|| self.subscribed.selection());
+        self.select(asked)
     }
 
     pub(super) fn put_identity(&mut self) {
         self.table.put(keys::identity::ROWS.key(()), keys::identity::ROWS.encode(&self.identity));
+    }
+
+    fn hold_selection(&mut self, wanted: Selection) {
+        if wanted == self.subscribed.selection() {
+            return;
+        }
+        tracing::info!(wanted = ?wanted.entries(), "the subscription changes");
+        let leaving = self.subscribed.leaving || self.subscribed.wanted.beyond(&wanted.keys()).is_some();
+        let plain = Subscribed::to(wanted.keys());
+        self.subscribed = Subscribed { leaving, selected: wanted.has_selectors().then(|| Arc::new(wanted)), ..plain };
+        self.known = Arc::new((*self.known).clone().with_subscription(&self.subscribed));
+        self.leaving = leaving.then(UnwantedDocuments::default);
+        self.compare_whole();
     }
 
     fn hold(&mut self, wanted: Subscription) -> Result<(), Error> {
@@ -92,18 +130,19 @@ impl Replica {
             return Ok(());
         }
         tracing::info!(?wanted, "the subscription changes");
-        self.known = Arc::new((*self.known).clone().with_subscription(wanted.clone()));
+
         let leaving = before.leaving || before.wanted.beyond(&wanted).is_some();
         let kept = before.held.both(&wanted).filter(|_| self.identity.home.is_some());
         self.subscribed = match kept {
             Some(held) => {
                 let joining = wanted.beyond(&held);
                 let held = if joining.is_none() { wanted.clone() } else { held };
-                Subscribed { wanted, held, joining, leaving }
+                Subscribed { wanted, held, joining, leaving, selected: None }
             }
             // The common part has too many entries, so everything is compared.
             None => Subscribed { leaving, ..Subscribed::to(wanted) },
         };
+        self.known = Arc::new((*self.known).clone().with_subscription(&self.subscribed));
         let returning = self.shards.values().any(|shard| shard.standing.returning);
         if returning {
             // Unsent changes will be reapplied to everything that is wanted, so it is all copied together.
@@ -148,8 +187,7 @@ impl Replica {
 
     /// Gives up the separate copy of joining documents: the main feed covers everything that is wanted.
     pub(super) fn subscribe_whole(&mut self) {
-        let wanted = self.subscribed.wanted.clone();
-        self.subscribed = Subscribed { leaving: self.subscribed.leaving, ..Subscribed::to(wanted) };
+        (self.subscribed.held, self.subscribed.joining) = (self.subscribed.wanted.clone(), None);
         for (id, _) in self.main_positions() {
             self.forget_joining(id);
         }
@@ -159,7 +197,7 @@ impl Replica {
     /// Compares all documents of the subscription with the core's.
     pub(super) fn compare_whole(&mut self) {
         self.subscribe_whole();
-        let subscription = self.subscribed.held.digest();
+        let subscription = self.subscribed.digest();
         for (id, standing) in self.main_positions() {
             let cursor = Cursor { subscription, position: Position::Start, ..standing.cursor };
             self.set_position(CursorRole::Main, id, FeedPosition { cursor, copying: CopyMode::Compared, ..standing });
@@ -240,6 +278,10 @@ impl Replica {
         self.keep_accepted(place)?;
         self.changed.insert(place.clone());
         self.forget_document(place)
+    }
+
+    pub(super) fn is_selected_by_content(&self, place: &DocumentId) -> bool {
+        self.known.by_id(place.collection).is_some_and(|it| self.known.is_selected_by_content(&it.name, &place.key))
     }
 
     pub(super) fn is_unwanted(&self, place: &DocumentId) -> bool {

@@ -70,8 +70,13 @@ impl Replica {
         })?;
         let PreparedTransaction { changes, unchanged: mut documents, awaited, .. } = prepared;
         let mut read = transaction.actions().iter().filter(|(_, action)| !matches!(action, Action::Write(_)));
-        let complete =
-            read.all(|(at, _)| self.shows_one_moment() && self.subscribed.held.covers(&at.collection, &at.key));
+        let may_be_elsewhere = |at: &Address| {
+            self.known.is_selected_by_content(&at.collection, &at.key)
+                && documents.get(at).is_none_or(|read| read.stamp.is_none())
+        };
+        let complete = read.all(|(at, _)| {
+            self.shows_one_moment() && self.subscribed.held.covers(&at.collection, &at.key) && !may_be_elsewhere(at)
+        });
         let positions = self.begin_transaction(changes.len())?;
         for (at, change) in changes {
             let Written { change, stamp, .. } = self.stage_change(*change, positions);

@@ -174,7 +174,10 @@ impl Replica {
                 collection.name, collection.policy, self.known.core
             ))
         })?;
-        if !self.known.subscription.covers(&at.collection, &at.key) {
+        // A writer of the state engine must keep its state, so no selector brings such a document.
+        let is_unselectable =
+            engine.delta_is_everything() && self.known.is_selected_by_content(&at.collection, &at.key);
+        if !self.known.subscription.covers(&at.collection, &at.key) || is_unselectable {
             return Err(not_here(format!(
                 "the subscription or the rights of this edge do not include {} in {}: write it at {}",
                 at.key, at.collection, self.known.core
@@ -249,6 +252,8 @@ impl Replica {
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
         let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
+        let before = shown.and_then(|shown| shown.view.as_ref());
+        self.known.check_selectors(&target.collection, &target.place.key, before, outcome.viewed.view.as_ref())?;
         let change = self.checked(&target.collection, change, &|| match (&document, &branch) {
             (WrittenDocument::Merged(document), Some((before, left))) => {
                 let alone =

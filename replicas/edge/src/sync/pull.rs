@@ -37,19 +37,22 @@ pub(crate) struct Round {
     has_news: bool,
 }
 
-/// A pull, and what the edge shows at its cursors.
 struct Question {
     pull: Pull,
-    shown: Wholeness,
+    with: RequestAdditions,
 }
 
 type Delivery = Envelope<Pulled, AnswerAdditions>;
 
 /// The request that continues this answer, assuming that all of it is installed. `None` when the core has nothing more
 /// yet, or when the next cursors are not known yet.
-fn behind(Question { pull, shown }: &Question, Delivery { message: pulled, with }: &Delivery) -> Option<Question> {
+fn behind(
+    Question { pull, with: asked }: &Question,
+    Delivery { message: pulled, with }: &Delivery,
+) -> Option<Question> {
     let cursors = cursors_after(pull, pulled).filter(|_| pulled.batches.iter().any(|batch| batch.more))?;
-    Some(Question { pull: Pull { wait_ms: 0, cursors, ..pull.clone() }, shown: with.shows.unwrap_or(*shown) })
+    let with = RequestAdditions { shows: with.shows.or(asked.shows), ..asked.clone() };
+    Some(Question { pull: Pull { wait_ms: 0, cursors, ..pull.clone() }, with })
 }
 
 fn is_taken(shard: ShardId, installed: Installed) -> Result<bool, Error> {
@@ -62,7 +65,8 @@ fn is_taken(shard: ShardId, installed: Installed) -> Result<bool, Error> {
 }
 
 fn collections_in(batches: &[Batch]) -> BTreeSet<CollectionId> {
-    batches.iter().flat_map(|batch| &batch.documents).map(|document| document.collection).collect()
+    let gone = batches.iter().flat_map(|batch| batch.gone.iter().flatten()).map(|(collection, _)| *collection);
+    batches.iter().flat_map(|batch| &batch.documents).map(|document| document.collection).chain(gone).collect()
 }
 
 impl Exchange {
@@ -108,7 +112,9 @@ impl Exchange {
 
     async fn question(&self, wait_ms: u32) -> Result<Option<Question>, Error> {
         let asking = self.owner.run(move |replica| {
-            Ok(replica.pull_request(wait_ms)?.map(|pull| Question { shown: replica.shows(&pull.cursors), pull }))
+            Ok(replica
+                .pull_request(wait_ms)?
+                .map(|pull| Question { with: replica.pull_additions(&pull.cursors), pull }))
         });
         Ok(asking.await?)
     }
@@ -131,7 +137,7 @@ impl Exchange {
     }
 
     /// Adds the wanted size and the report to a pull, and sends it.
-    async fn ask(&self, Question { pull, shown }: &mut Question) -> Result<Delivery, Error> {
+    async fn ask(&self, Question { pull, with }: &mut Question) -> Result<Delivery, Error> {
         self.yield_to_pushes().await;
         let waiting = Duration::from_millis(u64::from(pull.wait_ms));
         let pace = self.line.down.bytes();
@@ -139,7 +145,14 @@ impl Exchange {
         let report = Report { unsent, stranded, documents, version: env!("CARGO_PKG_VERSION").to_owned() };
         (pull.bytes, pull.report) = (u32::try_from(pace).ok(), Some(report));
         let began = Instant::now();
-        let request = Envelope { message: Request::Pull(pull.clone()), with: RequestAdditions { shows: Some(*shown) } };
+        // Only once after an absence. Otherwise a busy core would make this edge compare for ever.
+        let may_compare = with.selection.is_some() && self.activity.has_returned.swap(false, Ordering::Relaxed);
+        let backlog = documents.saturating_mul(limits::COMPARE_BEYOND_FACTOR).max(limits::COMPARE_BEYOND_MIN);
+        let compare_beyond = u32::try_from(backlog).ok().filter(|_| may_compare);
+        let request = Envelope {
+            message: Request::Pull(pull.clone()),
+            with: RequestAdditions { compare_beyond, ..with.clone() },
+        };
         let answer = self.core.exchange_envelope(request, waiting).await;
         let Envelope { message, with } = answer.inspect_err(|_| self.line.down.slow_down(pace))?;
         self.activity.delay.send_if_modified(|delay| std::mem::replace(delay, with.delay.clone()) != with.delay);
@@ -202,7 +215,7 @@ impl Exchange {
 
     /// Returns whether all batches are installed. An older core does not say what the edge `shows` after them.
     async fn install(&self, question: &Question, batches: Vec<Batch>, shows: Option<Wholeness>) -> Result<bool, Error> {
-        let (from, was_torn) = (question.pull.cursors.clone(), question.shown == Wholeness::Pieces);
+        let (from, was_torn) = (question.pull.cursors.clone(), question.with.shows == Some(Wholeness::Pieces));
         let install = match shows {
             Some(Wholeness::Whole) if batches.is_empty() && !was_torn => return Ok(true),
             Some(Wholeness::Whole) => {

@@ -46,6 +46,31 @@ pub struct Call {
     pub request: Request,
 }
 
+/// A request with all that format 16 has added to it.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RequestEnvelope {
+    pub request: Request,
+    /// For a write or a transaction: the rights of its sender, if they depend on the content of documents.
+    pub rights: Option<Arc<Rights>>,
+}
+
+impl From<Request> for RequestEnvelope {
+    fn from(request: Request) -> Self {
+        Self { request, rights: None }
+    }
+}
+
+/// Without additions, it has the bytes of a [`Call`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct CallEnvelope {
+    pub(super) id: u64,
+    pub(super) shard: ShardId,
+    pub(super) request: Request,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rights: Option<Arc<Rights>>,
+}
+
 /// The answer to a [`Call`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Reply {
@@ -55,7 +80,7 @@ pub struct Reply {
 }
 
 // These functions are not generic, async or inlined, so only this crate compiles the codecs of all requests and responses.
-impl Call {
+impl CallEnvelope {
     #[inline(never)]
     pub(super) fn encode(&self) -> Bytes {
         wire::encode(self)
@@ -257,4 +282,16 @@ pub struct HealthReport {
     /// Whether it copies its shards anew.
     #[serde(default)]
     pub is_recopying: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_additions_an_envelope_has_the_bytes_of_its_call() {
+        let (id, shard) = (7, ShardId::new(1));
+        let envelope = CallEnvelope { id, shard, request: Request::Health, rights: None };
+        assert_eq!(envelope.encode(), wire::encode(&Call { id, shard, request: Request::Health }));
+    }
 }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, timeout, timeout_at};
 
 use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed};
-use super::message::{Call, Lane, Reply, Request, Response};
+use super::message::{CallEnvelope, Lane, Reply, Request, RequestEnvelope, Response};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::Histories;
 use crate::consensus::limits::{
@@ -254,8 +254,24 @@ impl Peers {
         request: Request,
         limit: Duration,
     ) -> Result<Response, Error> {
+        self.call_envelope(node, lane, shard, request.into(), limit).await
+    }
+
+    /// Like [`Self::call`], with the additions of the request.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn call_envelope(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        shard: ShardId,
+        request: RequestEnvelope,
+        limit: Duration,
+    ) -> Result<Response, Error> {
         let deadline = Instant::now() + limit;
-        let pending = match timeout_at(deadline, self.send(node, lane, shard, request)).await {
+        let pending = match timeout_at(deadline, self.send_envelope(node, lane, shard, request)).await {
             Ok(sent) => sent?,
             Err(_elapsed) => return Err(self.unreachable(node, "it took too long".to_owned())),
         };
@@ -273,12 +289,22 @@ impl Peers {
         shard: ShardId,
         request: Request,
     ) -> Result<PendingReply, Error> {
+        self.send_envelope(node, lane, shard, request.into()).await
+    }
+
+    async fn send_envelope(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        shard: ShardId,
+        RequestEnvelope { request, rights }: RequestEnvelope,
+    ) -> Result<PendingReply, Error> {
         let connection = self.connection(node, lane).await?;
         let id = connection.waiting.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
         connection.waiting.replies.lock().insert(id, sender);
         let pending = PendingReply { node, reply, waiting: Arc::clone(&connection.waiting), id };
-        let frame = Call { id, shard, request }.encode();
+        let frame = CallEnvelope { id, shard, request, rights }.encode();
         // Only this request fails. If it were sent, the peer would close the connection, and all other requests would
         // fail too.
         if frame.len() > NODE_FRAME_BYTES_MAX {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
-use super::message::{Call, Lane, Reply, Request, Response};
+use super::message::{CallEnvelope, Lane, Reply, Request, RequestEnvelope, Response};
 use super::refusals::{Reason, Refusal, Refusals};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::{Histories, Tip};
@@ -57,6 +57,19 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Answers a request other than an append.
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response>;
+
+    /// Like [`Self::call`], with the additions of the request.
+    #[doc(hidden)]
+    fn call_envelope(
+        &self,
+        shard: ShardId,
+        RequestEnvelope { request, rights }: RequestEnvelope,
+    ) -> BoxFuture<'_, Response> {
+        match rights {
+            None => self.call(shard, request),
+            Some(_) => Box::pin(async { Response::Failed("this node cannot check selectors".to_owned()) }),
+        }
+    }
 
     /// Answers the HTTP requests on a connection of a cache node until it ends.
     fn serve_http(&self, routes: HttpRoutes, connection: Box<dyn Stream>) -> BoxFuture<'_, ()>;
@@ -232,7 +245,7 @@ async fn take_requests(
             }
             None => reading.await?,
         };
-        let Call { id, shard, request } = Call::decode(&frame)?;
+        let CallEnvelope { id, shard, request, rights } = CallEnvelope::decode(&frame)?;
         if let Some(term) = request.term()
             && !handler.may_be_in(shard, term)
         {
@@ -268,7 +281,7 @@ async fn take_requests(
                 let (handler, replies) = (Arc::clone(&handler), replies.clone());
                 tokio::spawn(async move {
                     let _under_way = room;
-                    let response = handler.call(shard, request).await;
+                    let response = handler.call_envelope(shard, RequestEnvelope { request, rights }).await;
                     reply(&replies, id, response).await;
                 });
             }

@@ -11,7 +11,7 @@ use skerry_api::access::{Principal, Tenure};
 use skerry_api::cbor;
 use skerry_api::websocket::{Ended, WebSocket};
 use skerry_channel::automerge::{DocumentMessage, Ephemeral, FromClient, FromCore, Metadata, PROTOCOL};
-use skerry_channel::rights::Right;
+use skerry_channel::rights::{Right, Rights};
 use skerry_channel::user::User;
 use skerry_model::VersionId;
 use skerry_model::automerge_id::AutomergeId;
@@ -38,6 +38,9 @@ const ENDED_EPOCH: &str = "ended-epoch";
 
 /// The `type` of the ephemeral message that tells an application of a refusal.
 const REFUSED: &str = "skerry:refused";
+
+/// The user of a client, and its rights if they depend on the document.
+type Writer = (Option<User>, Option<Arc<Rights>>);
 
 /// A document that the client has open.
 struct OpenDocument {
@@ -196,6 +199,9 @@ impl Connection {
         if !self.open.contains_key(&id) && !self.begin(id, has).await? {
             return Ok(());
         }
+        if self.close_if_lost(id).await? {
+            return Ok(());
+        }
         let open = self.open.get_mut(&id).expect("the document is open");
         if let Some(next) = self.hub.sync.next_id(&open.shared)? {
             return self.point_to(&id, &next).await;
@@ -206,10 +212,10 @@ impl Connection {
         let Some(peer) = open.peer.take() else { return Ok(()) };
         let shared = open.shared.clone();
         let needed = Right::to_write(shared.at.collection.clone(), &shared.at.key);
-        let may_write = if self.sender.rights.include(&needed) {
-            Ok(self.sender.user().cloned())
-        } else {
-            Err(self.sender.lacks(&needed))
+        let rights = &self.sender.rights;
+        let may_write = match rights.include(&needed) || rights.may_select(&needed) {
+            true => Ok((self.sender.user().cloned(), self.sender.selectors())),
+            false => Err(self.sender.lacks(&needed)),
         };
         match exchange((&self.hub.node, &self.hub.sync), (&shared, may_write), peer, said.data).await {
             Ok((version, peer, answer)) => {
@@ -234,7 +240,8 @@ impl Connection {
             None if has => self.hub.sync.inbox(&id),
             None => None,
         };
-        let shared = shared.filter(|shared| self.may_read(shared));
+        let shared =
+            shared.map(|shared| self.may_open(&shared).map(|may| may.then_some(shared))).transpose()?.flatten();
         self.awaited.remove(&id);
         let is_full = self.open.len() >= CLIENT_DOCUMENTS_MAX;
         match shared.filter(|_| !is_full) {
@@ -254,16 +261,40 @@ impl Connection {
                 } else if self.awaited.len() < CLIENT_AWAITED_MAX {
                     self.awaited.insert(id);
                 }
-                let (sender_id, target_id) = (&*self.name, &*self.client);
-                let answer = FromCore::DocUnavailable { sender_id, target_id, document_id: &id.to_string() }.encode();
-                self.socket.send(answer).await?;
+                self.say_unavailable(id).await?;
                 Ok(false)
             }
         }
     }
 
-    fn may_read(&self, shared: &AutomergeDocument) -> bool {
-        self.sender.rights.include(&Right::to_read(shared.at.collection.clone(), &shared.at.key))
+    fn may_open(&self, shared: &AutomergeDocument) -> Result<bool, Problem> {
+        self.hub.sync.may_open(shared, &self.sender.rights)
+    }
+
+    /// Whether an open document has left the client's rights.
+    fn has_lost(&self, id: &AutomergeId) -> Result<bool, Problem> {
+        let open = self.open.get(id).filter(|_| self.sender.rights.have_selectors());
+        open.map_or(Ok(false), |open| self.may_open(&open.shared).map(|may| !may))
+    }
+
+    /// Closes a document that has left the client's rights, until it returns. The client keeps its copy.
+    async fn close_if_lost(&mut self, id: AutomergeId) -> Result<bool, Ended> {
+        if !self.has_lost(&id)? {
+            return Ok(false);
+        }
+        self.open.remove(&id);
+        if self.awaited.len() < CLIENT_AWAITED_MAX {
+            self.awaited.insert(id);
+        }
+        self.notify(&id, ProblemKind::NotAllowed.name(), "the rights of this client no longer cover the document")
+            .await?;
+        self.say_unavailable(id).await.map(|()| true)
+    }
+
+    async fn say_unavailable(&mut self, id: AutomergeId) -> Result<(), Ended> {
+        let (sender_id, target_id) = (&*self.name, &*self.client);
+        let answer = FromCore::DocUnavailable { sender_id, target_id, document_id: &id.to_string() }.encode();
+        self.socket.send(answer).await
     }
 
     /// Logs that changes to a document are refused, and tells the client.
@@ -312,7 +343,7 @@ impl Connection {
     async fn tell_news(&mut self, shards: &[usize]) -> Result<(), Ended> {
         for id in self.awaited.clone() {
             if let Some((shared, true)) = self.hub.sync.shared_here(&id)?
-                && self.may_read(&shared)
+                && self.may_open(&shared)?
             {
                 self.awaited.remove(&id);
                 self.open.insert(id, OpenDocument::new(shared));
@@ -327,6 +358,9 @@ impl Connection {
             }
         }
         for id in changed {
+            if self.close_if_lost(id).await? {
+                continue;
+            }
             let Some(open) = self.open.get_mut(&id) else { continue };
             let shared = open.shared.clone();
             if let Some(next) = self.hub.sync.next_id(&shared)? {
@@ -379,7 +413,9 @@ impl Connection {
 
     /// Whether the client has the document of an ephemeral message open.
     fn has_open(&self, said: &Ephemeral) -> bool {
-        said.document_id.parse().is_ok_and(|id: AutomergeId| self.open.contains_key(&id))
+        said.document_id
+            .parse()
+            .is_ok_and(|id: AutomergeId| self.open.contains_key(&id) && matches!(self.has_lost(&id), Ok(false)))
     }
 
     /// Sends another client's ephemeral message to this client if it has the document open.
@@ -393,6 +429,10 @@ impl Connection {
     }
 
     async fn say(&mut self, id: AutomergeId, data: &[u8]) -> Result<(), Ended> {
+        // Checked after the message was made, which may have been from a later version than that of the last check.
+        if self.close_if_lost(id).await? {
+            return Ok(());
+        }
         let (sender_id, target_id) = (&*self.name, &*self.client);
         let message = FromCore::Sync { sender_id, target_id, document_id: &id.to_string(), data }.encode();
         self.socket.send(message).await
@@ -412,7 +452,7 @@ impl Connection {
 /// answer.
 async fn exchange(
     (node, sync): (&Node, &SyncService),
-    (shared, may_write): (&AutomergeDocument, Result<Option<User>, Problem>),
+    (shared, may_write): (&AutomergeDocument, Result<Writer, Problem>),
     mut peer: Peer,
     message: Vec<u8>,
 ) -> Result<(Option<VersionId>, Peer, Option<Vec<u8>>), Problem> {
@@ -428,7 +468,8 @@ async fn exchange(
         peer = awaiting;
         let sorted = sorted?;
         if !sorted.is_empty() {
-            sync.merge_shared(shared, sorted, may_write?).await?;
+            let (user, rights) = may_write?;
+            sync.merge_shared_within(shared, sorted, user, rights).await?;
         }
     }
     let answered = sync.with_shared(shared, move |document| {

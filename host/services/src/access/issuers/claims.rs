@@ -1,14 +1,17 @@
 //! Checks the claims of a token, and turns them into rights.
 //!
-//! A placeholder stands only in a prefix and before a `/`, and its claim is not empty and has no `/`. So a claim selects one
-//! segment of a key, and no user's prefix includes that of another.
+//! A placeholder is the whole value of a selector, or stands in a prefix before a `/`. There, a `/` in its claim is escaped. So a claim
+//! selects one segment of a key, and no user's prefix includes that of another.
 
 use std::time::Duration;
 
 use serde_json::Value;
 use skerry_channel::limits::{JWT_EARLY_MAX, RIGHTS_MAX};
-use skerry_channel::rights::{Right, Rights};
+use skerry_channel::rights::{AnyRight, Right, Rights};
+use skerry_channel::selection::{Scope, placeholder};
+use skerry_channel::subscription::Entry;
 use skerry_channel::user::UserJwt;
+use skerry_query::Selector;
 
 use crate::access::limits::CLAIM_BYTES_MAX;
 
@@ -47,59 +50,215 @@ pub(super) fn text<'a>(name: &str, value: &'a Value) -> Result<&'a str, String> 
     })
 }
 
-/// A right as its start, and each claim with the text behind it.
-struct Template<'a> {
-    start: &'a str,
-    claims: Vec<(&'a str, &'a str)>,
+/// A claim by its literal name, or else by a path with dots. A name can be a URL, so each dot may be a step.
+fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    let nested = |(at, _)| claim(claims.get(&name[..at])?, &name[at + 1..]);
+    claims.get(name).or_else(|| name.match_indices('.').find_map(nested))
 }
 
-impl<'a> Template<'a> {
-    fn parse(right: &'a str) -> Result<Self, String> {
-        let mut parts = right.split('{');
-        let start = parts.next().filter(|start| !start.contains('}'));
-        let claim = |part: &'a str| {
-            part.split_once('}').filter(|(name, rest)| !name.is_empty() && rest.starts_with('/') && !rest.contains('}'))
-        };
-        let wrong = || format!("in {right}, each claim needs braces and a / behind it, as in write:notes/{{sub}}/");
-        let (start, claims) = start.zip(parts.map(claim).collect::<Option<Vec<_>>>()).ok_or_else(wrong)?;
-        Ok(Self { start, claims })
-    }
-
-    fn fill(&self, claims: &Value) -> Result<Vec<String>, String> {
-        let mut filled = vec![self.start.to_owned()];
-        for &(name, rest) in &self.claims {
-            let starts = std::mem::take(&mut filled);
-            for value in values(&claims[name]) {
-                let segment = text(name, value)?;
-                if segment.contains('/') {
-                    return Err(format!("its claim {name} contains a /, so it cannot be part of a right"));
-                }
-                filled.extend(starts.iter().map(|start| format!("{start}{segment}{rest}")));
-                if filled.len() > RIGHTS_MAX {
-                    return Err(format!("its claim {name} gives more than {RIGHTS_MAX} rights"));
-                }
-            }
+pub(super) fn check_requirements(may: &Rights, claims: &Value) -> Result<(), String> {
+    for of_claim in may.requirements().chunk_by(|one, other| one.claim == other.claim) {
+        let (name, wanted) = (&of_claim[0].claim, Vec::from_iter(of_claim.iter().map(|it| &*it.value)));
+        let found = claim(claims, name).unwrap_or(&Value::Null);
+        let written = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        if !values(found).iter().any(|value| wanted.contains(&&*written(value))) {
+            return Err(format!("its claim {name} is {}, but must be {}", shown(found), wanted.join(" or ")));
         }
-        Ok(filled)
     }
+    Ok(())
+}
+
+/// A value as one segment of a key. A `%` is escaped only where it could be taken for an escape.
+fn segment(value: &str) -> String {
+    value.replace("%25", "%2525").replace("%2F", "%252F").replace('/', "%2F")
+}
+
+/// A prefix as its start, and each claim with the text behind it.
+fn parse_prefix(prefix: &str) -> Option<(&str, Vec<(&str, &str)>)> {
+    let mut parts = prefix.split('{');
+    let start = parts.next().filter(|start| !start.contains('}'))?;
+    let claims = parts.map(|part| {
+        part.split_once('}').filter(|(name, rest)| !name.is_empty() && rest.starts_with('/') && !rest.contains('}'))
+    });
+    Some((start, claims.collect::<Option<_>>()?))
 }
 
 pub(super) fn check_templates(may: &Rights) -> Result<(), String> {
-    Vec::from(may.clone()).iter().try_for_each(|right| match right {
-        Right::Peer => Err("users cannot have the right peer: link clusters with a token".to_owned()),
-        _ => Template::parse(&right.to_string()).map(drop),
-    })
+    for right in may.list() {
+        if *right == AnyRight::from(Right::Peer) {
+            return Err("users cannot have the right peer: link clusters with a token".to_owned());
+        }
+        let Some(Scope { entry, selector }) = right.scope() else { continue };
+        if parse_prefix(&entry.prefix).is_none() {
+            return Err(format!("in {right}, each claim needs braces and a / behind it, as in write:notes/{{sub}}/"));
+        }
+        if selector
+            .pairs()
+            .any(|(field, value)| field.contains('{') || (value.contains(['{', '}']) && placeholder(&value).is_none()))
+        {
+            return Err(format!(
+                "in {right}, a claim must be the whole value of a field, as in write:orders:assignee={{sub}}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Fills in the claims of one token.
+struct Filler<'a> {
+    claims: &'a Value,
+    /// Why claims give fewer rights than they seem to.
+    notes: Vec<String>,
+}
+
+impl<'a> Filler<'a> {
+    /// A value that cannot be used costs only its own right.
+    fn texts(&mut self, name: &str) -> Result<Vec<&'a str>, String> {
+        let found = claim(self.claims, name);
+        // Entra ID leaves out more than 200 groups. Without them, edges would drop their documents.
+        let is_cut =
+            !self.claims["_claim_names"][name].is_null() || (name == "groups" && !self.claims["hasgroups"].is_null());
+        if found.is_none() && is_cut {
+            return Err(format!("the provider has left out its claim {name}, because that has too many values"));
+        }
+        let found = values(found.unwrap_or(&Value::Null));
+        if found.is_empty() {
+            self.notes.push(format!("its claim {name} is missing or empty"));
+        }
+        let mut texts = Vec::new();
+        for value in found {
+            match text(name, value) {
+                Ok(text) => texts.push(text),
+                Err(reason) => self.notes.push(format!("{} is skipped: {reason}", shown(value))),
+            }
+        }
+        Ok(texts)
+    }
+
+    /// One right for each combination of values.
+    fn fill(&mut self, template: &AnyRight) -> Result<Vec<AnyRight>, String> {
+        let Some(Scope { entry, selector }) = template.scope() else { return Ok(vec![template.clone()]) };
+        let (start, claims) = parse_prefix(&entry.prefix).ok_or("a right of its issuer is malformed")?;
+        let mut filled = vec![(start.to_owned(), Vec::new())];
+        for (name, rest) in claims {
+            let add = |(prefix, _): &mut Filled, value: &str| prefix.extend([&*segment(value), rest]);
+            filled = combine(&filled, name, &self.texts(name)?, add)?;
+        }
+        for (field, value) in selector.pairs() {
+            let add = |(_, pairs): &mut Filled, value: &str| pairs.push((field.clone(), value.to_owned()));
+            filled = match placeholder(&value) {
+                Some(name) => combine(&filled, name, &self.texts(name)?, add)?,
+                None => combine(&filled, &field, &[&value], add)?,
+            };
+        }
+        let mut rights = Vec::new();
+        for (prefix, pairs) in filled {
+            let selector = Selector::new(&pairs).map_err(|problem| problem.detail)?;
+            let entry = Entry { collection: entry.collection.clone(), prefix };
+            match template.with_scope(Scope { entry, selector }) {
+                Ok(right) => rights.push(right),
+                Err(error) => self.notes.push(format!("a value is skipped: {error}")),
+            }
+        }
+        Ok(rights)
+    }
+}
+
+/// A prefix, and the pairs of a selector.
+type Filled = (String, Vec<(String, String)>);
+
+fn combine(
+    filled: &[Filled],
+    name: &str,
+    values: &[&str],
+    add: impl Fn(&mut Filled, &str),
+) -> Result<Vec<Filled>, String> {
+    if filled.len() * values.len() > RIGHTS_MAX {
+        return Err(format!("its claim {name} gives more than {RIGHTS_MAX} rights"));
+    }
+    let mut combined = Vec::new();
+    for (earlier, value) in filled.iter().flat_map(|earlier| values.iter().map(move |value| (earlier, value))) {
+        let mut next = earlier.clone();
+        add(&mut next, value);
+        combined.push(next);
+    }
+    Ok(combined)
 }
 
 pub(super) fn rights(may: &Rights, claims: &Value) -> Result<Rights, String> {
-    let mut rights = Vec::new();
-    for template in Vec::from(may.clone()) {
-        for right in Template::parse(&template.to_string())?.fill(claims)? {
-            rights.push(right.parse::<Right>().map_err(|error| error.to_string())?);
+    let (mut filler, mut rights) = (Filler { claims, notes: Vec::new() }, Vec::new());
+    for template in may.list() {
+        rights.extend(filler.fill(template)?);
+    }
+    if rights.is_empty() { Ok(Rights::none()) } else { Rights::of(rights).map_err(|error| error.to_string()) }
+}
+
+/// What the claims make of each right of an issuer, in a sentence.
+pub(super) fn reasons(may: &Rights, claims: &Value) -> Vec<String> {
+    let reason = |template: &AnyRight| {
+        let mut filler = Filler { claims, notes: Vec::new() };
+        let outcome = match filler.fill(template) {
+            Ok(rights) if rights.is_empty() => "gives nothing".to_owned(),
+            Ok(rights) => format!("gives {}", Vec::from_iter(rights.iter().map(AnyRight::to_string)).join(" ")),
+            Err(reason) => format!("refuses the token: {reason}"),
+        };
+        [vec![format!("{template} {outcome}")], filler.notes].concat().join("; ")
+    };
+    may.list().iter().map(reason).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn may(text: &str) -> Rights {
+        Rights::of(text.split(' ').map(|right| right.parse().unwrap()).collect()).unwrap()
+    }
+
+    #[track_caller]
+    fn check(templates: &str, claims: Value, expected: &str) {
+        check_templates(&may(templates)).unwrap();
+        let found = rights(&may(templates), &claims).map_or_else(|reason| reason, |rights| rights.to_string());
+        assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn claims_of_real_providers_become_rights() {
+        check(
+            "read:a/{groups}/",
+            json!({ "groups": ["/sales", "R/D", "", 7, "5%"] }),
+            "read:a/%2Fsales/ read:a/5%/ read:a/R%2FD/",
+        );
+        check("read:a:team={groups}", json!({ "groups": ["/sales,b=c"] }), "read:a:team=%2Fsales%2Cb=c");
+        check("write:a:o={o.id},u={sub}", json!({ "o": { "id": "x" }, "sub": "ann" }), "write:a:o=x,u=ann");
+        check("read:a:t={https://x.example/m.t}", json!({ "https://x.example/m": { "t": "red" } }), "read:a:t=red");
+        check("read:a:t={teams} read:b/{teams}/", json!({ "teams": [] }), "");
+        let left_out = "the provider has left out its claim groups, because that has too many values";
+        check("read:b read:a/{groups}/", json!({ "_claim_names": { "groups": "src1" } }), left_out);
+        let groups = json!({ "sub": "ann", "groups": Vec::from_iter((0..200).map(|group| group.to_string())) });
+        assert_eq!(rights(&may("read:a:t={groups} read:b write:c/{sub}/"), &groups).unwrap().list().len(), 202);
+        assert!(check_templates(&may("read:a:t=team-{teams}")).is_err());
+    }
+
+    #[test]
+    fn one_value_of_each_required_claim_is_enough() {
+        let required = ["is_anonymous=false", "hd=a.example", "hd=b.example"].map(|text| text.parse().unwrap());
+        let may = may("read").requiring(required.into()).unwrap();
+        check_requirements(&may, &json!({ "is_anonymous": false, "hd": "b.example" })).unwrap();
+        let refusal = check_requirements(&may, &json!({ "is_anonymous": true, "hd": "b.example" })).unwrap_err();
+        assert_eq!(refusal, "its claim is_anonymous is true, but must be false");
+        assert!(check_requirements(&may, &json!({ "is_anonymous": false })).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn different_values_are_different_segments(value in "(%|2|5|F|/|%2F|%25){1,5}") {
+            let escaped = segment(&value);
+            prop_assert!(!escaped.contains('/'));
+            prop_assert_eq!(escaped.replace("%2F", "/").replace("%25", "%"), value);
         }
     }
-    if rights.is_empty() {
-        return Err(format!("it lacks the claims for each of these rights: {may}"));
-    }
-    Rights::try_from(rights).map_err(|error| error.to_string())
 }

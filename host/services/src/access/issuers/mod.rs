@@ -29,7 +29,10 @@ use crate::shard::format::Format;
 use crate::shard::keys::issuers::{self, IssuerSettings, Issuers, StoredIssuer};
 use crate::shard::record::Effect;
 
-const NO_KEYS: &str = "the provider publishes no key for RS256 (2048 to 8192 bits), ES256 or EdDSA (Ed25519)";
+const NO_KEYS: &str =
+    "the provider publishes no key for RS256 or PS256 (2048 to 8192 bits), ES256, ES384 or EdDSA (Ed25519)";
+/// Claims that name the application for which a token was issued.
+const CLIENT_CLAIMS: [&str; 4] = ["client_id", "azp", "cid", "appid"];
 
 #[derive(Default)]
 pub(super) struct IssuerState {
@@ -76,6 +79,9 @@ impl AccessService {
     /// A problem if the change is refused, or if its outcome is unknown.
     pub async fn change_issuer(&self, name: &TokenName, change: IssuerChange) -> Result<(), Problem> {
         self.0.node.await_format(Format::QUERIES, "issuers").await?;
+        if let IssuerChange::Set(settings) = &change {
+            self.await_format_for(&settings.may).await?;
+        }
         let shard = self.0.node.catalog_shard();
         let here = || self.change_issuer_here(name.clone(), change.clone());
         let request = || Request::Issuer(name.clone(), change.clone());
@@ -118,7 +124,10 @@ impl AccessService {
             if all.by_name.len() >= ISSUERS_MAX {
                 return Err(refused(format!("there are {ISSUERS_MAX} issuers, the limit: remove one first")));
             }
-            let is_same = |it: &IssuerSettings| it.issuer == settings.issuer && it.audience == settings.audience;
+            let is_same = |it: &IssuerSettings| {
+                (&it.issuer, &it.audience, it.may.requirements())
+                    == (&settings.issuer, &settings.audience, settings.may.requirements())
+            };
             if let Some((other, _)) = all.by_name.iter().find(|(_, other)| is_same(&other.settings)) {
                 return Err(refused(format!("the issuer {other} already accepts these tokens: use that name")));
             }
@@ -196,7 +205,14 @@ impl AccessService {
 }
 
 fn check_settings(IssuerSettings { issuer, jwks, audience, may }: &IssuerSettings) -> Result<(), String> {
-    for (field, text) in [("issuer", Some(issuer)), ("audience", Some(audience)), ("jwks", jwks.as_ref())] {
+    if audience.is_empty() && !may.requirements().iter().any(|required| CLIENT_CLAIMS.contains(&&*required.claim)) {
+        let claims = CLIENT_CLAIMS.join(", ");
+        return Err(format!(
+            "the tokens of other applications would pass: name an audience, or require one of {claims}"
+        ));
+    }
+    let audience = Some(audience).filter(|audience| !audience.is_empty());
+    for (field, text) in [("issuer", Some(issuer)), ("audience", audience), ("jwks", jwks.as_ref())] {
         if text.is_some_and(|text| text.is_empty() || text.len() > ISSUER_TEXT_BYTES_MAX) {
             return Err(format!("{field} must have 1 to {ISSUER_TEXT_BYTES_MAX} bytes"));
         }

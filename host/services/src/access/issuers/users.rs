@@ -2,7 +2,8 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use futures::FutureExt as _;
-use skerry_api::access::{Principal, Proof, UserProof};
+use skerry_api::access::{Freshness, Principal, Principals as _, Proof, UserProof};
+use skerry_api::selectors::TokenExplanation;
 use skerry_channel::edge_key::claimed_name;
 use skerry_channel::rights::Rights;
 use skerry_channel::user::{User, UserJwt};
@@ -13,9 +14,10 @@ use super::claims::{self, shown};
 use super::keys;
 use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
-use crate::access::{AccessService, no_ticket_secret};
+use crate::access::{AccessService, fit_older_nodes, no_ticket_secret};
 use crate::messages::access::IssuerChange;
-use crate::shard::keys::issuers::{Issuers, StoredIssuer};
+use crate::shard::format::Format;
+use crate::shard::keys::issuers::{IssuerSettings, Issuers, StoredIssuer};
 
 const TICKET_PREFIX: &str = "user.";
 
@@ -35,21 +37,31 @@ fn issuer_of<'a>(jwt: &UserJwt<'_>, all: &'a Issuers) -> Result<(&'a TokenName, 
     let audience = &jwt.claims["aud"];
     let mut reason = format!("its issuer {} is not trusted; see `skerry issuer list`", shown(&jwt.claims["iss"]));
     for (name, issuer) in all.by_name.iter().filter(|(_, issuer)| issuer.settings.issuer == jwt.issuer) {
-        if claims::values(audience).iter().any(|one| *one == issuer.settings.audience) {
+        let IssuerSettings { audience: wanted, may, .. } = &issuer.settings;
+        if !wanted.is_empty() && !claims::values(audience).iter().any(|one| one == wanted) {
+            reason = format!("its audience is {}, but must include {wanted:?}", shown(audience));
+        } else if let Err(unmet) = claims::check_requirements(may, &jwt.claims) {
+            reason = unmet;
+        } else {
             return Ok((name, issuer));
         }
-        reason = format!("its audience is {}, but must include {:?}", shown(audience), issuer.settings.audience);
     }
     Err(invalid(reason))
 }
 
 /// The user of a token, and when it expires. `None` if its key is unknown.
-fn verify(jwt: &UserJwt<'_>, all: &Issuers, now_ms: u64) -> Result<Option<(Principal, u64)>, Problem> {
+fn verify(jwt: &UserJwt<'_>, all: &Issuers, format: Format, now_ms: u64) -> Result<Option<(Principal, u64)>, Problem> {
     let (name, issuer) = issuer_of(jwt, all)?;
     let expires_ms = claims::expiry(jwt, now_ms).map_err(invalid)?;
     let Some(key) = keys::signer(jwt, &issuer.keys).map_err(invalid)? else { return Ok(None) };
     let user = User::new(name, claims::text("sub", &jwt.claims["sub"]).map_err(invalid)?);
     let rights = claims::rights(&issuer.settings.may, &jwt.claims).map_err(invalid)?;
+    if format < Format::SELECTORS && !fit_older_nodes(&rights) {
+        let count = rights.list().len();
+        return Err(invalid(format!(
+            "its claims give {count} rights, but there must be 1 to 64 until all nodes are upgraded"
+        )));
+    }
     let proof = UserProof { user, issuer: issuer.id, key: keys::fingerprint(key), expires_ms };
     Ok(Some((principal(proof, rights), expires_ms)))
 }
@@ -75,7 +87,8 @@ impl AccessService {
                 return self.signer(text, now_ms).await;
             }
         }
-        if let Some(found) = verify(&jwt, &all, now_ms)? {
+        let format = self.0.node.catalog_shard().state.catalog().format;
+        if let Some(found) = verify(&jwt, &all, format, now_ms)? {
             return Ok(Some(found));
         }
         let (name, _) = issuer_of(&jwt, &all)?;
@@ -84,7 +97,30 @@ impl AccessService {
         let note = if issuer_of(&jwt, &newer)?.1.error.is_some() { ", and new keys cannot be fetched" } else { "" };
         let unknown =
             || invalid(format!("its key {} is unknown for the issuer {name}{note}", shown(&jwt.header["kid"])));
-        verify(&jwt, &newer, self.0.node.clock().now_ms())?.ok_or_else(unknown).map(Some)
+        verify(&jwt, &newer, format, self.0.node.clock().now_ms())?.ok_or_else(unknown).map(Some)
+    }
+
+    /// Says which rights a token gets, and why.
+    ///
+    /// # Errors
+    /// A problem if this node cannot reach the cluster.
+    #[doc(hidden)]
+    pub async fn explain(&self, token: &str) -> Result<TokenExplanation, Problem> {
+        let (all, mut explanation) = (self.issuers().await?, TokenExplanation::default());
+        if let Some(jwt) = UserJwt::decode(token)
+            && let Ok((_, issuer)) = issuer_of(&jwt, &all)
+        {
+            explanation.reasons = claims::reasons(&issuer.settings.may, &jwt.claims);
+        }
+        match self.find(token, Freshness::Any).await {
+            Ok(Some(sender)) => {
+                (explanation.sender, explanation.may) = (Some(sender.to_string()), sender.rights.list().to_vec())
+            }
+            Ok(None) => explanation.refusal = Some("the token is unknown, revoked or expired".to_owned()),
+            Err(problem) if problem.kind == ProblemKind::Unauthenticated => explanation.refusal = Some(problem.detail),
+            Err(problem) => return Err(problem),
+        }
+        Ok(explanation)
     }
 
     fn names_edge(&self, jwt: &str) -> Result<bool, Problem> {

@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use skerry_model::{CollectionId, CollectionName, Origin, Scn, Timeline, VersionId};
+use skerry_channel::rights::Rights;
+use skerry_model::document::View;
+use skerry_model::policy::EngineKind;
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin, Scn, Timeline, VersionId};
 use skerry_store::{Direction, Limit, ShardStore};
 
 use super::{Change, Filter, Line};
@@ -23,11 +26,14 @@ use crate::shard::read::{self, Error};
 /// About how many bytes a line has besides its document.
 const LINE_BYTES: usize = 256;
 
+type Document<'a> = (&'a CollectionName, CollectionId, &'a DocumentKey);
+
 pub(super) struct Reader {
     rows: ShardStore,
     catalog: Arc<Catalog>,
     timeline: Timeline,
     filter: Filter,
+    rights: Option<Arc<Rights>>,
     /// The SCN up to which to read. The shard had all these versions before reading began.
     reached: Scn,
     /// When the collections were deleted that the catalog lacks.
@@ -49,14 +55,14 @@ impl Reader {
     pub(super) fn new(
         shard: &Shard,
         timeline: Timeline,
-        filter: Filter,
+        (filter, rights): (Filter, Option<Arc<Rights>>),
         (after, cut): (VersionId, Option<Scn>),
         deleting: Option<DocumentId>,
     ) -> Self {
         let reached = cut.unwrap_or(shard.state.progress().resolved);
         let (rows, catalog) = (shard.state.store(), shard.state.catalog());
         let found = Found { lines: Vec::new(), bytes: 0, to: after, deleting };
-        Self { rows, catalog, timeline, filter, reached, deleted_at: BTreeMap::new(), found }
+        Self { rows, catalog, timeline, filter, rights, reached, deleted_at: BTreeMap::new(), found }
     }
 
     /// Reads until the documents have this size together, or [`FEED_STEP`] versions, or up to the next deleted collection.
@@ -99,23 +105,51 @@ impl Reader {
         Ok(self.found)
     }
 
-    fn read_version(&mut self, id: VersionId, feed::Entry { collection, key, .. }: feed::Entry) -> Result<(), Error> {
+    fn read_version(
+        &mut self,
+        id: VersionId,
+        feed::Entry { collection, key, previous, .. }: feed::Entry,
+    ) -> Result<(), Error> {
         let is_wanted = key.as_str().starts_with(&self.filter.prefix);
         let name = self.name_at(collection, id.scn)?;
         let Some(name) = name.filter(|name| is_wanted && self.filter.covers(name)) else { return Ok(()) };
         let read::VersionedView { version, view, .. } = read::version(&self.rows, collection, &key, id)?;
+        let at = (&name, collection, &key);
+        let has_left = !self.may_read(at, view.as_ref());
+        // Whoever has lost a document cannot read its past. The version that took it away tells the reader.
+        let decisive = if has_left { previous } else { Some(VersionId::last_of(Scn::from_bits(u64::MAX))) };
+        if !decisive.map_or(Ok(false), |version| self.may_read_at(at, version))? {
+            return Ok(());
+        }
+        let unsubscribed = has_left && view.is_some();
+        let view = view.filter(|_| !has_left);
         self.found.bytes += LINE_BYTES + view.as_ref().map_or(0, |view| view.bytes().len());
         self.found.lines.push(Line::Change(Box::new(Change {
             collection: name,
             key,
             etag: etag(self.timeline, id, version.plugin),
             scn: Some(id.scn.to_string()),
-            origin: Some(version.origin),
+            origin: Some(version.origin).filter(|_| !unsubscribed),
             time: Some(version.time_ms),
             value: view.and_then(|view| view.object().ok()),
             collection_deleted: false,
+            unsubscribed,
         })));
         Ok(())
+    }
+
+    fn may_read(&self, (name, id, key): Document<'_>, view: Option<&View>) -> bool {
+        self.rights.as_ref().is_none_or(|rights| {
+            let collection = self.catalog.collection_by_id(id);
+            let engine = collection.map_or(EngineKind::Json, |(_, known)| self.catalog.engine(&known.policy));
+            rights.to(name, key, engine).allow_read(view)
+        })
+    }
+
+    /// Whether the reader may read the newest version up to this one.
+    fn may_read_at(&self, at @ (_, id, key): Document<'_>, version: VersionId) -> Result<bool, Error> {
+        let view = || read::version_at(&self.rows, id, key, version).map(|found| found?.view);
+        Ok(self.may_read(at, None) || self.may_read(at, view()?.as_ref()))
     }
 
     /// The name of a collection, unless it was deleted up to this SCN. A prepared transaction can still add versions then.
@@ -144,6 +178,9 @@ impl Reader {
         let heads = read::heads(&self.rows, &range, FEED_STEP)?;
         self.found.deleting = heads.get(FEED_STEP - 1).map(|(_, key, _)| (id, key.clone()));
         for (_, key, _) in heads.into_iter().filter(|(_, _, head)| head.live || head.version > deletion) {
+            if !self.may_read_at((name, id, &key), deletion)? {
+                continue;
+            }
             self.found.bytes += LINE_BYTES + key.as_str().len();
             self.found.lines.push(Line::Change(Box::new(Change {
                 collection: name.clone(),
@@ -154,6 +191,7 @@ impl Reader {
                 time: i64::try_from(deletion.scn.millis()).ok(),
                 value: None,
                 collection_deleted: true,
+                unsubscribed: false,
             })));
         }
         Ok(())

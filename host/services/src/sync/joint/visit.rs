@@ -103,7 +103,7 @@ impl SyncService {
         let mut changes: Vec<_> = push.changes.iter().filter_map(|frame| Change::decode(frame).ok().map(Ok)).collect();
         self.drop_claims(&mut changes, push.secret.as_ref())?;
         let refused = Judged::refusing(changes, refusals);
-        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new() })
+        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), rights: None })
     }
 
     /// Findings are a read, so they wait for the read index.

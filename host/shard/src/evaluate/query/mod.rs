@@ -50,6 +50,7 @@ struct Shards {
 impl QueryReader {
     /// Plans the query. `moments` has one item for each shard.
     pub fn new(query: Query, declared: &[DeclaredIndex], moments: Vec<ShardMoment>) -> Result<Self, Problem> {
+        let moments: Vec<_> = moments.into_iter().map(|moment| moment.for_query(&query)).collect();
         let states: Vec<_> =
             moments.iter().map(ShardMoment::index_states).collect::<Result<_, _>>().map_err(unreadable)?;
         let is_ready = |id| states.iter().all(|states| states.get(&id).is_some_and(|it| it.phase == IndexPhase::Ready));
@@ -78,6 +79,12 @@ impl QueryReader {
     #[must_use]
     pub fn used_index(&self) -> Option<IndexId> {
         self.execution.used_index().map(|at| self.source.ready[at])
+    }
+
+    /// All of them, for a query with several branches.
+    #[doc(hidden)]
+    pub fn used_indexes(&self) -> impl Iterator<Item = IndexId> {
+        self.execution.used_indexes().iter().map(|at| self.source.ready[*at])
     }
 
     /// The cursor of the answer carries `moment` to the next page.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use skerry_model::document::View;
 use skerry_model::request::VersionState;
 use skerry_model::{CollectionId, DocumentKey, PluginDigest, Scn, Timeline, VersionId};
-use skerry_query::{Found, Scanned};
+use skerry_query::{Found, Query, Scanned};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use crate::evaluate::etag;
@@ -31,6 +31,8 @@ pub struct ShardMoment {
     changed: VecDeque<(DocumentKey, Option<VersionId>)>,
     /// The unread part of the feed. `None` after its end.
     feed: Option<KeyRange>,
+    /// A query whose sender may read only some documents.
+    restricted: Option<Query>,
 }
 
 /// Some documents that have changed since the moment, as they were at the moment.
@@ -64,7 +66,11 @@ impl ShardMoment {
             undecided.keys().map(|key| (key.clone(), None)).collect(),
         );
         let feed = Some(feed::after(VersionId::last_of(scn)));
-        Self { rows, timeline, collection, scn, undecided, resolved, changed, feed }
+        Self { rows, timeline, collection, scn, undecided, resolved, changed, feed, restricted: None }
+    }
+
+    pub(super) fn for_query(self, query: &Query) -> Self {
+        Self { restricted: query.is_restricted().then(|| query.clone()), ..self }
     }
 
     pub(super) fn index_states(&self) -> Result<IndexStates, Error> {
@@ -162,6 +168,13 @@ impl ShardMoment {
 
     /// The id of the `replaced` version saves a scan.
     fn past(&self, key: DocumentKey, replaced: Option<VersionId>) -> Result<Option<Found>, Error> {
+        if let Some(query) = &self.restricted {
+            // Whoever has lost a document cannot read its past. Only a right without a selector admits the empty view.
+            let newest = read::live(&*self.rows, self.collection, &key)?.and_then(|newest| newest.view);
+            if !query.admits(&key, &newest.unwrap_or_else(|| View::from_canonical("{}".into()))) {
+                return Ok(None);
+            }
+        }
         let at = VersionId::last_of(self.undecided.get(&key).copied().unwrap_or(self.scn));
         let past = match replaced {
             Some(id) => Some(read::version_in_row(&*self.rows, (self.collection, &key, id))?),

@@ -32,7 +32,7 @@ pub struct IssuerSettings {
     /// `None` for OpenID discovery.
     pub jwks: Option<String>,
     pub audience: String,
-    /// With placeholders for claims.
+    /// With placeholders for claims. Since format 16 also with the required claims, and then `audience` may be empty.
     pub may: Rights,
 }
 
@@ -42,14 +42,14 @@ pub struct IssuerKey {
     pub public: KeyMaterial,
 }
 
-/// Each kind of key has one algorithm, so a token cannot choose another.
+/// A token can only choose among the algorithms for the kind of its key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum KeyMaterial {
     Rsa {
         modulus: Bytes,
         exponent: Bytes,
     },
-    /// An uncompressed point.
+    /// An uncompressed point. With 97 bytes, it is on the curve P-384.
     P256(Bytes),
     Ed25519(Bytes),
 }

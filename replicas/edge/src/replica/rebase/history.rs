@@ -10,6 +10,7 @@ use skerry_model::problem::ProblemKind;
 use skerry_model::{DocumentKey, ShardId, VersionId};
 
 use super::restate::needs_whole_document;
+use super::strategy::left_selection;
 use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -60,17 +61,21 @@ impl Replica {
         let Some(first) = self.outbox.first_waiting(id) else { return Ok(PushOutcome::Nothing) };
         // The core does not say which member of a transaction it means.
         let slots = self.outbox.waiting_at(self.positions_of(first)?).into_iter().filter(|slot| slot.shard == id);
-        let places = slots.map(|slot| Ok(self.outbox.entry(&self.table, slot)?.place()?));
-        for place in places.collect::<Result<Vec<_>, Error>>()? {
-            self.await_epoch(place)?;
+        let changes = slots.map(|slot| Ok(self.outbox.entry(&self.table, slot)?.change()?));
+        for change in changes.collect::<Result<Vec<_>, Error>>()? {
+            self.await_epoch(DocumentId { collection: change.collection, key: change.key }, change.original.is_some())?;
         }
         self.take_incarnation(None);
         self.reapply_after(id, published)
     }
 
     /// Makes sure that the feed brings the next epoch of a document, or else strands its changes.
-    fn await_epoch(&mut self, place: DocumentId) -> Result<(), Error> {
-        if self.is_unwanted(&place) {
+    fn await_epoch(&mut self, place: DocumentId, was_reapplied: bool) -> Result<(), Error> {
+        if was_reapplied && self.is_selected_by_content(&place) && self.head(&place)?.is_none() {
+            // The edge has waited for this document before, and the core has not sent it.
+            self.strand_unsent(|unsent| *unsent == place, &left_selection())?;
+            self.rebuild(&place)?;
+        } else if self.is_unwanted(&place) {
             let detail = "the document has begun a new history, which this edge does not subscribe to";
             self.strand_unsent(|unsent| *unsent == place, &refusal(ProblemKind::Refused.name(), detail))?;
             self.rebuild(&place)?;

@@ -107,6 +107,10 @@ impl Replica {
         let present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some() };
+        // The core may have the document, and then this would be a second creation.
+        if !target.exists && head.is_none() && !saw_no_document(entry) && self.is_selected_by_content(place) {
+            return Ok(ReapplyResult::Stranded(left_selection()));
+        }
         // The document of a covered change may be its own. Then the core decides.
         if entry.create_only && target.exists && !(entry.covered && earlier.is_some()) {
             return Ok(ReapplyResult::Stranded(Refusal::already_exists()));
@@ -199,10 +203,9 @@ impl Replica {
     ) -> Answer<Strategy> {
         let LocalChange { entry, change, .. } = local;
         earlier.replaced.clone().map_or(Ok(()), Err)?;
-        let saw_none =
-            matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
+
         // After a restore, the document may consist of changes that other edges have made to this very creation.
-        let is_recreation = entry.recreates && saw_none && !entry.replayed;
+        let is_recreation = entry.recreates && saw_no_document(entry) && !entry.replayed;
         if is_recreation && target.exists {
             let detail = "the document was created anew here, but the core has another one with this key";
             return Err(Problem::new(ProblemKind::Refused, detail));
@@ -256,4 +259,13 @@ impl Replica {
         }
         Ok(is_made)
     }
+}
+
+const fn saw_no_document(entry: &OutboxEntry) -> bool {
+    matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. })
+}
+
+pub(super) fn left_selection() -> Refusal {
+    let detail = "the document is outside the selectors of this edge, or was deleted: retry if it returns";
+    refusal(ProblemKind::DocumentNotFound.name(), detail)
 }

@@ -172,7 +172,7 @@ impl Replica {
         }
         self.live.clear();
         self.subscribe_whole();
-        let subscription = self.subscribed.held.digest();
+        let subscription = self.subscribed.digest();
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
             let cursor = Cursor { timeline: found.timeline, shard: id, subscription, position: Position::Start };
             let begins = FeedPosition::new(cursor, CopyMode::Compared);

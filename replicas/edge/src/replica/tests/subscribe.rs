@@ -1,6 +1,7 @@
 //! Changes of the subscription of a running edge.
 
 use serde_json::json;
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::Write;
 use skerry_model::problem::ProblemKind;
@@ -177,4 +178,58 @@ fn an_accepted_change_to_a_document_deleted_since_disappears() {
     edge.pull(&mut core);
     edge.check_gone("z");
     assert_eq!(edge.replica().counts().documents, 4);
+}
+
+#[test]
+fn an_edge_asks_for_whole_documents_only_until_it_has_them() {
+    let (mut core, mut edge) = with_a();
+    core.write("a1", &put(json!({"n": "later"})));
+    let mut batch = core.pull(&edge.replica().pull_request(0).unwrap().unwrap()).batches.remove(0);
+    batch.documents[0].leave_out(1, false);
+    assert_eq!(edge.replica().install(batch).unwrap(), super::Installed::Ignored);
+    assert!(!edge.replica().pull_request(0).unwrap().unwrap().takes_patches);
+    edge.pull(&mut core);
+    assert!(edge.replica().pull_request(0).unwrap().unwrap().takes_patches);
+}
+
+/// The document had left and has returned. The edge heard of the first by the head, which was ahead of its cursor.
+#[test]
+fn the_continuation_of_a_dropped_document_is_asked_for_again() {
+    let (mut core, mut edge) = with_a();
+    edge.replica().select(Selection::parse(["items:to=ann/a"]).unwrap()).unwrap();
+    edge.sync(&mut core);
+    let next_batch = |edge: &mut Machine, core: &mut Core, n: u8| {
+        core.write("a1", &put(json!({"to": "ann", "n": n})));
+        core.pull(&edge.replica().pull_request(0).unwrap().unwrap()).batches.remove(0)
+    };
+    let mut batch = next_batch(&mut edge, &mut core, 2);
+    batch.gone = Some(batch.documents.drain(..).map(|document| (document.collection, document.key)).collect());
+    edge.replica().install(batch).unwrap();
+    edge.replica().commit().unwrap();
+    edge.check_gone("a1");
+    let continuation = next_batch(&mut edge, &mut core, 3);
+    assert_eq!(edge.replica().install(continuation).unwrap(), super::Installed::Ignored);
+    assert!(!edge.replica().pull_request(0).unwrap().unwrap().takes_patches);
+}
+
+/// The edge would wait for their next epoch in vain.
+#[test]
+fn changes_to_ended_epochs_of_documents_outside_the_selection_are_stranded() {
+    let (mut core, mut edge) = with_a();
+    edge.replica().select(Selection::parse(["items:to=ann/a"]).unwrap()).unwrap();
+    edge.sync(&mut core);
+    for key in ["a1", "anew"] {
+        edge.put(key, json!({"to": "ann"}));
+        core.write(key, &put(json!({"to": "bob"})));
+        core.begin_epoch(key);
+    }
+    for mut batch in core.pull(&edge.replica().pull_request(0).unwrap().unwrap()).batches {
+        batch.gone = Some(batch.documents.drain(..).map(|document| (document.collection, document.key)).collect());
+        edge.replica().install(batch).unwrap();
+    }
+    edge.push(&mut core);
+    let counts = edge.replica().counts();
+    assert_eq!((counts.unsent, counts.stranded), (0, 2));
+    assert_eq!([core.view("a1"), core.view("anew")], [Some(json!({"to": "bob"})), Some(json!({"to": "bob"}))]);
+    edge.check_gone("a1");
 }

@@ -70,30 +70,30 @@ pub async fn open(host: Host, options: String) -> Result<Database, JsValue> {
 async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
     diagnostics::report_to(host.clone());
     let Options { cores, replica, subscription, online, full } = requests::parse("the options", options)?;
-    let subscription = subscription.map(TryInto::try_into).transpose()?;
+    let selection = subscription.map(Holds::selection).transpose()?;
     let storage = Arc::new(Storage::open(host.clone(), full).map_err(unusable)?);
     let replica = name(&storage, replica)?;
     let modules = Modules::open(host.clone(), Arc::clone(&storage)).await?;
     let tokens = Arc::new(Tokens::open(host, Arc::clone(&storage)).map_err(unusable)?);
     // Another user's subscription would delete the owner's documents. The package subscribes after it has checked the token.
-    let subscription = subscription.filter(|_| !tokens.has_owner());
+    let selection = selection.filter(|_| !tokens.has_owner());
     let disk = Arc::new(DiskMonitor::new(Arc::clone(&storage) as _));
     disk.look();
     let replica = replica::Options {
         replica,
         core: cores.first().cloned().unwrap_or_default(),
-        subscription,
+        subscription: None,
         database: Arc::clone(&storage) as _,
         clock: Arc::new(JsClock::start()),
         random: Arc::new(SystemRandom),
         resolvers: Arc::new(modules.clone()),
     };
     let wire = Arc::new(JsWire::new(Arc::clone(&tokens), modules.clone()));
-    let edge =
-        Edge::assemble(Parts { replica, cores, wire, runs: RunsOn::InTask, disk }).map_err(|error| match error {
-            skerry_edge::OpenError::Core(error) => Problem::new(ProblemKind::Malformed, error.to_string()),
-            error => unusable(error),
-        })?;
+    let parts = Parts { replica, cores, wire, runs: RunsOn::InTask, disk };
+    let edge = Edge::assemble_selecting(parts, selection).map_err(|error| match error {
+        skerry_edge::OpenError::Core(error) => Problem::new(ProblemKind::Malformed, error.to_string()),
+        error => unusable(error),
+    })?;
     edge.set_online(online.unwrap_or(true));
     modules.load_validator_when_needed(edge.clone());
     Ok(Service { edge, storage, modules, tokens })

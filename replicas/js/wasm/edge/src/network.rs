@@ -57,6 +57,11 @@ impl Tokens {
         self.is_needed.load(Ordering::Relaxed)
     }
 
+    /// The next request asks the application again, which may have a token with other claims by then.
+    pub(crate) fn forget(&self) {
+        self.current.lock().take();
+    }
+
     fn set(&self, token: &str) -> Result<(), CoreError> {
         let token = token.trim();
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {

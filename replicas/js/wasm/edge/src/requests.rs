@@ -126,10 +126,10 @@ impl Service {
             }
             Operation::Discard => json(&edge.decide_stranded(StrandedAction::Discard(request.id)).await?),
             Operation::Subscribe => {
-                edge.subscribe(parse::<SubscriptionBody>("the subscription", body)?.subscription.try_into()?).await?;
-                json(&SubscriptionBody::from(edge.subscription()))
+                edge.select(parse::<SubscriptionBody>("the subscription", body)?.subscription.selection()?).await?;
+                json(&SubscriptionBody::of(&edge.selection()))
             }
-            Operation::Subscription => json(&SubscriptionBody::from(edge.subscription())),
+            Operation::Subscription => json(&SubscriptionBody::of(&edge.selection())),
             Operation::Status => self.status(edge.status()),
             Operation::Sync => {
                 self.check_space()?;
@@ -137,6 +137,9 @@ impl Service {
             }
             Operation::Online => {
                 edge.set_online(request.online);
+                if !request.online {
+                    self.tokens.forget();
+                }
                 self.status(edge.status())
             }
             Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),

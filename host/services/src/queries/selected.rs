@@ -1,0 +1,79 @@
+//! Reads and writes for senders whose rights have selectors. A list is a query, so that it uses the indexes of their fields.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use skerry_api::documents::Documents as _;
+use skerry_api::routes::SelectedDocuments;
+use skerry_channel::rights::Rights;
+use skerry_channel::user::User;
+use skerry_model::CollectionName;
+use skerry_model::policy::EngineKind;
+use skerry_model::problem::Problem;
+use skerry_model::request::{Address, Conflicts, Consistency, Listed, Page, Read, Scan, WriteRequest, Written};
+use skerry_query::{Find, Found, Query};
+
+use super::QueryService;
+use crate::documents::requests::not_found;
+use crate::node::Shard;
+
+#[async_trait]
+impl SelectedDocuments for QueryService {
+    async fn get(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Read, Problem> {
+        let is_past = matches!(consistency, Consistency::AsOf(_));
+        let read = self.documents.get(at.clone(), consistency).await?;
+        let engine = engine(self.node.shard_of(&at.collection, &at.key), &at.collection);
+        let rights = rights.to(&at.collection, &at.key, engine);
+        if !rights.allow_read(Some(&read.view)) {
+            return Err(not_found(&at));
+        }
+        // Whoever has lost a document cannot read its past.
+        if is_past && !rights.allow_read(None) {
+            let newest = self.documents.get(at.clone(), Consistency::Linearizable).await?;
+            return if rights.allow_read(Some(&newest.view)) { Ok(read) } else { Err(not_found(&at)) };
+        }
+        Ok(read)
+    }
+
+    async fn conflicts(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Conflicts, Problem> {
+        self.get(rights, at.clone(), consistency).await?;
+        let conflicts = self.documents.conflicts(at.clone(), Consistency::Local).await;
+        // The document may have left the rights meanwhile.
+        self.get(rights, at, Consistency::Local).await.and(conflicts)
+    }
+
+    async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
+        self.page(rights, &collection, scan).await
+    }
+
+    async fn write(
+        &self,
+        rights: Arc<Rights>,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem> {
+        self.documents.write_within(Some(rights), user, at, request).await
+    }
+
+    fn restrict(&self, rights: &Rights, query: &Query) -> Query {
+        rights.restrict(query, engine(self.node.catalog_shard(), query.collection()))
+    }
+}
+
+impl QueryService {
+    pub(crate) async fn page(&self, rights: &Rights, name: &CollectionName, scan: Scan) -> Result<Page, Problem> {
+        let Scan { prefix, limit, cursor, consistency } = scan;
+        let mut find = Find::all().prefix(prefix).limit(limit);
+        find.cursor = cursor;
+        let page =
+            self.answer(self.restrict(rights, &Query::new(name, &find)?), Some(consistency)).await?.into_page()?;
+        let listed = |Found { key, etag, conflicts, view, .. }| Listed { key, etag, conflicts, view };
+        Ok(Page { documents: page.documents.into_iter().map(listed).collect(), cursor: page.cursor })
+    }
+}
+
+fn engine(shard: &Shard, name: &CollectionName) -> EngineKind {
+    let catalog = shard.state.catalog();
+    catalog.collection(name).map_or(EngineKind::Json, |collection| catalog.engine(&collection.policy))
+}

@@ -1,0 +1,84 @@
+//! Checks reads and writes against rights with selectors. The leader checks a write under the latch of its document, so the
+//! view cannot change meanwhile. Rights are `None` if the node that took the request could decide by the key alone.
+
+use skerry_channel::rights::{DocumentRights, Rights};
+use skerry_model::document::View;
+use skerry_model::problem::Problem;
+use skerry_model::{CollectionId, DocumentKey};
+use skerry_store::OrderedStore;
+
+use super::{Context, WorkingDocument};
+use crate::shard::catalog::{Catalog, Collection};
+use crate::shard::read;
+
+/// Whether rights cover a view of a document. Nobody may read a deleted collection.
+#[must_use]
+pub fn may_read(
+    rights: Option<&Rights>,
+    catalog: &Catalog,
+    (id, key): (CollectionId, &DocumentKey),
+    view: Option<&View>,
+) -> bool {
+    rights.is_none_or(|rights| to_document(rights, catalog, id, key).is_some_and(|rights| rights.allow_read(view)))
+}
+
+/// Whether rights cover the newest version of a document.
+///
+/// # Errors
+/// If rows cannot be read.
+pub fn may_read_newest(
+    rights: Option<&Rights>,
+    catalog: &Catalog,
+    (id, key): (CollectionId, &DocumentKey),
+    rows: &dyn OrderedStore,
+) -> Result<bool, read::Error> {
+    let covers = |view: Option<&View>| may_read(rights, catalog, (id, key), view);
+    Ok(covers(None) || covers(read::live(rows, id, key)?.and_then(|newest| newest.view).as_ref()))
+}
+
+fn to_document<'a>(
+    rights: &'a Rights,
+    catalog: &'a Catalog,
+    id: CollectionId,
+    key: &'a DocumentKey,
+) -> Option<DocumentRights<'a>> {
+    catalog.collection_by_id(id).map(|(name, collection)| rights.to(name, key, catalog.engine(&collection.policy)))
+}
+
+/// The checks for the writes of one sender to one collection.
+#[derive(Clone, Copy)]
+pub(super) struct WriteRights<'a> {
+    pub(super) rights: Option<&'a Rights>,
+    pub(super) context: &'a Context,
+    pub(super) collection: &'a Collection,
+}
+
+impl WriteRights<'_> {
+    /// Checks a merge document before a write. This comes before all other checks, whose answers reveal something.
+    pub(super) fn check_present(self, working: &WorkingDocument) -> Result<(), Problem> {
+        // A new creation inherits the history of a deleted document.
+        let is_deleted = !working.exists && (working.head().is_some() || !working.versions.is_empty());
+        let forgotten = View::from_canonical("{}".into());
+        let view = if is_deleted { working.last_content.as_ref().or(Some(&forgotten)) } else { working.view.as_ref() };
+        self.check_view(working.key(), view)
+    }
+
+    /// The same for a strict document.
+    pub(super) fn check_view(self, key: &DocumentKey, view: Option<&View>) -> Result<(), Problem> {
+        self.check(key, |rights| rights.check_present(view))
+    }
+
+    pub(super) fn check_result(self, key: &DocumentKey, view: Option<&View>) -> Result<(), Problem> {
+        self.check(key, |rights| rights.check_result(view))
+    }
+
+    fn check(
+        self,
+        key: &DocumentKey,
+        check: impl FnOnce(DocumentRights<'_>) -> Result<(), Problem>,
+    ) -> Result<(), Problem> {
+        let Some(rights) = self.rights else { return Ok(()) };
+        let rights = to_document(rights, &self.context.catalog, self.collection.id, key);
+        check(rights.expect("a write is evaluated under a catalog that has its collection"))
+    }
+}

@@ -1,0 +1,94 @@
+//! Documents for senders whose rights have selectors. The guard lets them pass, so each document is checked behind it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use skerry_channel::rights::Rights;
+use skerry_channel::user::User;
+use skerry_model::CollectionName;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
+use skerry_query::Query;
+
+use super::{Sender, Served};
+use crate::access::Principal;
+use crate::documents::{DocumentReader, Documents};
+
+/// Like [`Documents`], within rights. A document that they do not cover counts as missing.
+#[async_trait]
+pub trait SelectedDocuments: Send + Sync + 'static {
+    /// See [`Documents::get`].
+    async fn get(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Read, Problem>;
+
+    /// See [`Documents::conflicts`].
+    async fn conflicts(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Conflicts, Problem>;
+
+    /// See [`Documents::scan`].
+    async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem>;
+
+    /// See [`Documents::write_as`].
+    async fn write(
+        &self,
+        rights: Arc<Rights>,
+        user: Option<User>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem>;
+
+    /// The same query, among the documents that the rights cover.
+    fn restrict(&self, rights: &Rights, query: &Query) -> Query;
+}
+
+/// `None` at a server that cannot check selectors.
+#[derive(Clone)]
+pub(super) struct MaybeSelected(pub(super) Option<Arc<dyn SelectedDocuments>>);
+
+impl MaybeSelected {
+    pub(super) fn documents(&self) -> Result<&dyn SelectedDocuments, Problem> {
+        let detail = "this server cannot check rights with selectors: ask a core node";
+        self.0.as_deref().ok_or_else(|| Problem::new(ProblemKind::NotAllowed, detail))
+    }
+}
+
+impl<R: DocumentReader> Served<R> {
+    pub(super) async fn get(&self, sender: &Sender, at: Address, consistency: Consistency) -> Result<Read, Problem> {
+        match sender.as_deref().and_then(Principal::selectors) {
+            Some(rights) => self.selected.documents()?.get(&rights, at, consistency).await,
+            None => self.documents.read(at, consistency).await,
+        }
+    }
+}
+
+impl<D: Documents> Served<D> {
+    pub(super) async fn conflicts(
+        &self,
+        sender: &Sender,
+        at: Address,
+        consistency: Consistency,
+    ) -> Result<Conflicts, Problem> {
+        match sender.as_deref().and_then(Principal::selectors) {
+            Some(rights) => self.selected.documents()?.conflicts(&rights, at, consistency).await,
+            None => self.documents.conflicts(at, consistency).await,
+        }
+    }
+
+    pub(super) async fn scan(&self, sender: &Sender, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
+        match sender.as_ref().and_then(|sender| sender.selectors_in(Some(&collection), &scan.prefix)) {
+            Some(rights) => self.selected.documents()?.scan(&rights, collection, scan).await,
+            None => self.documents.scan(collection, scan).await,
+        }
+    }
+
+    pub(super) async fn write(
+        &self,
+        sender: Option<&Principal>,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem> {
+        let user = sender.and_then(Principal::user).cloned();
+        match sender.and_then(Principal::selectors) {
+            Some(rights) => self.selected.documents()?.write(rights, user, at, request).await,
+            None => self.documents.write_as(user, at, request).await,
+        }
+    }
+}

@@ -28,12 +28,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::api::limits::{EVENT_STREAMS_MAX, RESOLVED_SECONDS_MAX};
 use crate::documents::DocumentService;
 use crate::documents::changes::{Batch, Changes, Filter, Line};
+use crate::queries::QueryService;
 
 const LINES: &str = "application/x-ndjson";
 
-pub(super) fn routes(documents: DocumentService) -> Router {
+pub(super) fn routes(documents: DocumentService, queries: Arc<QueryService>) -> Router {
     let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
-    Router::new().route(CHANGES, get(changes)).with_state((documents, streams))
+    Router::new().route(CHANGES, get(changes)).with_state((documents, queries, streams))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
@@ -57,7 +58,7 @@ struct ChangeParameters {
 }
 
 async fn changes(
-    State((documents, streams)): State<(DocumentService, Arc<Semaphore>)>,
+    State((documents, queries, streams)): State<(DocumentService, Arc<QueryService>, Arc<Semaphore>)>,
     Parameters(ChangeParameters { since, collection, prefix, resolved, .. }): Parameters<ChangeParameters>,
     Extension(sender): Extension<Principal>,
     headers: HeaderMap,
@@ -73,7 +74,7 @@ async fn changes(
     let since = last_event_id(&headers).or(since.as_deref());
     let rights = sender.selectors_in(collection.as_ref(), &prefix);
     let feed = documents.changes(Filter { collection, prefix }, since, resolved.map(Duration::from_secs)).await?;
-    let batches = stream::try_unfold((feed.within(rights), permit), next_lines);
+    let batches = stream::try_unfold((feed.within(rights, queries), permit), next_lines);
     if wants_events(&headers) {
         let events = |Batch { lines, reserved }| {
             stream::iter(lines).map(move |line| {

@@ -164,7 +164,7 @@ pub(crate) fn dispatcher(
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
     let queries = Arc::new(queries);
     let of_documents = DocumentRoutes::of_core_with(documents.clone(), transactions, links, Some(queries.clone()))
-        .with_queries(queries);
+        .with_queries(queries.clone());
     let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())
@@ -172,7 +172,7 @@ pub(crate) fn dispatcher(
         .merge(history::routes(documents.clone()))
         .merge(schemas::trials(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
-        .merge(changes::routes(documents))
+        .merge(changes::routes(documents, queries))
         .merge(plugins::trials(plugins))
         .merge(tokens::explanation(tokens.clone()))
         .merge(console::routes(services.clone()))

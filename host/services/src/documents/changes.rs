@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::{ANSWERS, Reserved};
+use skerry_api::routes::SelectedDocuments;
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
@@ -26,7 +27,7 @@ use super::DocumentService;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::node::Node;
-use crate::queries::QueryService;
+
 use crate::shard::DocumentId;
 use crate::shard::keys::horizon;
 use crate::shard::read::Error;
@@ -111,8 +112,7 @@ enum Place {
 pub struct Changes {
     documents: DocumentService,
     filter: Filter,
-    /// Only if they depend on the documents.
-    rights: Option<Arc<Rights>>,
+    selected: Option<Selected>,
     place: Place,
     deleting: Deleting,
     /// The SCN up to which all shards are being read.
@@ -122,6 +122,12 @@ pub struct Changes {
     resolve: Option<Resolve>,
     /// The client gets a position at this time, if it hears nothing else before.
     speak_at: Instant,
+}
+
+/// The rights of a reader that depend on the documents, and the service that lists within them.
+struct Selected {
+    rights: Arc<Rights>,
+    documents: Arc<dyn SelectedDocuments>,
 }
 
 /// Tells a client regularly up to which SCN it has everything.
@@ -189,7 +195,7 @@ impl DocumentService {
         Ok(Changes {
             documents: self.clone(),
             filter,
-            rights: None,
+            selected: None,
             place,
             deleting,
             cut,
@@ -231,8 +237,8 @@ impl Changes {
     /// The same feed for a reader whose rights have selectors.
     #[doc(hidden)]
     #[must_use]
-    pub fn within(self, rights: Option<Arc<Rights>>) -> Self {
-        Self { rights, ..self }
+    pub fn within(self, rights: Option<Arc<Rights>>, documents: Arc<dyn SelectedDocuments>) -> Self {
+        Self { selected: rights.map(|rights| Selected { rights, documents }), ..self }
     }
 
     /// Waits for the next lines. They end with the cursor after them.
@@ -263,7 +269,7 @@ impl Changes {
 
     fn cursor(&self) -> String {
         // With selectors, this could be the key of somebody else. The next connection repeats some deletes instead.
-        let deleting = if self.rights.is_some() { Deleting::new() } else { self.deleting.clone() };
+        let deleting = if self.selected.is_some() { Deleting::new() } else { self.deleting.clone() };
         let cursor = Cursor { timeline: self.documents.node.timeline(), place: self.place.clone(), deleting };
         hex::encode(cbor::encode(&cursor))
     }
@@ -306,7 +312,8 @@ impl Changes {
     async fn copy(&mut self, scn: Scn, at: Option<(CollectionName, Option<String>)>) -> Result<Vec<Line>, Problem> {
         let catalog = self.documents.node.catalog_shard().state.catalog();
         let wanted = |name: &&CollectionName| {
-            self.filter.covers(name) && self.rights.as_ref().is_none_or(|rights| rights.concern(Some(*name)))
+            self.filter.covers(name)
+                && self.selected.as_ref().is_none_or(|selected| selected.rights.concern(Some(*name)))
         };
         let names = || catalog.collections().map(|(name, _)| name).filter(wanted);
         let after = |known: &CollectionName| names().find(|name| *name > known).cloned();
@@ -327,8 +334,8 @@ impl Changes {
         };
         let moment = Consistency::AsOf(Moment(scn.to_string()));
         let scan = Scan { prefix: self.filter.prefix.clone(), limit: SCAN_LIMIT_MAX, cursor, consistency: moment };
-        let page = match &self.rights {
-            Some(rights) => QueryService::new(self.documents.clone()).page(rights, &name, scan).await,
+        let page = match &self.selected {
+            Some(Selected { rights, documents }) => documents.scan(rights, name.clone(), scan).await,
             None => self.documents.page(&name, &scan).await,
         };
         let (documents, cursor) = match page {
@@ -379,7 +386,7 @@ impl Changes {
                 break;
             }
             let deleting = self.deleting.remove(&shard.id);
-            let wanted = (self.filter.clone(), self.rights.clone());
+            let wanted = (self.filter.clone(), self.selected.as_ref().map(|selected| Arc::clone(&selected.rights)));
             let reader = Reader::new(shard, node.timeline(), wanted, (*after, self.cut), deleting);
             let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
             let failed =

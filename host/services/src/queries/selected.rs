@@ -43,7 +43,13 @@ impl SelectedDocuments for QueryService {
     }
 
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
-        self.page(rights, &collection, scan).await
+        let Scan { prefix, limit, cursor, consistency } = scan;
+        let mut find = Find::all().prefix(prefix).limit(limit);
+        find.cursor = cursor;
+        let query = self.restrict(rights, &Query::new(&collection, &find)?);
+        let page = self.answer(query, Some(consistency)).await?.into_page()?;
+        let listed = |Found { key, etag, conflicts, view, .. }| Listed { key, etag, conflicts, view };
+        Ok(Page { documents: page.documents.into_iter().map(listed).collect(), cursor: page.cursor })
     }
 
     async fn write(
@@ -58,18 +64,6 @@ impl SelectedDocuments for QueryService {
 
     fn restrict(&self, rights: &Rights, query: &Query) -> Query {
         rights.restrict(query, engine(self.node.catalog_shard(), query.collection()))
-    }
-}
-
-impl QueryService {
-    pub(crate) async fn page(&self, rights: &Rights, name: &CollectionName, scan: Scan) -> Result<Page, Problem> {
-        let Scan { prefix, limit, cursor, consistency } = scan;
-        let mut find = Find::all().prefix(prefix).limit(limit);
-        find.cursor = cursor;
-        let page =
-            self.answer(self.restrict(rights, &Query::new(name, &find)?), Some(consistency)).await?.into_page()?;
-        let listed = |Found { key, etag, conflicts, view, .. }| Listed { key, etag, conflicts, view };
-        Ok(Page { documents: page.documents.into_iter().map(listed).collect(), cursor: page.cursor })
     }
 }
 

@@ -49,6 +49,11 @@ fn check_frame(frame: &[u8], inflated: usize) {
     };
     pushes.iter().flat_map(|push| &push.changes).for_each(|change| check_change(change));
     check_message::<Answer, AnswerAdditions>(frame, inflated);
+    let report = frame::decode::<Envelope<Request, RequestAdditions>>(frame).ok().and_then(|request| request.with.work);
+    for (_, work) in report.iter().flat_map(|report| &report.offers).filter(|(_, work)| work.check().is_ok()) {
+        assert!(work.writes.iter().all(|write| write.result().is_ok()), "checked work can be listed");
+        assert!(skerry_model::cbor::encode(work).len() <= work.bytes(), "its size is not underestimated");
+    }
 }
 
 fn check_message<M: PartialEq + Debug, A>(frame: &[u8], inflated: usize) -> Option<M>

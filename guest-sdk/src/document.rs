@@ -110,7 +110,7 @@ impl DocumentConflict {
     }
 }
 
-fn object(value: Value) -> Option<Document> {
+pub(crate) fn object(value: Value) -> Option<Document> {
     if let Value::Object(fields) = value { Some(fields) } else { None }
 }
 

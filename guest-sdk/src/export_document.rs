@@ -33,7 +33,7 @@ fn side(side: wit::Side) -> Result<Side, String> {
     Ok(Side { value: document(side.value)?, origin: side.origin, time: side.time, fields })
 }
 
-fn document(text: Option<String>) -> Result<Option<Document>, String> {
+pub(crate) fn document(text: Option<String>) -> Result<Option<Document>, String> {
     let parsed = text.as_deref().map(serde_json::from_str).transpose();
     parsed.map_err(|error| format!("the host passed a document that is not a JSON object: {error}"))
 }

@@ -3,6 +3,7 @@
 use fastrand::Rng;
 use serde_json::{Value, json};
 
+use crate::Write;
 use crate::{Candidate, Conflict, DocumentConflict, INTEGER_MAX, Side, Wants};
 
 /// Clocks can be wrong or show the same time, so this list has equal times and one before 1970.
@@ -181,6 +182,19 @@ pub(super) fn document_conflict(rng: &mut Rng, examples: &[DocumentConflict]) ->
     };
     let (current, incoming) = (side(ORIGINS[0], current), side(ORIGINS[1], incoming));
     DocumentConflict::new(key, base, current, incoming)
+}
+
+/// A write that is similar to an example. Its writer has the roles of any example, or none.
+pub(super) fn write(rng: &mut Rng, examples: &[Write]) -> Write {
+    let made_up = json!({ "field": of_kind(rng, 0), "list": [integer(rng)] });
+    let example = rng.choice(examples).cloned().unwrap_or_else(|| Write::new("a", made_up.clone(), made_up));
+    let [before, mut after] = [&example.before, &example.after].map(|document| mutated_document(rng, json!(document)));
+    while after == before {
+        after["field"] = of_kind(rng, 0);
+    }
+    let writer = examples.get(rng.usize(..=examples.len()));
+    let (name, roles) = writer.map_or(("operator", &[][..]), |writer| (&writer.writer, &writer.roles));
+    Write { is_merge: rng.bool(), ..Write::new(example.key, before, after).by(name, roles) }
 }
 
 /// Returns an object, or null for a deleted document.

@@ -9,6 +9,7 @@ mod document;
 mod found;
 mod policy;
 mod resolver;
+mod rule;
 mod shrink;
 mod subject;
 #[cfg(test)]
@@ -24,6 +25,10 @@ use serde_json::Value;
 pub use document::check_document_resolver;
 pub use policy::{PolicyCase, PolicyExamples, check_policy};
 pub use resolver::{Decision, check_resolver, decision};
+#[doc(hidden)]
+pub use rule::check_write_rule;
+#[doc(hidden)]
+pub use subject::RuleSubject;
 pub use subject::{DocumentSubject, Failed, NativePolicy, NativeResolver, PolicySubject, ResolverSubject};
 
 /// The limits of a law check.
@@ -237,7 +242,10 @@ pub fn conflicts_in(folder: &str) -> Vec<Vec<crate::Conflict>> {
     struct File {
         conflicts: Vec<crate::Conflict>,
     }
-    examples_in::<File>(folder, "incoming").into_iter().map(|file| file.conflicts).collect()
+    examples_in::<File>(folder, |file| file.get("incoming").is_none() && !is_write(file))
+        .into_iter()
+        .map(|file| file.conflicts)
+        .collect()
 }
 
 /// The document conflict in each `.json` file of a folder. Empty if there is no such folder. Examples for a field
@@ -247,11 +255,25 @@ pub fn conflicts_in(folder: &str) -> Vec<Vec<crate::Conflict>> {
 /// If a file cannot be read or has another form.
 #[must_use]
 pub fn document_conflicts_in(folder: &str) -> Vec<crate::DocumentConflict> {
-    examples_in(folder, "conflicts")
+    examples_in(folder, |file| file.get("conflicts").is_none() && !is_write(file))
 }
 
-/// Reads the `.json` files of a folder, except those with the field `of_other_world`.
-fn examples_in<T: DeserializeOwned>(folder: &str, of_other_world: &str) -> Vec<T> {
+/// The write in each `.json` file of a folder that has one.
+#[doc(hidden)]
+#[must_use]
+pub fn writes_in(folder: &str) -> Vec<crate::Write> {
+    examples_in(folder, is_write)
+}
+
+/// Whether the content of an example file is for a write rule.
+#[doc(hidden)]
+#[must_use]
+pub fn is_write(file: &Value) -> bool {
+    file.get("before").or(file.get("after")).is_some()
+}
+
+/// Reads the wanted `.json` files of a folder.
+fn examples_in<T: DeserializeOwned>(folder: &str, is_wanted: fn(&Value) -> bool) -> Vec<T> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
     let mut paths: Vec<_> = entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
     paths.sort();
@@ -259,15 +281,14 @@ fn examples_in<T: DeserializeOwned>(folder: &str, of_other_world: &str) -> Vec<T
     let read = |path: &std::path::PathBuf| {
         let text = std::fs::read(path).expect("a file that is listed can be read");
         let file: Value = serde_json::from_slice(&text).unwrap_or_else(|error| unreadable(path, &error));
-        let is_wanted = file.get(of_other_world).is_none();
-        is_wanted.then(|| serde_json::from_value(file).unwrap_or_else(|error| unreadable(path, &error)))
+        is_wanted(&file).then(|| serde_json::from_value(file).unwrap_or_else(|error| unreadable(path, &error)))
     };
     files.filter_map(read).collect()
 }
 
 #[allow(clippy::panic, reason = "it is part of a test")]
 fn unreadable(path: &std::path::Path, error: &serde_json::Error) -> ! {
-    panic!("{} holds no conflicts: {error}", path.display())
+    panic!("{} holds no example: {error}", path.display())
 }
 
 /// Generates the conflicts of a case without examples. The same number always gives the same conflicts. This is for

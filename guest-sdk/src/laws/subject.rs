@@ -9,7 +9,7 @@ use crate::export_policy::ExportPolicy;
 use crate::policy_bindings::{Guest, skerry::plugin::merging as wit};
 use crate::{
     Choice, Conflict, Context, Document, DocumentConflict, DocumentResolver, INTEGER_MAX, MergePolicy, Resolution,
-    Resolver, Wants,
+    Resolver, Wants, Write, WriteRule,
 };
 
 /// The largest number of levels of nested arrays and objects in a document.
@@ -49,6 +49,13 @@ pub trait DocumentSubject {
     /// # Errors
     /// [`Failed`].
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Document>, Failed>;
+}
+
+/// A write rule under test.
+pub trait RuleSubject {
+    /// # Errors
+    /// [`Failed::Refused`] with the rule's sentence, or why there is no verdict.
+    fn check(&self, write: &Write) -> Result<(), Failed>;
 }
 
 /// A merge policy under test.
@@ -130,6 +137,12 @@ impl<R: DocumentResolver> DocumentSubject for NativeResolver<R> {
         let merged = twice(|| R::merge(conflict))?.map_err(Failed::Refused)?;
         check_values(merged.iter().flat_map(Document::values), DEPTH_MAX - 1).map_err(Failed::Broken)?;
         Ok(merged)
+    }
+}
+
+impl<R: WriteRule> RuleSubject for NativeResolver<R> {
+    fn check(&self, write: &Write) -> Result<(), Failed> {
+        twice(|| R::check(write))?.map_err(Failed::Refused)
     }
 }
 

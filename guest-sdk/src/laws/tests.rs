@@ -3,6 +3,7 @@
 mod documents;
 mod policies;
 mod resolvers;
+mod rules;
 
 use super::*;
 

@@ -8,12 +8,13 @@ use futures::{StreamExt, TryStreamExt};
 use skerry_api::bodies::{self, CollectionSpec};
 use skerry_api::cli::{Output, Source, Table, complete, list_collections, patiently, short};
 use skerry_api::client::{self, Client};
+use skerry_api::rules::{RuleCandidate, RuleTrial};
 use skerry_model::automerge_id::Inbox;
 use skerry_model::limits::TEMPLATE_BYTES_MAX;
 use skerry_model::policy::Policy;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::Consistency;
-use skerry_model::{CollectionName, Origin, document};
+use skerry_model::{CollectionName, Origin, PluginName, document};
 
 use super::digest::{self, PolicyText};
 
@@ -43,6 +44,26 @@ pub(super) enum Collection {
         collection: CollectionName,
         /// The new policy: strict, lww, json, counter, set, plugin:NAME or plugin:NAME@DIGEST
         policy: PolicyText,
+    },
+    /// Let a deployed plugin judge all later writes to a collection
+    #[command(after_help = "Example:\n  skerry collection set-rule orders orders-rule --dry-run")]
+    SetRule {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+        /// Name of the plugin
+        #[arg(add = complete::plugins())]
+        plugin: PluginName,
+        /// Change nothing, and list the recent writes that the rule would have refused. Fails if there are any
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Remove the write rule of a collection
+    #[command(after_help = "Example:\n  skerry collection remove-rule orders")]
+    RemoveRule {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
     },
     /// Hand a collection over to a linked cluster, which then decides about it and takes its strict writes
     #[command(after_help = "Example:\n  skerry collection set-home stock munich")]
@@ -110,6 +131,8 @@ pub(super) enum Error {
         "the collection {name} already exists with other settings (policy {policy}): see skerry collection show {name}"
     )]
     Exists { name: CollectionName, policy: Policy },
+    #[error("the rule would have refused {refused} of {checked} writes; nothing was changed")]
+    WouldRefuse { refused: u64, checked: u64 },
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
@@ -124,7 +147,14 @@ impl Collection {
             Self::List => list_collections(client, output).await.map_err(Error::List)?,
             Self::Show { collection } => {
                 let found = patiently("reading", client.collection(collection)).await?;
-                output.show(&found, show)?;
+                let rule = match patiently("reading", client.rule(collection, None)).await {
+                    // An older server has no rules.
+                    Err(error) if error.problem().is_some_and(|problem| problem.kind == ProblemKind::RouteNotFound) => {
+                        None
+                    }
+                    rule => rule?,
+                };
+                output.show(&Shown { collection: found, rule }, show)?;
             }
             Self::SetPolicy { collection, policy } => {
                 let policy = policy.resolve(client).await?;
@@ -132,6 +162,24 @@ impl Collection {
                 let sentence =
                     |changed: &bodies::Collection| format!("{collection} has policy {}", changed.spec.policy);
                 output.show(&changed, sentence)?;
+            }
+            Self::SetRule { collection, plugin, dry_run: true } => {
+                let candidate = RuleCandidate { plugin: plugin.clone(), component: None };
+                let trial = patiently("trying", client.try_rule(collection, &candidate)).await?;
+                output.show(&trial, |trial| refused_writes(collection, trial))?;
+                if trial.refused > 0 {
+                    return Err(Error::WouldRefuse { refused: trial.refused, checked: trial.checked });
+                }
+            }
+            Self::SetRule { collection, plugin, dry_run: false } => {
+                patiently("changing", client.set_rule(collection, plugin)).await?;
+                let set = serde_json::json!({ "collection": collection, "rule": plugin });
+                output.show(&set, |_| format!("{plugin} judges the writes to {collection}"))?;
+            }
+            Self::RemoveRule { collection } => {
+                patiently("changing", client.remove_rule(collection)).await?;
+                let removed = serde_json::json!({ "collection": collection, "rule": null });
+                output.show(&removed, |_| format!("{collection} has no write rule"))?;
             }
             Self::SetHome { collection, home } => {
                 let changed = patiently("changing", client.set_home(collection, home.clone())).await?;
@@ -210,7 +258,33 @@ async fn confirm(client: &Client, name: &CollectionName) -> Result<(), Error> {
     }
 }
 
-fn show(collection: &bodies::Collection) -> String {
+/// The result of a rule's dry run as text.
+pub(super) fn refused_writes(collection: &CollectionName, trial: &RuleTrial) -> String {
+    let which = if trial.complete { "all" } else { "the newest" };
+    let summary = format!(
+        "{collection}: the rule would have refused {} of {which} {} writes in the history",
+        trial.refused, trial.checked
+    );
+    if trial.examples.is_empty() {
+        return summary;
+    }
+    let mut table = Table::new(&["TIME", "KEY", "WRITER", "ROLES", "REASON"]);
+    for write in &trial.examples {
+        let time = jiff::Timestamp::from_millisecond(write.time).map(|time| format!("{time:.0}")).unwrap_or_default();
+        table.row([&time, &write.key, &write.writer, &write.roles.join(","), &write.reason]);
+    }
+    format!("{summary}\n{table}")
+}
+
+#[derive(serde::Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    collection: bodies::Collection,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule: Option<PluginName>,
+}
+
+fn show(Shown { collection, rule }: &Shown) -> String {
     let mut table = Table::default();
     table.row([&"collection", &collection.name]);
     table.row([&"policy", &collection.spec.policy]);
@@ -222,6 +296,9 @@ fn show(collection: &bodies::Collection) -> String {
     }
     if let Some(digest) = &collection.plugin {
         table.row([&"plugin", &short(digest)]);
+    }
+    if let Some(rule) = rule {
+        table.row([&"write rule", rule]);
     }
     if let Some(template) = &collection.spec.template {
         table.row([&"template", &serde_json::Value::Object(template.clone())]);

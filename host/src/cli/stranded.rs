@@ -1,8 +1,9 @@
-//! `skerry stranded`: the documents that linked clusters could not merge.
+//! `skerry stranded`: the refused work of edges, and the documents that linked clusters could not merge.
 
 use clap::Subcommand;
 use serde_json::json;
-use skerry_api::bodies::StrandedDocument;
+use skerry_api::bodies::{StrandedDocument, Wanted};
+use skerry_api::claims::{ClaimedWrite, StrandedWithClaim};
 use skerry_api::cli::{Error, Output, Table, patiently, plain, utc};
 use skerry_api::client::Client;
 
@@ -20,6 +21,13 @@ pub(super) enum Stranded {
         /// Id of the entry, from `list`
         id: String,
     },
+    /// Apply the refused work of edges as your own writes, merged with what others have written since. The write rule judges them
+    #[command(after_help = "Example:\n  skerry stranded apply 5f0c1b7e9a2d4c6f8e3a7b1d0c9e2f41")]
+    Apply {
+        /// Ids of the entries, from `list`
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+    },
     /// Delete entries from the list for good. The documents in the collections do not change
     #[command(after_help = "Example:\n  skerry stranded discard 5f0c1b7e9a2d4c6f8e3a7b1d0c9e2f41")]
     Discard {
@@ -33,7 +41,13 @@ impl Stranded {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::List => list(client, output).await?,
-            Self::Show { id } => output.show(&patiently("reading", client.stranded_document(id)).await?, show)?,
+            Self::Show { id } => output.show(&patiently("reading", client.stranded_with_claim(id)).await?, show)?,
+            Self::Apply { ids } => {
+                for id in ids {
+                    patiently("applying", client.apply_stranded_document(id)).await?;
+                    output.show(&json!({ "applied": id }), |_| format!("applied {id}"))?;
+                }
+            }
             Self::Discard { ids } => {
                 for id in ids {
                     patiently("discarding", client.discard_stranded_document(id)).await?;
@@ -46,16 +60,17 @@ impl Stranded {
 }
 
 async fn list(client: &Client, output: Output) -> Result<(), Error> {
-    let mut table = Table::new(&["ID", "DOCUMENT", "TIME", "KIND"]);
+    let mut table = Table::new(&["ID", "DOCUMENT", "TIME", "KIND", "CLAIMED BY"]);
     let (mut after, mut count) = (None::<String>, 0);
     loop {
-        let page = patiently("reading", client.stranded_documents(after.as_deref(), STRANDED_LIMIT_MAX)).await?;
+        let page = patiently("reading", client.all_stranded(after.as_deref(), STRANDED_LIMIT_MAX)).await?;
         count += page.stranded.len();
-        for entry in &page.stranded {
+        for whole @ StrandedWithClaim { document: entry, claim } in &page.stranded {
             if output.is_json() {
-                output.show(entry, show)?;
+                output.show(whole, show)?;
             } else {
-                table.row([&entry.id, &address(entry), &utc(entry.time), &entry.kind]);
+                let writer = claim.as_ref().map(|claim| plain(&claim.writer)).unwrap_or_default();
+                table.row([&entry.id, &address(entry), &utc(entry.time), &entry.kind, &writer]);
             }
         }
         after = page.after;
@@ -75,13 +90,36 @@ fn address(entry: &StrandedDocument) -> String {
     plain(&format!("{}/{}", entry.collection, entry.key))
 }
 
-fn show(entry: &StrandedDocument) -> String {
-    let content = entry.value.as_ref().map_or_else(|| "(deleted)".to_owned(), |value| json!(value).to_string());
+fn show(StrandedWithClaim { document: entry, claim }: &StrandedWithClaim) -> String {
     let mut table = Table::default();
     table.row([&"id", &entry.id]);
     table.row([&"document", &address(entry)]);
     table.row([&"time", &utc(entry.time)]);
     table.row([&"reason", &format!("{} ({})", plain(&entry.detail), entry.kind)]);
-    table.row([&"content", &content]);
+    let Some(claim) = claim else {
+        table.row([
+            &"content",
+            &entry.value.as_ref().map_or_else(|| "(deleted)".to_owned(), |value| json!(value).to_string()),
+        ]);
+        return table.to_string();
+    };
+    let claimant = format!("{} at {}; nothing else here is verified", plain(&claim.writer), claim.replica);
+    table.row([&"claimed by", &claimant]);
+    table.row([&"written", &utc(claim.time)]);
+    for ClaimedWrite { collection, key, base, wanted, .. } in &claim.writes {
+        let (verb, value) = match wanted {
+            Wanted::Put(value) => ("put", Some(value)),
+            Wanted::Patch(value) => ("patch", Some(value)),
+            Wanted::Operation(value) | Wanted::Settle(value) => ("operate on", Some(value)),
+            Wanted::Delete => ("delete", None),
+        };
+        table.row([
+            &verb,
+            &plain(&format!("{collection}/{key} {}", value.map(ToString::to_string).unwrap_or_default())),
+        ]);
+        if let Some(base) = base {
+            table.row([&"  base", &plain(&json!(base).to_string())]);
+        }
+    }
     table.to_string()
 }

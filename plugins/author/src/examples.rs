@@ -1,4 +1,4 @@
-//! Example files: documents, conflicts of fields or operations, with the expected result.
+//! Example files: documents, conflicts of fields, operations or writes, with the expected result.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
-use skerry_guest::laws::{Decision, decision};
+use skerry_guest::laws::{Decision, decision, is_write};
 use skerry_model::Writer;
+use skerry_model::document::View;
 use skerry_model::engine::json::merged;
 use skerry_model::policy::{
     self, ConflictSet, DocumentConflict, FieldWrite, MergePolicy as _, OperationContext, PluginError, Resolver as _,
     Side,
 };
+use skerry_model::rule::JudgedWrite;
 use skerry_runtime::{CompiledPlugin, CompiledPolicy, CompiledResolver, handed, model_conflicts};
 
 use crate::{Language, Project, javascript, project};
@@ -22,6 +24,11 @@ pub(crate) const KEY: &str = "example";
 /// The writers and times of sides whose file names none. `incoming` is the later one.
 const CURRENT: (&str, i64) = ("edge-1", 1_000);
 const INCOMING: (&str, i64) = ("edge-2", 2_000);
+
+/// The writer of a write whose file names none.
+const WRITER: &str = "app:example";
+/// The result of a write that a rule allows. Any other result is the rule's sentence.
+const ALLOWED: &str = "allowed";
 
 type Document = Option<Map<String, Value>>;
 
@@ -41,7 +48,7 @@ pub enum Error {
 }
 
 /// The content of an example file.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Example {
     /// For a resolver.
@@ -78,6 +85,24 @@ struct ExampleSide {
     fields: Vec<FieldWrite>,
 }
 
+/// The content of an example file for a write rule.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExampleWrite {
+    key: Option<String>,
+    /// Required, like `after`, so that a forgotten document is not taken for a creation or a delete.
+    #[serde(deserialize_with = "Option::deserialize")]
+    before: Document,
+    #[serde(deserialize_with = "Option::deserialize")]
+    after: Document,
+    writer: Option<String>,
+    #[serde(default)]
+    roles: Vec<String>,
+    #[serde(default, alias = "isMerge")]
+    is_merge: bool,
+    expect: Option<String>,
+}
+
 /// The result of an example.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ExampleResult {
@@ -99,11 +124,26 @@ pub struct ExampleResult {
 /// # Errors
 /// [`Error`].
 pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Error> {
-    let (example, document) = read(path)?;
+    let (example, document, write) = read(path)?;
     let form = |reason: String| Error::Form { path: path.to_owned(), reason };
     let (fuel_before, began) = (plugin.calls().fuel(), Instant::now());
     let failed = |source| Error::Plugin { path: path.to_owned(), source };
     let (result, apart) = match plugin {
+        _ if let Some(write) = &write => {
+            let resolver = plugin.clone().resolver().ok();
+            let rule = resolver.as_ref().and_then(|resolver| resolver.rule());
+            match rule
+                .ok_or_else(|| form("the file has a write, but the plugin has no write rule".to_owned()))?
+                .check(write)
+            {
+                Ok(()) => (ALLOWED.into(), Map::new()),
+                Err(PluginError::Refused { reason }) => (reason.into(), Map::new()),
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        CompiledPlugin::Resolver(resolver) if !resolver.resolves_fields() && resolver.documents().is_none() => {
+            return Err(form("the file has no `before` and `after` for the write rule to judge".to_owned()));
+        }
         CompiledPlugin::Resolver(resolver) if let (Some(whole), Some(conflict)) = (resolver.documents(), &document) => {
             (whole.merge(conflict).map_err(failed)?.into(), Map::new())
         }
@@ -139,7 +179,9 @@ pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Err
 /// # Errors
 /// [`Error`].
 pub fn conflicts(paths: &[PathBuf]) -> Result<Vec<ConflictSet>, Error> {
-    paths.iter().map(|path| Ok(ConflictSet { conflicts: read(path)?.0.conflicts })).collect()
+    let conflicts =
+        |(example, _, write): Content| write.is_none().then_some(ConflictSet { conflicts: example.conflicts });
+    paths.iter().filter_map(|path| read(path).map(conflicts).transpose()).collect()
 }
 
 /// The concurrent documents of example files, for the law check.
@@ -147,7 +189,16 @@ pub fn conflicts(paths: &[PathBuf]) -> Result<Vec<ConflictSet>, Error> {
 /// # Errors
 /// [`Error`].
 pub fn documents(paths: &[PathBuf]) -> Result<Vec<DocumentConflict>, Error> {
-    paths.iter().filter_map(|path| read(path).map(|(_, document)| document).transpose()).collect()
+    paths.iter().filter_map(|path| read(path).map(|(_, document, _)| document).transpose()).collect()
+}
+
+/// The writes of example files, for the law check.
+///
+/// # Errors
+/// [`Error`].
+#[doc(hidden)]
+pub fn writes(paths: &[PathBuf]) -> Result<Vec<JudgedWrite>, Error> {
+    paths.iter().filter_map(|path| read(path).map(|(.., write)| write).transpose()).collect()
 }
 
 /// What a plugin in JavaScript writes to `console` for an example file. A component has no output, so Node runs the
@@ -159,8 +210,13 @@ pub fn log(project: &Project, plugin: &CompiledPlugin, path: &Path) -> Result<St
     if project.language() != Language::JavaScript {
         return Ok(String::new());
     }
-    let (Example { conflicts, operations, state, .. }, document) = read(path)?;
+    let (Example { conflicts, operations, state, .. }, document, write) = read(path)?;
     let input = match plugin {
+        _ if let Some(JudgedWrite { key, before, after, writer, roles, is_merge }) = write => {
+            let [before, after] = [before, after].map(|view| view.and_then(|view| view.object().ok()));
+            let judged = json!({ "key": key, "before": before, "after": after, "writer": writer, "roles": roles, "isMerge": is_merge });
+            json!({ "judged": judged })
+        }
         CompiledPlugin::Resolver(_) if document.is_some() => json!({ "document": document }),
         CompiledPlugin::Resolver(resolver) => {
             json!(model_conflicts(&handed(resolver.wants(), &ConflictSet { conflicts })))
@@ -170,10 +226,21 @@ pub fn log(project: &Project, plugin: &CompiledPlugin, path: &Path) -> Result<St
     Ok(javascript::log(project.folder(), &input)?)
 }
 
-/// Reads a file. If it is for a document resolver, also returns its conflict with the omitted parts filled in.
-fn read(path: &Path) -> Result<(Example, Option<DocumentConflict>), Error> {
+/// A file, with the argument for a document resolver or a write rule. Omitted parts are filled in.
+type Content = (Example, Option<DocumentConflict>, Option<JudgedWrite>);
+
+fn read(path: &Path) -> Result<Content, Error> {
     let form = |reason: String| Error::Form { path: path.to_owned(), reason };
     let text = project::read_text(path)?;
+    if serde_json::from_str(&text).is_ok_and(|file| is_write(&file)) {
+        let ExampleWrite { key, before, after, writer, roles, is_merge, expect } =
+            serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
+        let view =
+            |document: Document| document.as_ref().map(View::of).transpose().map_err(|error| form(error.to_string()));
+        let (key, writer) = (key.unwrap_or_else(|| KEY.to_owned()), writer.unwrap_or_else(|| WRITER.to_owned()));
+        let write = JudgedWrite { key, before: view(before)?, after: view(after)?, writer, roles, is_merge };
+        return Ok((Example { expect: expect.map(Value::from), ..Example::default() }, None, Some(write)));
+    }
     let mut example: Example = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
     let side = |side: ExampleSide, (origin, time): (&str, i64)| Side {
         value: side.value,
@@ -186,7 +253,7 @@ fn read(path: &Path) -> Result<(Example, Option<DocumentConflict>), Error> {
         (None, None) => {
             // Other plugins cannot delete, so null expects nothing of them.
             example.expect.take_if(|expected| expected.is_null());
-            return Ok((example, None));
+            return Ok((example, None, None));
         }
         _ => return Err(form("the file needs both `current` and `incoming`".to_owned())),
     };
@@ -195,7 +262,7 @@ fn read(path: &Path) -> Result<(Example, Option<DocumentConflict>), Error> {
         Some(given) => given,
         None => merged(base.as_ref(), &current, &incoming).map_err(|error| form(error.to_string()))?,
     };
-    Ok((example, Some(DocumentConflict { key, base, current, incoming, merged })))
+    Ok((example, Some(DocumentConflict { key, base, current, incoming, merged }), None))
 }
 
 /// Reads a field that is present as `Some`, even if it is null.

@@ -8,11 +8,21 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use skerry_toolchain::program::{self, execute, search_path};
 
-use crate::project::{Error, PluginKind, read};
+use crate::project::{Error, read};
+
+/// The values of `skerry.world` in a package.json. The SDK has an adapter with each name.
+pub(crate) const WORLDS: [&str; 6] = [
+    "resolver",
+    "document-resolver",
+    "merge-policy",
+    "write-rule",
+    "resolver-with-rule",
+    "document-resolver-with-rule",
+];
 
 /// Builds the component of a folder. Two builds of the same sources differ, because the component contains the engine's
 /// random seeds.
-pub(crate) fn build(folder: &Path, kind: PluginKind) -> Result<Vec<u8>, Error> {
+pub(crate) fn build(folder: &Path, world: &str) -> Result<Vec<u8>, Error> {
     let jco = folder.join("node_modules/.bin/jco");
     if !jco.is_file() {
         if !search_path().iter().any(|folder| folder.join("npm").is_file()) {
@@ -22,11 +32,8 @@ pub(crate) fn build(folder: &Path, kind: PluginKind) -> Result<Vec<u8>, Error> {
             Command::new("npm").args(["install", "--no-audit", "--no-fund", "--loglevel=error"]).current_dir(folder),
         )?;
     }
-    let (adapter, world) = match kind {
-        PluginKind::Resolver => (".skerry/resolver.js", "resolver"),
-        PluginKind::DocumentResolver => (".skerry/document-resolver.js", "document-resolver"),
-        PluginKind::MergePolicy => (".skerry/merge-policy.js", "merge-policy-with-delta"),
-    };
+    let adapter = &format!(".skerry/{world}.js");
+    let world = if world == "merge-policy" { "merge-policy-with-delta" } else { world };
     let built = folder.join("node_modules/.skerry-plugin.wasm");
     let mut command = Command::new(&jco);
     command.current_dir(folder).args(["componentize", adapter, "--wit", ".skerry/plugins/wit", "--world-name", world]);

@@ -10,4 +10,6 @@ mod limits;
 mod project;
 pub mod simulation;
 
+#[doc(hidden)]
+pub use project::new_write_rule;
 pub use project::{Error, Language, PluginKind, Project, new};

@@ -36,7 +36,7 @@ pub enum Error {
     /// The folder has the manifest of some other project.
     #[error("there is no plugin in {}: {reason}; skerry plugin new creates a plugin", folder.display())]
     OtherProject { folder: PathBuf, reason: &'static str },
-    #[error("{} names no kind of plugin: set `skerry.world` to document-resolver, resolver or merge-policy", .0.display())]
+    #[error("{} names no kind of plugin: set `skerry.world` to document-resolver, resolver, merge-policy, write-rule, document-resolver-with-rule or resolver-with-rule", .0.display())]
     NoWorld(PathBuf),
     #[error("{} does not name a package", .0.display())]
     NoPackage(PathBuf),
@@ -81,18 +81,28 @@ pub struct Project {
 /// # Errors
 /// [`Error::Exists`], or [`Error::Write`].
 pub fn new(folder: &Path, name: &PluginName, language: Language, kind: PluginKind) -> Result<Project, Error> {
+    let kind = match kind {
+        PluginKind::Resolver => "resolver",
+        PluginKind::MergePolicy => "merge-policy",
+        PluginKind::DocumentResolver => "document-resolver",
+    };
+    from_template(folder, name, language, kind)
+}
+
+/// Like [`new`], for a write rule.
+///
+/// # Errors
+/// The same.
+pub fn new_write_rule(folder: &Path, name: &PluginName, language: Language) -> Result<Project, Error> {
+    from_template(folder, name, language, "write-rule")
+}
+
+fn from_template(folder: &Path, name: &PluginName, language: Language, kind: &str) -> Result<Project, Error> {
     if folder.exists() {
         return Err(Error::Exists(folder.to_owned()));
     }
-    let template = match (language, kind) {
-        (Language::Rust, PluginKind::Resolver) => "rust-resolver",
-        (Language::Rust, PluginKind::MergePolicy) => "rust-merge-policy",
-        (Language::JavaScript, PluginKind::Resolver) => "js-resolver",
-        (Language::JavaScript, PluginKind::MergePolicy) => "js-merge-policy",
-        (Language::Rust, PluginKind::DocumentResolver) => "rust-document-resolver",
-        (Language::JavaScript, PluginKind::DocumentResolver) => "js-document-resolver",
-    };
-    copy(template_folder(template), folder, Some(name))?;
+    let prefix = if language == Language::Rust { "rust" } else { "js" };
+    copy(template_folder(&format!("{prefix}-{kind}")), folder, Some(name))?;
     let project = Project { folder: folder.to_owned(), language };
     project.write_sdk()?;
     Ok(project)
@@ -148,7 +158,7 @@ impl Project {
     pub fn build(&self) -> Result<Vec<u8>, Error> {
         self.write_sdk()?;
         match self.language {
-            Language::JavaScript => javascript::build(&self.folder, self.javascript_kind()?),
+            Language::JavaScript => javascript::build(&self.folder, &self.javascript_world()?),
             Language::Rust => {
                 let package = self.package()?;
                 let target = self.folder.join("target/skerry");
@@ -178,15 +188,17 @@ impl Project {
         }
     }
 
-    /// The `.json` files in the folder `conflicts`, sorted by name.
+    /// The `.json` files in the folders `conflicts` and `writes`, sorted by name.
     ///
     /// # Errors
-    /// The folder cannot be read.
+    /// A folder cannot be read.
     pub fn example_files(&self) -> Result<Vec<PathBuf>, Error> {
-        let folder = self.folder.join("conflicts");
-        let Ok(entries) = fs::read_dir(&folder) else { return Ok(Vec::new()) };
-        let paths = entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>();
-        let mut paths = paths.map_err(|source| Error::Read { path: folder, source })?;
+        let mut paths = Vec::new();
+        for folder in ["conflicts", "writes"].map(|name| self.folder.join(name)) {
+            let Ok(entries) = fs::read_dir(&folder) else { continue };
+            let found = entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>();
+            paths.extend(found.map_err(|source| Error::Read { path: folder, source })?);
+        }
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
         paths.sort();
         Ok(paths)
@@ -248,15 +260,11 @@ impl Project {
         own.map(str::to_owned).ok_or(Error::NoPackage(manifest))
     }
 
-    fn javascript_kind(&self) -> Result<PluginKind, Error> {
+    fn javascript_world(&self) -> Result<String, Error> {
         let manifest = self.folder.join("package.json");
         let package: serde_json::Value = serde_json::from_slice(&read(&manifest)?).unwrap_or_default();
-        match package["skerry"]["world"].as_str() {
-            Some("resolver") => Ok(PluginKind::Resolver),
-            Some("document-resolver") => Ok(PluginKind::DocumentResolver),
-            Some("merge-policy") => Ok(PluginKind::MergePolicy),
-            _ => Err(Error::NoWorld(manifest)),
-        }
+        let world = package["skerry"]["world"].as_str().filter(|world| javascript::WORLDS.contains(world));
+        world.map(str::to_owned).ok_or(Error::NoWorld(manifest))
     }
 }
 
@@ -318,10 +326,10 @@ mod tests {
     fn every_template_becomes_a_plugin_of_its_language() {
         let scratch = tempfile::tempdir().unwrap();
         for language in [Language::Rust, Language::JavaScript] {
-            for kind in [PluginKind::Resolver, PluginKind::DocumentResolver, PluginKind::MergePolicy] {
-                let folder = scratch.path().join(format!("{language:?}-{kind:?}"));
+            for kind in ["resolver", "document-resolver", "merge-policy", "write-rule"] {
+                let folder = scratch.path().join(format!("{language:?}-{kind}"));
                 let name = PluginName::new("my-stock").unwrap();
-                new(&folder, &name, language, kind).unwrap();
+                from_template(&folder, &name, language, kind).unwrap();
                 let project = Project::open(&folder).unwrap();
                 assert_eq!(project.language(), language);
                 let all: String =
@@ -330,7 +338,7 @@ mod tests {
                 assert!(folder.join(".skerry/plugins/wit/world.wit").is_file());
                 assert!(!project.example_files().unwrap().is_empty());
                 Simulation::read(&folder.join(simulation::FILE)).unwrap();
-                assert!(matches!(new(&folder, &name, language, kind), Err(Error::Exists(_))));
+                assert!(matches!(from_template(&folder, &name, language, kind), Err(Error::Exists(_))));
             }
         }
         assert!(matches!(Project::open(scratch.path()), Err(Error::NoPlugin(_))));

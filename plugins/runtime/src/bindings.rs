@@ -23,6 +23,10 @@ mod generated_document {
     wasmtime::component::bindgen!({ path: "wit", world: "document-resolver" });
 }
 
+mod generated_rule {
+    wasmtime::component::bindgen!({ path: "wit", world: "write-rule" });
+}
+
 mod generated_shares {
     wasmtime::component::bindgen!({ path: "wit", world: "merge-policy-with-shares" });
 }
@@ -34,4 +38,6 @@ pub(crate) use generated_document::DocumentResolverPre;
 pub(crate) use generated_document::skerry::plugin::documents::{DocumentConflict, FieldWrite, Side};
 pub(crate) use generated_policy::skerry::plugin::merging::Context;
 pub(crate) use generated_policy::{MergePolicy, MergePolicyPre};
+pub(crate) use generated_rule::WriteRulePre;
+pub(crate) use generated_rule::skerry::plugin::writes::Write;
 pub(crate) use generated_shares::MergePolicyWithSharesPre;

@@ -1,10 +1,12 @@
 //! Compiles a component, and refuses what may not run here.
 
 use skerry_model::PluginDigest;
+use skerry_model::rule::Exports;
+use wasmparser::{Parser, Payload};
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 
-use crate::component::CompiledPlugin;
+use crate::component::{CompiledPlugin, OF_A_DOCUMENT_RESOLVER, OF_A_POLICY, OF_A_RESOLVER, OF_A_RULE};
 use crate::engine::Runtime;
 use crate::error::Error;
 use crate::policy::CompiledPolicy;
@@ -59,6 +61,26 @@ impl Runtime {
         refuse_imports(&compiled)?;
         Ok(compiled)
     }
+}
+
+/// What a valid component can be used for. This compiles nothing.
+#[must_use]
+pub fn exports(component: &[u8]) -> Exports {
+    let (mut found, mut depth) = (Exports::default(), 0);
+    for payload in Parser::new(0).parse_all(component).flatten() {
+        match payload {
+            Payload::Version { .. } => depth += 1,
+            Payload::End(_) => depth -= 1,
+            Payload::ComponentExportSection(section) if depth == 1 => {
+                for export in section.into_iter().flatten() {
+                    found.policy |= [OF_A_RESOLVER, OF_A_DOCUMENT_RESOLVER, OF_A_POLICY].contains(&export.name.name);
+                    found.rule |= export.name.name == OF_A_RULE;
+                }
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// The first bytes of a core module, which is not a component (WebAssembly Core Specification, 5.5.16).

@@ -17,13 +17,15 @@ use crate::resolver::CompiledResolver;
 pub(crate) const OF_A_RESOLVER: &str = "resolve";
 /// The function that only a document resolver exports.
 pub(crate) const OF_A_DOCUMENT_RESOLVER: &str = "resolve-document";
+/// The function that only a write rule exports.
+pub(crate) const OF_A_RULE: &str = "check-write";
 /// The function that only a merge policy exports.
-const OF_A_POLICY: &str = "merge";
+pub(crate) const OF_A_POLICY: &str = "merge";
 
 /// A plugin that is ready to be called. Clones share the compiled code and the counters.
 #[derive(Debug, Clone)]
 pub enum CompiledPlugin {
-    /// Decides conflicts in JSON documents, field by field or as whole documents.
+    /// Decides conflicts in JSON documents, field by field or as whole documents. Or it has a write rule, or both.
     Resolver(Arc<CompiledResolver>),
     /// Defines a kind of document.
     MergePolicy(Arc<CompiledPolicy>),
@@ -90,14 +92,14 @@ impl Runtime {
     /// [`Error`], for example if the component exports none of the worlds.
     pub fn plugin_of(&self, digest: PluginDigest, compiled: &Component) -> Result<CompiledPlugin, Error> {
         let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
-        let resolves = [OF_A_RESOLVER, OF_A_DOCUMENT_RESOLVER].into_iter().find(|name| exports(*name));
+        let resolves = [OF_A_RESOLVER, OF_A_DOCUMENT_RESOLVER, OF_A_RULE].into_iter().find(|name| exports(*name));
         match (resolves, exports(OF_A_POLICY)) {
             (Some(_), false) => Ok(CompiledPlugin::Resolver(Arc::new(self.resolver_of(digest, compiled)?))),
             (None, true) => Ok(CompiledPlugin::MergePolicy(Arc::new(self.policy_of(digest, compiled)?))),
             (Some(name), true) => Err(Error::World { reason: format!("it exports `{name}` and `{OF_A_POLICY}`") }),
             (None, false) => Err(Error::World {
                 reason: format!(
-                    "it exports neither `{OF_A_RESOLVER}` nor `{OF_A_POLICY}` nor `{OF_A_DOCUMENT_RESOLVER}`"
+                    "it exports neither `{OF_A_RESOLVER}` nor `{OF_A_POLICY}` nor `{OF_A_DOCUMENT_RESOLVER}` nor `{OF_A_RULE}`"
                 ),
             }),
         }

@@ -10,13 +10,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skerry_guest::laws::{
-    DocumentSubject, Effort, Failed, Finding, PolicyExamples, PolicySubject, Report, ResolverSubject, Stopped,
-    check_document_resolver, check_policy, check_resolver,
+    DocumentSubject, Effort, Failed, Finding, PolicyExamples, PolicySubject, Report, ResolverSubject, RuleSubject,
+    Stopped, check_document_resolver, check_policy, check_resolver, check_write_rule,
 };
 use skerry_guest::{self as guest, Context};
+use skerry_model::document::View;
 use skerry_model::policy::{
     self, ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolver, World,
 };
+use skerry_model::rule::{JudgedWrite, WriteRule as _};
 use skerry_model::{PluginDigest, Writer};
 
 use crate::calls::Calls;
@@ -129,6 +131,20 @@ impl LawChecker {
     /// # Errors
     /// [`Refused`].
     pub fn try_on(&self, candidate: Candidate, samples: &Samples, effort: Effort) -> Result<CheckedPlugin, Refused> {
+        self.try_with_writes(candidate, (samples, &[]), effort)
+    }
+
+    /// The same, with examples for a write rule.
+    ///
+    /// # Errors
+    /// [`Refused`].
+    #[doc(hidden)]
+    pub fn try_with_writes(
+        &self,
+        candidate: Candidate,
+        (samples, writes): (&Samples, &[JudgedWrite]),
+        effort: Effort,
+    ) -> Result<CheckedPlugin, Refused> {
         let Candidate { native, pulley } = candidate;
         let began = Instant::now();
         let calls = LAW_FUEL_CALLS * u64::from(effort.cases.div_ceil(LAW_FUEL_CASES).max(1));
@@ -140,7 +156,7 @@ impl LawChecker {
         let (report, fuel_most) = match (native, pulley) {
             (CompiledPlugin::Resolver(native), CompiledPlugin::Resolver(pulley)) => {
                 let both = BothBackends::new(native, pulley, budget);
-                (both.check(samples, effort), both.fuel_most.get())
+                (both.check_worlds(samples, writes, effort), both.fuel_most.get())
             }
             (CompiledPlugin::MergePolicy(native), CompiledPlugin::MergePolicy(pulley)) => {
                 let both = BothBackends::new(native, pulley, budget);
@@ -251,8 +267,22 @@ fn failed(error: PluginError) -> Failed {
 }
 
 impl BothBackends<CompiledResolver> {
-    /// Checks each world that the component exports. The report is about the world that this release calls.
-    fn check(&self, samples: &Samples, effort: Effort) -> Result<Report, Stopped> {
+    /// Checks each world that the component exports. If it has a resolver, the report is about that.
+    fn check_worlds(&self, samples: &Samples, writes: &[JudgedWrite], mut effort: Effort) -> Result<Report, Stopped> {
+        if self.native.rule().is_some() {
+            let examples: Vec<_> = writes.iter().map(guest_write).collect();
+            if !self.native.resolves_fields() && self.native.documents().is_none() {
+                return check_write_rule(self, &examples, effort);
+            }
+            effort.time /= 2;
+            check_write_rule(self, &examples, effort)?;
+            self.fuel_spent.set(0);
+        }
+        self.check_resolvers(samples, effort)
+    }
+
+    /// The report is about the world that this release calls.
+    fn check_resolvers(&self, samples: &Samples, effort: Effort) -> Result<Report, Stopped> {
         let check_fields = |effort| {
             let examples: Vec<_> = samples.conflicts.iter().map(|set| handed(self.native.wants(), set)).collect();
             check_resolver(self, &examples, effort)
@@ -275,6 +305,17 @@ impl DocumentSubject for BothBackends<CompiledResolver> {
     fn merge(&self, conflict: &guest::DocumentConflict) -> Result<Option<guest::Document>, Failed> {
         let conflict = model_document_conflict(conflict.clone());
         self.ask(|resolver| resolver.merge(&conflict))
+    }
+}
+
+impl RuleSubject for BothBackends<CompiledResolver> {
+    fn check(&self, write: &guest::Write) -> Result<(), Failed> {
+        let guest::Write { key, before, after, writer, roles, is_merge, .. } = write.clone();
+        let view = |document: Option<_>| {
+            document.as_ref().map(View::of).transpose().map_err(|error| Failed::Refused(error.to_string()))
+        };
+        let write = JudgedWrite { key, before: view(before)?, after: view(after)?, writer, roles, is_merge };
+        self.ask(|rule| rule.check(&write))
     }
 }
 
@@ -386,6 +427,13 @@ pub fn guest_resolution(resolution: policy::Resolution) -> guest::Resolution {
         choices: resolution.choices.into_iter().map(choice).collect(),
         notes: resolution.notes.into_iter().map(note).collect(),
     }
+}
+
+fn guest_write(write: &JudgedWrite) -> guest::Write {
+    let [before, after] = [&write.before, &write.after].map(|view| view.as_ref().and_then(|view| view.object().ok()));
+    let mut handed = guest::Write::new(&write.key, before.into(), after.into()).by(&write.writer, &write.roles);
+    handed.is_merge = write.is_merge;
+    handed
 }
 
 fn guest_document_conflict(conflict: DocumentConflict) -> guest::DocumentConflict {

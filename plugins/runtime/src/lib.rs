@@ -1,4 +1,4 @@
-//! Runs conflict resolvers and merge policies as WebAssembly components, the same way in the core and on every edge.
+//! Runs resolvers, merge policies and write rules as WebAssembly components, the same way in the core and on every edge.
 //!
 //! A plugin gets no clock, no randomness, no input or output: a component that imports anything but types is refused.
 //! Each call runs in a new instance under the limits of a [`RuntimeProfile`] and ends in one of three ways:
@@ -46,6 +46,9 @@ mod weight;
 #[cfg(not(target_family = "wasm"))]
 pub use backend::Backend;
 pub use calls::Calls;
+#[cfg(not(target_family = "wasm"))]
+#[doc(hidden)]
+pub use compile::exports;
 pub use component::CompiledPlugin;
 pub use engine::Runtime;
 pub use error::{Error, FAILURE_MARK};

@@ -1,6 +1,7 @@
 //! A compiled resolver. It receives values as canonical JSON text, and everything that it returns is checked.
 
 mod documents;
+mod rule;
 
 use std::collections::BTreeSet;
 
@@ -11,25 +12,27 @@ use skerry_model::limits::CONFLICTS_MAX;
 use skerry_model::policy::{
     Candidate, Choice, Conflict, ConflictSet, DocumentResolver, PluginError, Resolution, Resolver, Wants,
 };
+use skerry_model::rule::WriteRule;
 use wasmtime::component::Component;
 
 pub use self::documents::DocumentOutcome;
 use crate::bindings;
 use crate::calls::Calls;
-use crate::component::{OF_A_DOCUMENT_RESOLVER, OF_A_RESOLVER};
+use crate::component::{OF_A_DOCUMENT_RESOLVER, OF_A_RESOLVER, OF_A_RULE};
 use crate::engine::Runtime;
 use crate::error::{Error, Failure, beginning};
 use crate::instance::{Limiter, call, too_much};
 use crate::limits::{NOTE_NAME_BYTES_MAX, NOTES_MAX, PATH_BYTES_MAX, PATHS_MAX, REASON_BYTES_MAX};
 
-/// A resolver that any number of threads may call at the same time. Its component exports the world `resolver`, the world
-/// `document-resolver`, or both.
+/// A resolver that any number of threads may call at the same time. Its component exports at least one of the worlds
+/// `resolver`, `document-resolver` and `write-rule`.
 pub struct CompiledResolver {
     digest: PluginDigest,
     wants: Wants,
     runtime: Runtime,
     fields: Option<bindings::ResolverPre<Limiter>>,
     documents: Option<bindings::DocumentResolverPre<Limiter>>,
+    rule: Option<bindings::WriteRulePre<Limiter>>,
     calls: Calls,
 }
 
@@ -48,10 +51,13 @@ impl Runtime {
         let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
         let documents = exports(OF_A_DOCUMENT_RESOLVER).then(|| bindings::DocumentResolverPre::new(instance.clone()));
         let documents = documents.transpose().map_err(unlike)?;
-        let fields = (documents.is_none() || exports(OF_A_RESOLVER)).then(|| bindings::ResolverPre::new(instance));
+        let rule = exports(OF_A_RULE).then(|| bindings::WriteRulePre::new(instance.clone()));
+        let rule = rule.transpose().map_err(unlike)?;
+        let needs_fields = documents.is_none() && rule.is_none();
+        let fields = (needs_fields || exports(OF_A_RESOLVER)).then(|| bindings::ResolverPre::new(instance));
         let fields = fields.transpose().map_err(unlike)?;
         let wants = fields.as_ref().map(|instance| self.describe(instance)).transpose()?.unwrap_or_default();
-        Ok(CompiledResolver { digest, wants, runtime: self.clone(), fields, documents, calls: Calls::default() })
+        Ok(CompiledResolver { digest, wants, runtime: self.clone(), fields, documents, rule, calls: Calls::default() })
     }
 
     fn describe(&self, instance: &bindings::ResolverPre<Limiter>) -> Result<Wants, Error> {
@@ -76,7 +82,10 @@ impl CompiledResolver {
             return Ok(ResolverOutcome { resolution: Resolution { choices: Vec::new(), notes: Vec::new() }, fuel: 0 });
         }
         let Some(instance) = &self.fields else {
-            let reason = "it is a document resolver: it merges whole documents, not conflicts of single fields";
+            let reason = match self.documents {
+                Some(_) => "it is a document resolver: it merges whole documents, not conflicts of single fields",
+                None => "it is a write rule: it decides no conflicts",
+            };
             return Err(PluginError::Refused { reason: reason.to_owned() });
         };
         self.counted(self.call_unchecked(instance, conflicts), |outcome| outcome.fuel)
@@ -152,6 +161,10 @@ impl Resolver for CompiledResolver {
 
     fn documents(&self) -> Option<&dyn DocumentResolver> {
         self.documents.is_some().then_some(self)
+    }
+
+    fn rule(&self) -> Option<&dyn WriteRule> {
+        self.rule.is_some().then_some(self)
     }
 }
 

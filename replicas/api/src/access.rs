@@ -142,6 +142,21 @@ impl Principal {
         }
     }
 
+    /// The name and the roles that a write rule sees.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signature(&self) -> User {
+        match &self.proof {
+            Proof::Operator | Proof::Session { token: None, .. } => User::operator(),
+            Proof::User(proof) => User::signature(proof.user.as_str(), &self.rights),
+            // Rules name tokens, whereas their ids change with each new secret.
+            Proof::Token(_) | Proof::Session { .. } => {
+                User::signature(self.name.trim_start_matches("the ").trim_end_matches(" in the console"), &self.rights)
+            }
+            Proof::Nothing | Proof::Edge(_) | Proof::Cluster(_) => User::signature(&self.owner_name(), &self.rights),
+        }
+    }
+
     /// The rights, if some of them depend on the content of documents.
     #[doc(hidden)]
     #[must_use]
@@ -547,7 +562,7 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         // The route checks the documents that its body names.
         ["v1", "transactions"] | ["v1", "transactions", _] | ["v1", "transactions", _, "commit"] => Needed::Some(None),
         ["v1", "collections"] if is_read => Needed::Right(Right::Read(None)),
-        ["v1", "collections", collection] | ["v1", "collections", collection, "schema"] if is_read => {
+        ["v1", "collections", collection] | ["v1", "collections", collection, "schema" | "rule"] if is_read => {
             Needed::Some(Some(collection.parse()?))
         }
         ["v1", "collections", collection, "documents"] if is_read => {

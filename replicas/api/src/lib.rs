@@ -8,6 +8,8 @@ pub mod access;
 pub mod bodies;
 #[cfg(feature = "http")]
 pub mod cbor;
+#[doc(hidden)]
+pub mod claims;
 #[cfg(feature = "cli")]
 pub mod cli;
 #[cfg(feature = "http")]
@@ -48,6 +50,8 @@ mod refusals;
 pub mod respond;
 #[cfg(feature = "http")]
 pub mod routes;
+#[doc(hidden)]
+pub mod rules;
 pub mod schemas;
 #[doc(hidden)]
 pub mod selectors;

@@ -25,6 +25,9 @@ pub struct WithSelectors<T> {
     /// The rights that depend on the content of documents. They are not in `may`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub selected: Vec<AnyRight>,
+    /// The roles that write rules see. They are not in `may` either.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
     /// Only for an issuer: the claims that its tokens must have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub require: Vec<Requirement>,
@@ -32,14 +35,15 @@ pub struct WithSelectors<T> {
 
 impl<T> WithSelectors<T> {
     pub fn new(plain: T, rights: &Rights) -> Self {
-        let selected = rights.list().iter().filter(|right| !right.is_plain()).cloned().collect();
-        Self { plain, selected, require: rights.requirements().to_vec() }
+        let selected = rights.list().iter().filter(|right| right.is_selected()).cloned().collect();
+        let roles = rights.list().iter().filter_map(AnyRight::role).map(str::to_owned).collect();
+        Self { plain, selected, roles, require: rights.requirements().to_vec() }
     }
 
     /// All rights, for people.
     pub fn words(&self, may: &[Right]) -> String {
         let words = may.iter().map(ToString::to_string).chain(self.selected.iter().map(ToString::to_string));
-        words.collect::<Vec<_>>().join(" ")
+        words.chain(self.roles.iter().map(|role| format!("role:{role}"))).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -124,7 +128,10 @@ impl TokenRequest {
             return Err(malformed("uses is 0, it must be at least 1".to_owned()));
         }
         let names_claim = |right: &&AnyRight| {
-            right.scope().is_some_and(|scope| scope.selector.pairs().any(|(_, value)| placeholder(&value).is_some()))
+            right.role().and_then(placeholder).is_some()
+                || right
+                    .scope()
+                    .is_some_and(|scope| scope.selector.pairs().any(|(_, value)| placeholder(&value).is_some()))
         };
         if let Some(right) = self.may.iter().find(names_claim) {
             return Err(malformed(format!("{right} names a claim, but only the tokens of an issuer have claims")));

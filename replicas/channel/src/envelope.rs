@@ -9,16 +9,21 @@ use std::sync::Arc;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, forward_to_deserialize_any};
-use skerry_model::Nonce;
+use skerry_model::limits::COLLECTIONS_MAX;
+use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName};
 
 use crate::bounded;
+use crate::limits::{OFFERS_MAX, REPORTED_TICKETS_MAX};
 use crate::message::{Answer, Request};
+use crate::refused::{WorkFate, WorkReport};
 use crate::selection::Selection;
 use crate::subscription::Digest;
+use crate::user::User;
 
 const FIELD: &str = "with";
 /// Far more than a core keeps.
 const MOVED_OWNERS_MAX: usize = 256;
+const FATES_MAX: usize = OFFERS_MAX + 2 * REPORTED_TICKETS_MAX;
 
 /// From this version of the protocol on, messages can have additions.
 pub const PROTOCOL: u16 = 3;
@@ -51,9 +56,12 @@ pub struct RequestAdditions {
     /// The [digest](crate::rights::Rights::digest) of the rights in the last welcome, unless it gave all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<Digest>,
+    /// With this field, the rest of the pull says only who asks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work: Option<Arc<WorkReport>>,
 }
 
-/// Only in the answer to a pull that has asked for a cut.
+/// Only in a welcome, and in the answer to a pull that has additions.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AnswerAdditions {
     /// What the edge shows after it has installed all batches.
@@ -70,6 +78,30 @@ pub struct AnswerAdditions {
         deserialize_with = "bounded::list::<MOVED_OWNERS_MAX, _, _>"
     )]
     pub moved: Vec<(Option<Nonce>, u32)>,
+    /// With each catalog, unless no collection has a rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Rules>,
+    /// For each ticket of a report. Empty if the core cannot list work yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<FATES_MAX, _, _>")]
+    pub fates: Vec<WorkFate>,
+}
+
+/// The write rules of a catalog. An edge asks them before it stores a write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rules {
+    /// The signature that the core gives the writes of this edge.
+    pub writer: User,
+    #[serde(deserialize_with = "bounded::list::<COLLECTIONS_MAX, _, _>")]
+    pub all: Vec<Rule>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    pub collection: CollectionName,
+    pub plugin: PluginName,
+    pub digest: PluginDigest,
+    /// The runtime profile of that version.
+    pub profile: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +141,9 @@ impl Serialize for AnswerEnvelope {
         match self {
             Self { message: Answer::Pulled(message), with } if *with != AnswerAdditions::default() => {
                 serializer.collect_map([("Pulled", Extended { message, with })])
+            }
+            Self { message: Answer::Welcome(message), with } if *with != AnswerAdditions::default() => {
+                serializer.collect_map([("Welcome", Extended { message, with })])
             }
             Self { message, .. } => message.serialize(serializer),
         }
@@ -257,7 +292,7 @@ mod tests {
     #[test]
     fn an_older_receiver_ignores_the_additions() {
         let (shows, delay) = (Some(Wholeness::Pieces), Some("no leader".to_owned()));
-        let with = AnswerAdditions { shows, delay, moved: vec![(None, 7)] };
+        let with = AnswerAdditions { shows, delay, moved: vec![(None, 7)], ..AnswerAdditions::default() };
         let envelope = AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(TIMELINE)), with };
         let bytes = cbor::encode(&envelope);
         assert_eq!(cbor::decode::<AnswerEnvelope>(&bytes).unwrap(), envelope);

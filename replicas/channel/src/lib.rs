@@ -25,6 +25,8 @@ pub mod pace;
 pub mod patch;
 pub mod pull;
 pub mod push;
+#[doc(hidden)]
+pub mod refused;
 pub mod reissue;
 pub mod rights;
 #[cfg(test)]

@@ -41,6 +41,14 @@ pub const DELTAS_BYTES_MAX: usize = 2 << 20;
 pub const SUBSCRIPTION_ENTRIES_MAX: usize = 256;
 /// Rights of one token or edge.
 pub const RIGHTS_MAX: usize = 256;
+/// Bytes of the name of a role.
+pub const ROLE_BYTES_MAX: usize = 128;
+/// Entries of refused work that one report offers.
+pub const OFFERS_MAX: usize = 100;
+/// Their bytes together. Larger work stays on its device.
+pub const OFFERED_BYTES_MAX: usize = 4 << 20;
+/// Entries that one report asks about, and entries that it discards.
+pub const REPORTED_TICKETS_MAX: usize = 1_000;
 /// The same for nodes before format 16, and for edges before protocol 3.
 pub(crate) const OLDER_RIGHTS_MAX: usize = 64;
 /// Values of claims that an issuer requires.

@@ -3,6 +3,7 @@
 mod any;
 mod selectors;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -41,7 +42,7 @@ pub enum Right {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadRight {
     #[error(
-        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or admin"
+        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], role:NAME, monitor, peer or admin"
     )]
     Unknown { found: String },
     #[error(transparent)]
@@ -269,6 +270,13 @@ impl Rights {
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of("rights", self)
+    }
+
+    /// The roles that write rules see, sorted. Administrators have the role `admin`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn roles(&self) -> BTreeSet<&str> {
+        self.all.iter().filter_map(AnyRight::role).chain(self.are_all().then_some("admin")).collect()
     }
 
     fn plain(&self) -> impl Iterator<Item = &Right> {

@@ -65,3 +65,6 @@ pub(crate) const LAG_WARNING: u64 = 10_000;
 pub(crate) const SILENCE_WARNING_MS: i64 = 24 * 60 * 60 * 1_000;
 /// Edges that the overview names.
 pub(crate) const NAMED_EDGES_MAX: usize = 5;
+
+/// Entries of refused work on one page. Each shows all its changes.
+pub(crate) const WORK_SHOWN_MAX: usize = 20;

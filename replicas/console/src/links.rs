@@ -14,12 +14,18 @@ pub(crate) enum Page {
     Waiting {
         cursor: Option<String>,
     },
+    Refused {
+        cursor: Option<String>,
+    },
     Collections,
     Collection(TableLink),
     Indexes {
         collection: CollectionName,
     },
     Schema {
+        collection: CollectionName,
+    },
+    Rule {
         collection: CollectionName,
     },
     Settings {
@@ -126,6 +132,10 @@ pub(crate) enum Action {
     DropIndex { collection: CollectionName, index: IndexName },
     SetSchema { collection: CollectionName },
     TrySchema { collection: CollectionName, cursor: Option<String> },
+    SetRule { collection: CollectionName, etag: ETag },
+    TryRule { collection: CollectionName },
+    ApplyWork { id: String },
+    DiscardWork { id: String },
     Drain,
     Transfer,
     Block { edge: Origin },

@@ -148,6 +148,11 @@ impl CoreClient {
         self.first_answer(|url| wire.exchange_envelope(url, body.clone(), silence)).await
     }
 
+    /// Whether the wire carries the additions of messages.
+    pub(crate) fn has_envelopes(&self) -> bool {
+        self.wire.envelopes().is_some()
+    }
+
     /// The same for a message without additions, which does not wait.
     pub(crate) async fn exchange(&self, request: Request) -> Result<Answer, Error> {
         Ok(self.exchange_envelope(request.into(), Duration::ZERO).await?.message)

@@ -171,3 +171,11 @@ pub const DELTAS_APART_BYTES_MAX: usize = 64 << 10;
 pub const CLOCK_OFFSET_STEP_MS: u64 = 20;
 /// How many tokens an edge can have.
 pub const TOKENS_MAX: usize = 1_000;
+
+/// How often an edge asks what has become of the stranded work that the core lists.
+pub(crate) const REPORT_PAUSE: Duration = Duration::from_secs(5);
+/// The pause grows by that much for so many entries, because each costs about 100 bytes.
+pub(crate) const TICKETS_PER_REPORT_PAUSE: usize = 25;
+pub(crate) const REPORT_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The shortest time between two reports.
+pub(crate) const REPORT_DELAY: Duration = Duration::from_millis(100);

@@ -34,7 +34,7 @@
 //!   in the outbox until the answer arrives, but no longer affects the view. For a day the edge remembers the
 //!   operation, in case the core is restored from older data.
 //! - *stranded*: the core refused the change, or it could not be reapplied. Readers no longer see it. It is kept until
-//!   a person retries or discards it.
+//!   a person retries or discards it, here or at the core.
 //!
 //! The row of a change is written once (`keys/change.rs`). Its later states are bits in small rows that many changes share.
 //!
@@ -118,12 +118,14 @@ pub(crate) mod known;
 mod live;
 mod migration;
 mod moment;
+mod offers;
 mod outbox;
 mod progress;
 mod push;
 mod query;
 mod read;
 mod rebase;
+mod rule;
 mod schema;
 mod shown;
 mod stored;
@@ -149,6 +151,7 @@ pub use install::{Installed, Welcomed};
 use kept::RunningTime;
 use known::{ClusterView, SharedClusterView};
 use live::LiveDocuments;
+use offers::Unoffered;
 use outbox::{Outbox, PendingChange, PendingPhase};
 pub use progress::Progress;
 pub use push::PushOutcome;
@@ -376,6 +379,7 @@ pub struct Replica {
     oldest_tombstone_ms: Option<u64>,
     kept_bytes_max: u64,
     stranded: u64,
+    unoffered: Unoffered,
     /// Transactions of which the present step has stranded a member.
     broken: BTreeSet<Positions>,
     /// Set while a transaction is prepared. Operations that are reapplied for the view alone keep this incarnation, so that
@@ -532,7 +536,8 @@ impl Replica {
         let first = || Subscribed::to(subscription.clone().unwrap_or(Subscription::All));
         let subscribed = subscribed.unwrap_or_else(first);
         let known = ClusterView::new(identity.replica.clone(), core, subscribed.wanted.clone(), identity.home);
-        let known = known.with_catalog(&catalog).with_rights(identity.may.clone()).with_subscription(&subscribed);
+        let mut known = known.with_catalog(&catalog).with_rights(identity.may.clone()).with_subscription(&subscribed);
+        known.rules = stored_value(&table, &keys::catalog::RULES, ())?.map(Arc::new);
         let time = stored_value(&table, &keys::time::ROWS, ())?;
         let latest = LatestTime::stored(time.unwrap_or_default(), clock.counted_ms());
         let running = RunningTime::load(&table, &keys::kept::ROWS, clock.as_ref())?;
@@ -579,6 +584,7 @@ impl Replica {
             oldest_tombstone_ms: Some(0),
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
+            unoffered: Unoffered::After(None),
             broken: BTreeSet::new(),
             view_incarnation: None,
             responses,

@@ -207,7 +207,9 @@ impl Scheduler {
 
     /// Without threads, a dry run would only do the work twice.
     pub(crate) fn needs_dry_run(&self, collection: &CollectionName) -> bool {
-        HAS_THREADS && self.0.reader.known().collection(collection).is_ok_and(|collection| collection.plugin.is_some())
+        let known = self.0.reader.known();
+        HAS_THREADS
+            && (known.collection(collection).is_ok_and(|it| it.plugin.is_some()) || known.rule(collection).is_some())
     }
 
     fn with_plugins<'a>(&self, documents: impl IntoIterator<Item = &'a Address>) -> BTreeSet<CollectionName> {

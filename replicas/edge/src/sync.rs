@@ -1,6 +1,7 @@
 //! The requests to the core: hello, push, pull, and downloads of plugins. This module only carries messages; the
 //! replica decides what the answers mean.
 
+mod offers;
 mod pull;
 mod push;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use skerry_channel::envelope::{MOVE_WAITS, RIGHTS_CHANGED};
+use skerry_channel::envelope::{Envelope, MOVE_WAITS, RIGHTS_CHANGED};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pushed, Refusal, Request, TREE_PROTOCOL, Welcome,
@@ -140,6 +141,8 @@ pub(crate) struct Activity {
     pushing: [Semaphore; SHARDS_MAX],
     /// One task at a time pulls a series of batches. Another one would download the same documents.
     streaming: Semaphore,
+    /// One task at a time reports stranded work, so that a discard follows its offer.
+    reporting: Semaphore,
     /// Why the core has held back new data in its last answer.
     pub(crate) delay: watch::Sender<Option<String>>,
     /// The moves of which the replica has been told.
@@ -150,7 +153,15 @@ impl Default for Activity {
     fn default() -> Self {
         let pushing = std::array::from_fn(|_| Semaphore::new(1));
         let (has_pushed, has_returned, delay, moved) = Default::default();
-        Self { has_pushed, has_returned, pushing, streaming: Semaphore::new(1), delay, moved }
+        Self {
+            has_pushed,
+            has_returned,
+            pushing,
+            streaming: Semaphore::new(1),
+            reporting: Semaphore::new(1),
+            delay,
+            moved,
+        }
     }
 }
 
@@ -159,7 +170,9 @@ impl Exchange {
     pub(crate) async fn hello(&self) -> Result<(), Error> {
         let hello = self.owner.run(|replica| Ok(replica.hello())).await?;
         let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.counted_ms());
-        let welcome = match self.core.exchange(Request::Hello(hello)).await? {
+        let Envelope { message, with } =
+            self.core.exchange_envelope(Request::Hello(hello).into(), Duration::ZERO).await?;
+        let welcome = match message {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
                 self.scheduler.sync([].into(), name, |replica, name| replica.leave_name(&name)).await?;
@@ -175,6 +188,13 @@ impl Exchange {
             }
         };
         self.activity.has_returned.store(true, Ordering::Relaxed);
+        let (catalog, rules) = (welcome.catalog.version, with.rules);
+        let take_rules = move |replica: &mut Replica, welcomed: Welcomed| {
+            if matches!(welcomed, Welcomed::Home | Welcomed::Returning) {
+                replica.take_rules(catalog, rules.clone());
+            }
+            welcomed
+        };
         if welcome.protocol < TREE_PROTOCOL {
             self.owner.run(|replica| Ok(replica.check_older_core())).await?.map_err(Error::Refused)?;
         }
@@ -196,7 +216,8 @@ impl Exchange {
                 // The questions have taken some time, which must not count as a difference of the clocks.
                 let waited_ms = clock.counted_ms().saturating_sub(welcomed_ms);
                 let welcome = Welcome { now_ms: welcome.now_ms.saturating_add(waited_ms), ..welcome };
-                replica.welcomed_with(welcome, sent_ms.saturating_add(waited_ms), &findings)
+                let welcomed = replica.welcomed_with(welcome, sent_ms.saturating_add(waited_ms), &findings)?;
+                Ok(take_rules(replica, welcomed))
             };
             // Kept changes of any collection may become pending again.
             let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
@@ -205,7 +226,10 @@ impl Exchange {
             // Only the next hello finds out whether the edge's name is free in the new cluster.
             return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }
-        self.check_welcome(self.owner.run(move |replica| replica.welcomed(welcome, sent_ms)).await?)
+        let take = move |replica: &mut Replica| {
+            replica.welcomed(welcome, sent_ms).map(|welcomed| take_rules(replica, welcomed))
+        };
+        self.check_welcome(self.owner.run(take).await?)
     }
 
     async fn note_move(&self) -> Result<(), Stopped> {
@@ -349,7 +373,8 @@ impl Exchange {
         match self.core.component(name, &digest).await {
             Ok(component) => {
                 let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
-                let profile = profile_of(digest, known.collections().map(Arc::as_ref));
+                let of_rule = known.rules().iter().find(|rule| rule.digest == digest).map(|rule| &*rule.profile);
+                let profile = of_rule.unwrap_or_else(|| profile_of(digest, known.collections().map(Arc::as_ref)));
                 self.store_component(digest, profile, component).await
             }
             Err(error) => Ok(Err(error.to_string())),
@@ -417,7 +442,12 @@ impl Exchange {
                 pushed?;
             }
         }
-        self.catch_up().await
+        self.catch_up().await?;
+        // Somebody at the core may have applied work since.
+        let stranded = counts.borrow().stranded;
+        self.report_work().await?;
+        let has_fewer = counts.borrow().stranded < stranded;
+        if has_fewer { self.catch_up().await } else { Ok(()) }
     }
 }
 

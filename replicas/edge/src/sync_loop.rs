@@ -138,9 +138,10 @@ impl SyncLoop {
         self.link.send_replace(LinkState::up());
         tracing::info!(core = self.exchange.core.url(), "connected to the core");
         let outcome = tokio::select! {
-            pushing = self.push() => pushing,
-            pulling = self.pull() => pulling,
-        };
+                   pushing = self.push() => pushing,
+                   pulling = self.pull() => pulling,
+        reporting = self.report() => reporting,
+               };
         match outcome {
             Err(error) => error,
             Ok(never) => match never {},
@@ -213,6 +214,24 @@ impl SyncLoop {
                 pulled = self.exchange.pull(limits::PULL_WAIT_MS) => drop(pulled?),
                 _ = counts.wait_for(is_urgent), if !was_urgent => {}
             }
+        }
+    }
+
+    /// Reports stranded work when it changes, and now and then while there is any.
+    async fn report(&self) -> Result<std::convert::Infallible, Error> {
+        let mut counts = self.exchange.owner.counts();
+        loop {
+            let stranded = counts.borrow_and_update().stranded;
+            let listed = self.exchange.report_work().await?;
+            let rounds = u32::try_from(listed.div_ceil(limits::TICKETS_PER_REPORT_PAUSE)).unwrap_or(u32::MAX);
+            let pause = limits::REPORT_PAUSE.saturating_mul(rounds.max(1)).min(limits::REPORT_PAUSE_MAX);
+            tokio::select! {
+                biased;
+                _ = counts.wait_for(|counts| counts.stranded != stranded) => {}
+                () = sleep(pause), if stranded > 0 || listed > 0 => {}
+            }
+            // A transaction, or a batch, strands many changes in a short time.
+            sleep(limits::REPORT_DELAY).await;
         }
     }
 

@@ -25,6 +25,8 @@ pub mod plugin;
 pub mod policy;
 pub mod problem;
 pub mod request;
+#[doc(hidden)]
+pub mod rule;
 pub mod testing;
 pub mod transaction;
 pub mod violation;

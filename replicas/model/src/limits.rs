@@ -86,3 +86,7 @@ pub const LIVE_DOCUMENT_OVERHEAD_BYTES: u64 = 2 << 10;
 
 const _: () = assert!(HISTORY_BYTES_MAX > HISTORY_BYTES_MIN + 2 * HISTORY_GROWTH * DOCUMENT_BYTES_MAX);
 const _: () = assert!(CLIENT_DELTA_CHANGES <= DELTA_CHANGES_MAX);
+
+/// Bytes of all documents that a write rule gets for one merge.
+#[doc(hidden)]
+pub const RULE_INPUT_BYTES_MAX: usize = 256 << 20;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::ids::{self, PluginDigest, PluginName, Writer};
+use crate::rule::WriteRule;
 
 /// The policy of a collection. Written as text it is `strict`, `lww`, `json`, `counter`, `set`, `plugin:NAME` (always
 /// uses the plugin's active version) or `plugin:NAME@DIGEST` (always uses this version).
@@ -238,6 +239,12 @@ pub trait Resolver: Send + Sync {
     fn documents(&self) -> Option<&dyn DocumentResolver> {
         None
     }
+
+    /// The write rule that the same plugin exports.
+    #[doc(hidden)]
+    fn rule(&self) -> Option<&dyn WriteRule> {
+        None
+    }
 }
 
 /// The write that gave a field its value on one side of a [`DocumentConflict`].
@@ -309,7 +316,7 @@ pub enum EngineKind {
 #[serde(rename_all = "kebab-case")]
 pub enum World {
     /// The plugin is a [`Resolver`]: it decides what readers see of conflicts.
-    // Includes document resolvers, so that a plugin can become one, and older edges can still read the catalog.
+    // Includes document resolvers and write rules, so that a plugin can become one, and older edges can still read the catalog.
     #[default]
     Resolver,
     /// The plugin is a [`MergePolicy`]: it defines a kind of document and how its states merge.

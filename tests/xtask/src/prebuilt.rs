@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use skerry_toolchain::{Crate, Toolchain, Versions, toolchains};
 
-/// The bundled plugins. The package of plugin NAME is `skerry-NAME` in plugins/standard/NAME.
-const NAMES: [&str; 6] =
-    ["bounded-counter", "calendar-booking", "max-register", "multi-value", "ordered-list", "stock"];
+/// The bundled plugins, and the rule of the tests. The package of plugin NAME is `skerry-NAME`.
+const NAMES: [&str; 7] =
+    ["bounded-counter", "calendar-booking", "max-register", "multi-value", "ordered-list", "stock", TEST_RULE];
+const TEST_RULE: &str = "test-rule";
 /// Copies of plugins/wit. A published crate has only its own folder, and links would fail on Windows.
 const CONTRACT_COPIES: [&str; 2] = ["guest-sdk/wit", "plugins/runtime/wit"];
 const DIGESTS: &str = "plugins/prebuilt/digests.toml";
@@ -39,11 +40,9 @@ pub(crate) enum Error {
     Encode { source: toml::ser::Error },
     #[error("{DIGESTS} does not list {name}: run `cargo xtask prebuilt`")]
     Missing { name: &'static str },
-    #[error("plugins/prebuilt/{name}.wasm has the digest {found}, but {DIGESTS} says {expected}")]
+    #[error("{name}.wasm has the digest {found}, but {DIGESTS} says {expected}")]
     Digest { name: &'static str, expected: String, found: String },
-    #[error(
-        "the sources of {name} have changed since plugins/prebuilt/{name}.wasm was built: run `cargo xtask prebuilt`"
-    )]
+    #[error("the sources of {name} have changed since {name}.wasm was built: run `cargo xtask prebuilt`")]
     Sources { name: &'static str },
     #[error("a fresh build of {name} has the digest {found}, {DIGESTS} says {expected}: run `cargo xtask prebuilt`")]
     Rebuilt { name: &'static str, expected: String, found: String },
@@ -87,7 +86,7 @@ fn build_all(root: &Path) -> Result<String, Error> {
     let mut plugins = BTreeMap::new();
     for name in NAMES {
         let component = build(root, name, &toolchain)?;
-        write(&root.join(format!("plugins/prebuilt/{name}.wasm")), &component)?;
+        write(&paths(root, name).1, &component)?;
         let plugin = Plugin { digest: digest(&component), bytes: component.len(), sources: sources(root, name)? };
         plugins.insert(name.to_owned(), plugin);
     }
@@ -106,7 +105,7 @@ fn check(root: &Path) -> Result<String, Error> {
     let record: Record = toml::from_slice(&read(&root.join(DIGESTS))?).map_err(|source| Error::Record { source })?;
     for name in NAMES {
         let plugin = record.plugins.get(name).ok_or(Error::Missing { name })?;
-        let found = digest(&read(&root.join(format!("plugins/prebuilt/{name}.wasm")))?);
+        let found = digest(&read(&paths(root, name).1)?);
         if found != plugin.digest {
             return Err(Error::Digest { name, expected: plugin.digest.clone(), found });
         }
@@ -135,12 +134,22 @@ fn build(root: &Path, name: &'static str, toolchain: &Toolchain) -> Result<Vec<u
     Ok(skerry_toolchain::build(krate, toolchain)?)
 }
 
+/// The folder of a plugin's package, and the file of its component.
+fn paths(root: &Path, name: &str) -> (PathBuf, PathBuf) {
+    let (package, folder) = match name {
+        TEST_RULE => (root.join("tests/rule"), root.join("tests/rule")),
+        _ => (root.join("plugins/standard").join(name), root.join("plugins/prebuilt")),
+    };
+    (package, folder.join(format!("{name}.wasm")))
+}
+
 /// BLAKE3 over the paths and contents of all files that a plugin is built from.
 fn sources(root: &Path, name: &str) -> Result<String, Error> {
-    let mut files = vec![root.join("guest-sdk/Cargo.toml")];
-    for folder in ["guest-sdk/src", "guest-sdk/wit", &format!("plugins/standard/{name}")] {
-        collect(&root.join(folder), &mut files)?;
+    let (mut files, (package, component)) = (vec![root.join("guest-sdk/Cargo.toml")], paths(root, name));
+    for folder in [root.join("guest-sdk/src"), root.join("guest-sdk/wit"), package] {
+        collect(&folder, &mut files)?;
     }
+    files.retain(|file| *file != component);
     files.sort();
     let mut hasher = blake3::Hasher::new();
     for file in files {

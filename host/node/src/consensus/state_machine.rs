@@ -340,7 +340,7 @@ impl StateMachine {
                 }
                 moved = application.catalog;
                 self.header.scn = application.scn;
-                if record.effect.is_content() {
+                if record.is_content() {
                     content = application.scn;
                 }
                 self.header.cluster = application.founded.or(self.header.cluster);

@@ -12,6 +12,7 @@ use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{CatalogStep, MemberStep};
+use crate::shard::envelope::{EffectEnvelope, StepEnvelope};
 use crate::shard::format::Format;
 use crate::shard::raft::{Entry, LogId, Membership, NodeAddress, Vote};
 use crate::shard::record::{Effect, Record};
@@ -61,8 +62,8 @@ pub(super) fn plan(
 ) -> Result<Plan, Error> {
     let sole = sole(survivor, timeline, choices)?;
     let catalog = survivor.shards.first().ok_or(Error::Empty { shard: ShardId::new(0) })?;
-    let mut steps = steps_ahead(catalog, &survivor.shards)?;
-    let reached = steps.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after(step));
+    let (ahead, mut steps) = (steps_ahead(catalog, &survivor.shards)?, Vec::new());
+    let reached = ahead.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after_envelope(step));
     let members = reached.members;
     if members.is_gone(sole.node) {
         // A node that still votes may be the only one with data. Nodes of older formats would not take back its removal.
@@ -93,8 +94,9 @@ pub(super) fn plan(
         revocations.extend(ended);
     }
     let versions = std::iter::successors(Some(catalog.reached.catalog.version.next()), |last| Some(last.next()));
-    let steps = versions.zip(steps).map(|(version, step)| Effect::Catalog { version, step });
-    let catalog_effects: Vec<_> = steps.chain(revocations).collect();
+    let steps = ahead.into_iter().chain(steps.into_iter().map(StepEnvelope::from));
+    let steps = versions.zip(steps).map(|(version, step)| step.into_effect(version));
+    let catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(EffectEnvelope::from)).collect();
     let mut endings = BTreeMap::new();
     for shard in &survivor.shards {
         let last = shard.reached.last.ok_or(Error::Empty { shard: shard.id })?;
@@ -124,8 +126,8 @@ fn is_done(shard: &Shard, sole: &SoleCluster) -> bool {
 
 /// The catalog steps that another shard has in this folder, but not shard 0. They were committed, since other shards
 /// get each step from shard 0.
-fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<CatalogStep>, Error> {
-    let mut ahead: BTreeMap<CatalogVersion, CatalogStep> = BTreeMap::new();
+fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<StepEnvelope>, Error> {
+    let mut ahead: BTreeMap<CatalogVersion, StepEnvelope> = BTreeMap::new();
     for shard in shards {
         for (version, step) in &shard.reached.steps {
             let known = catalog.reached.steps.get(version).or_else(|| ahead.get(version));
@@ -140,14 +142,21 @@ fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<CatalogStep>, Er
     Ok(ahead.into_values().collect())
 }
 
-fn ending(shard: &Shard, last: LogId, sole: &SoleCluster, effects: &[Effect], now: Scn) -> Result<Ending, Error> {
+fn ending(
+    shard: &Shard,
+    last: LogId,
+    sole: &SoleCluster,
+    effects: &[EffectEnvelope],
+    now: Scn,
+) -> Result<Ending, Error> {
     let voted = shard.vote.map_or(0, |vote| vote.leader_id.term);
     let term = voted.max(last.leader_id.term).checked_add(1).ok_or(Error::LastTerm { shard: shard.id })?;
     let vote = Vote::new_committed(term, sole.node);
     let found = Effect::Found { cluster: sole.cluster, timeline: sole.timeline };
     let format = shard.reached.catalog.format;
-    let records =
-        std::iter::once(found).chain(effects.iter().cloned()).map(|effect| Record::new(format, now, effect).encode());
+    let records = std::iter::once(found.into())
+        .chain(effects.iter().cloned())
+        .map(|effect| Record::of_envelope(format, now, effect).encode());
     let group = EntryPayload::Membership(sole.membership());
     let payloads = std::iter::once(group).chain(records.map(EntryPayload::Normal));
     let entry = |(index, payload)| Entry { log_id: LogId::new(vote.leader_id.to_committed(), index), payload };

@@ -9,7 +9,8 @@ use skerry_model::{CatalogVersion, ClusterId, Scn, Timeline};
 use super::Error;
 use super::credentials::Credentials;
 use crate::consensus::state_machine::OwnRows;
-use crate::shard::catalog::{Catalog, CatalogStep};
+use crate::shard::catalog::Catalog;
+use crate::shard::envelope::StepEnvelope;
 use crate::shard::raft::{Entry, LogId, Membership};
 use crate::shard::record::{Effect, Record};
 
@@ -25,13 +26,13 @@ pub(super) struct LogEnd {
     pub(super) membership: Membership,
     pub(super) catalog: Catalog,
     /// Every step, by the catalog version that it led to.
-    pub(super) steps: BTreeMap<CatalogVersion, CatalogStep>,
+    pub(super) steps: BTreeMap<CatalogVersion, StepEnvelope>,
     pub(super) credentials: Credentials,
 }
 
 impl LogEnd {
     /// The state in the rows, without the log entries after it.
-    pub(super) fn of(rows: OwnRows, steps: Vec<(CatalogVersion, CatalogStep)>, credentials: Credentials) -> Self {
+    pub(super) fn of(rows: OwnRows, steps: Vec<(CatalogVersion, StepEnvelope)>, credentials: Credentials) -> Self {
         let OwnRows { header, membership, catalog, .. } = rows;
         Self {
             last: header.applied,
@@ -57,35 +58,14 @@ impl LogEnd {
                 let record = Record::decode(&command)?;
                 self.scn = Scn::assign(self.scn, record.proposed)?;
                 self.credentials.apply(&record.effect);
-                match record.effect {
-                    Effect::Found { cluster, timeline } => self.line = Some((cluster, timeline)),
-                    Effect::Catalog { version, step } if version == self.catalog.version.next() => {
-                        self.catalog = self.catalog.after(&step);
-                        self.steps.insert(version, step);
-                    }
-                    Effect::Catalog { .. }
-                    | Effect::Documents(_)
-                    | Effect::Changes(_)
-                    | Effect::Finished(_)
-                    | Effect::ForgetDecisions(_)
-                    | Effect::ForgetAnswers { .. }
-                    | Effect::Archived { .. }
-                    | Effect::Forget(_)
-                    | Effect::ForgetCollection(_)
-                    | Effect::ForgetCollectionFrom(..)
-                    | Effect::ForgetEpoch(_)
-                    | Effect::IndexConflicts
-                    | Effect::IndexAutomergeIds
-                    | Effect::AdvanceIndex(..)
-                    | Effect::Pulled(_)
-                    | Effect::ForgetFeed { .. }
-                    | Effect::Nothing
-                    | Effect::Token { .. }
-                    | Effect::Edge { .. }
-                    | Effect::Issuers(_)
-                    | Effect::ReceiptSecret(_)
-                    | Effect::Audit { .. }
-                    | Effect::PluginChunk { .. } => {}
+                if let Effect::Found { cluster, timeline } = record.effect {
+                    self.line = Some((cluster, timeline));
+                }
+                if let Some((version, step)) = record.catalog_step()
+                    && version == self.catalog.version.next()
+                {
+                    self.catalog = self.catalog.after_envelope(&step);
+                    self.steps.insert(version, step);
                 }
             }
         }

@@ -48,11 +48,12 @@ use super::leader::HOW_TO_A_QUORUM;
 use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::network::adapter::Lease as _;
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
 use crate::consensus::state_machine::StateMachine;
 use crate::evaluate::limits::RECORD_BYTES_MAX;
 use crate::fusion::slots::Touched;
 use crate::node::limits::{IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::shard::envelope::{EffectEnvelope, FurtherEffect};
 use crate::shard::raft::{Command, LeaderTerm, Raft};
 use crate::shard::record::{Applied, Effect, Record};
 
@@ -98,9 +99,15 @@ impl ProposalCounts {
 impl Node {
     /// Proposes an effect to a shard that this node leads, and waits until it is applied here.
     pub async fn propose(&self, shard: &Shard, effect: Effect) -> Result<Proposed, Refused> {
+        self.propose_envelope(shard, effect.into()).await
+    }
+
+    /// The same, with the addition of the effect.
+    #[doc(hidden)]
+    pub async fn propose_envelope(&self, shard: &Shard, envelope: EffectEnvelope) -> Result<Proposed, Refused> {
         let scn = self.next_scn(shard);
-        let changes_answers = effect.changes_answers();
-        let command = Record::new(shard.state.catalog().format, scn, effect).encode();
+        let changes_answers = envelope.effect.changes_answers();
+        let command = Record::of_envelope(shard.state.catalog().format, scn, envelope).encode();
         let in_flight = shard.reserve_in_flight(command.bytes().len()).await?;
         let gate =
             if changes_answers { Gate::Closed(vec![self.close(shard, Touched::All).await?]) } else { Gate::Unneeded };
@@ -122,6 +129,28 @@ impl Node {
         };
         shard.proposals.count(&outcome);
         outcome
+    }
+
+    /// Has the leader of a shard log an effect that may be repeated, and waits until this node has applied it.
+    #[doc(hidden)]
+    pub async fn log_further(&self, shard: &Shard, effect: FurtherEffect) -> Result<(), Problem> {
+        let here = || self.log_further_here(shard, effect.clone());
+        let with = || RequestAdditions { effect: Some(effect.clone()), ..RequestAdditions::default() };
+        let asked = || RequestEnvelope { request: Request::ReadIndex, with: with() };
+        let answer = |response| if let Response::Token(index) = response { Some(*index) } else { None };
+        let index = self.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await?;
+        self.await_applied(shard, index).await
+    }
+
+    /// The same on the leader. Returns the index of the record.
+    #[doc(hidden)]
+    pub async fn log_further_here(&self, shard: &Shard, effect: FurtherEffect) -> Result<u64, Refused> {
+        self.check_disk(shard)?;
+        self.check_archive(shard)?;
+        match self.propose_envelope(shard, effect.into()).await? {
+            Proposed::Installed(version) => Ok(version.ordinal.index),
+            Proposed::Stale => unreachable!("such an effect has no precondition"),
+        }
     }
 
     /// The SCN to propose: that of the current time, or the one after the last SCN if that is later.

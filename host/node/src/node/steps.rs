@@ -16,16 +16,16 @@ use super::conditions::check_conditions;
 use super::propose::Proposed;
 use super::refused::Refused;
 use super::shard::Shard;
-use crate::consensus::network::message::{Lane, Request, Response};
+use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
 use crate::evaluate::{json_engine, storage_problem};
 use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT, READ_TIMEOUT};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::envelope::StepEnvelope;
 use crate::shard::format::Format;
 use crate::shard::keys::Unreadable;
 use crate::shard::keys::catalog as rows;
 use crate::shard::read;
-use crate::shard::record::Effect;
 
 /// How long to wait after an error before the steps are carried to the shard again.
 const CARRY_PAUSE: Duration = Duration::from_millis(200);
@@ -47,7 +47,16 @@ impl Node {
     /// # Errors
     /// Also a problem of the kind `precondition-failed`.
     pub async fn change_catalog_if(&self, step: CatalogStep, conditions: &Conditions) -> Result<(), Problem> {
-        let is_conditional = *conditions != Conditions::default();
+        self.take_step(step.into(), conditions).await
+    }
+
+    /// The same, with the addition of the step.
+    #[doc(hidden)]
+    pub async fn take_step(&self, envelope: StepEnvelope, conditions: &Conditions) -> Result<(), Problem> {
+        let (step, is_conditional) = (&envelope.step, *conditions != Conditions::default());
+        if envelope.with.is_some() {
+            self.await_format(Format::SELECTORS, "write rules").await?;
+        }
         if is_conditional {
             self.await_format(Format::RESOLVERS, "conditions on collections").await?;
         }
@@ -58,16 +67,19 @@ impl Node {
             self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
         }
         let shard = self.catalog_shard();
-        let here = || self.step_here_if(shard, step.clone(), conditions);
-        let request = || match is_conditional {
-            true => Request::CatalogIf(step.clone(), Box::new(conditions.clone())),
-            false => Request::Catalog(step.clone()),
+        let here = || self.take_step_here(shard, envelope.clone(), conditions);
+        let request = || RequestEnvelope {
+            request: match is_conditional {
+                true => Request::CatalogIf(step.clone(), Box::new(conditions.clone())),
+                false => Request::Catalog(step.clone()),
+            },
+            with: RequestAdditions { step: envelope.with.clone(), ..RequestAdditions::default() },
         };
         let answer = |response| match response {
             Response::Catalog(version) => Some(*version),
             _ => None,
         };
-        let version = self.at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
+        let version = self.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
         self.await_catalog(version).await
     }
 
@@ -107,6 +119,18 @@ impl Node {
         step: CatalogStep,
         conditions: &Conditions,
     ) -> Result<CatalogVersion, Refused> {
+        self.take_step_here(shard, step.into(), conditions).await
+    }
+
+    /// The same, with the addition of the step.
+    #[doc(hidden)]
+    pub async fn take_step_here(
+        &self,
+        shard: &Shard,
+        envelope: StepEnvelope,
+        conditions: &Conditions,
+    ) -> Result<CatalogVersion, Refused> {
+        let step = &envelope.step;
         // Some changes are allowed even if the disk is full, because they can end that: this node may have to be replaced, or
         // its log may wait for an archive.
         let helps =
@@ -118,23 +142,23 @@ impl Node {
         for _ in 0..EVALUATIONS_MAX {
             self.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
-            if let Some(name) = step.collection()
+            if let Some(name) = envelope.collection()
                 && let Err(problem) = check_conditions(self.timeline(), &catalog, name, conditions)
             {
                 // The refusal is a read, so this node must still be the leader.
                 self.local_read_index(shard).await?;
                 return Err(problem.into());
             }
-            check_template(&step)?;
-            check_component(shard, &step)?;
-            if !catalog.check(&step).map_err(Problem::from)? {
+            check_template(step)?;
+            check_component(shard, step)?;
+            if !catalog.check_envelope(&envelope)? {
                 self.local_read_index(shard).await?;
                 return Ok(catalog.version);
             }
             let version = catalog.version.next();
-            let effect = Effect::Catalog { version, step: step.clone() };
-            if let Proposed::Installed(..) = self.propose(shard, effect).await? {
-                tracing::info!(%version, ?step, "the catalog changed");
+            if let Proposed::Installed(..) = self.propose_envelope(shard, envelope.clone().into_effect(version)).await?
+            {
+                tracing::info!(%version, step = ?envelope, "the catalog changed");
                 return Ok(version);
             }
         }
@@ -195,8 +219,8 @@ impl Node {
         let mut version = from;
         for (_, row) in found.map_err(|error| error.to_string())? {
             version = version.next();
-            let (_, step) = rows::decode_step(&row).map_err(|error: Unreadable| error.to_string())?;
-            self.propose(shard, Effect::Catalog { version, step }).await.map_err(text)?;
+            let (_, step) = rows::decode_envelope(&row).map_err(|error: Unreadable| error.to_string())?;
+            self.propose_envelope(shard, step.into_effect(version)).await.map_err(text)?;
         }
         Ok(())
     }

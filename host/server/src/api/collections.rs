@@ -21,23 +21,27 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Moment};
 use skerry_model::{CollectionName, document::pointer};
 
+use super::Services;
 use crate::documents::DocumentService;
 use crate::documents::requests::NOW;
 use crate::links::LinkService;
 use crate::node::Node;
 use crate::node::conditions::{check_conditions, collection_etag};
+use crate::plugins::PluginService;
 use crate::shard::catalog::shared::Sharing;
 use crate::shard::catalog::{self, Catalog, CatalogStep};
 
 /// The largest request body: a template and the other settings of a collection.
 const BODY_BYTES_MAX: usize = 2 * TEMPLATE_BYTES_MAX;
 
-pub(super) fn routes(node: Node, documents: DocumentService, links: LinkService) -> Router {
+pub(super) fn routes(services: &Services) -> Router {
+    let Services { node, documents, links, plugins, .. } = services.clone();
     Router::new()
         .route("/v1/collections", get(list))
         .route("/v1/collections/{collection}", get(show).put(put).delete(delete))
         .route("/v1/collections/{collection}/home", axum::routing::put(set_home))
         .layer(Extension(links))
+        .layer(Extension(plugins))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(Extension(documents))
         .with_state(node)
@@ -102,6 +106,7 @@ async fn show(
 
 async fn put(
     State(node): State<Node>,
+    Extension(plugins): Extension<PluginService>,
     Named(name): Named<CollectionName>,
     headers: HeaderMap,
     JsonBody(spec): JsonBody<CollectionSpec>,
@@ -115,6 +120,7 @@ async fn put(
     let catalog = node.newest_catalog().await?;
     // The step follows from this catalog, so the conditions must hold here as well as at the leader.
     check_conditions(node.timeline(), &catalog, &name, &conditions)?;
+    plugins.check_policy(&catalog, &spec.policy).await?;
     let known = catalog.collection(&name);
     let has_form = |known: &catalog::Collection| {
         (&known.template, &known.text, &known.inbox) == (&template, &spec.text, &spec.inbox)

@@ -22,6 +22,7 @@ mod plugins;
 mod replicas;
 mod restores;
 mod rights;
+mod rules;
 mod schemas;
 mod stranded;
 mod sync;
@@ -148,17 +149,17 @@ pub(crate) fn dispatcher(
     let Services { node, documents, transactions, plugins, membership, archive, access: tokens, sync, links, queries } =
         services.clone();
     let administration = Router::new()
-        .merge(collections::routes(node.clone(), documents.clone(), links.clone()))
+        .merge(collections::routes(services))
         .merge(indexes::routes(queries.clone()))
         .merge(plugins::routes(node.clone(), plugins.clone()))
         .merge(cluster::routes(node.clone(), membership))
         .merge(restores::routes(transactions.clone()))
         .merge(schemas::routes(documents.clone()))
+        .merge(rules::routes(services.clone()))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
-        .merge(stranded::routes(links.clone()))
         .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
@@ -170,9 +171,11 @@ pub(crate) fn dispatcher(
         .merge(of_documents.router())
         .merge(links::routes(services.clone(), &frames))
         .merge(history::routes(documents.clone()))
+        .merge(stranded::routes(services.clone()))
         .merge(schemas::trials(documents.clone()))
         .merge(conflicts::routes(documents.clone()))
         .merge(changes::routes(documents, queries))
+        .merge(rules::trials(plugins.clone()))
         .merge(plugins::trials(plugins))
         .merge(tokens::explanation(tokens.clone()))
         .merge(console::routes(services.clone()))

@@ -10,14 +10,15 @@ use axum::routing::{get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use skerry_api::bodies::{
-    Deployed, DocumentTrial, DocumentTrialResult, DryRun, LastMerge, Plugin, PluginVersion, Plugins, Rollback,
-    RolledBack, Trial, TrialResult,
+    Deployed, DocumentTrial, DocumentTrialResult, LastMerge, Plugin, PluginVersion, Rollback, RolledBack, Trial,
+    TrialResult,
 };
 use skerry_api::extract::{AtDocument, Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, OptionalJsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
+use skerry_api::rules::{AllPlugins, DeploymentTrial, PluginWithExports, Verdict, WriteTrial};
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::plugin::PluginCalls;
 use skerry_model::policy::{Conflict, DocumentConflict};
@@ -52,13 +53,14 @@ pub(super) fn trials(plugins: PluginService) -> Router {
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::PluginNotFound];
-    api.get("/v1/plugins", "Lists all plugins").answers::<Plugins>(200);
+    api.get("/v1/plugins", "Lists all plugins").answers::<AllPlugins>(200);
     let mut show = api.get("/v1/plugins/{name}", "Describes a plugin, or sends its component");
-    show.query::<ShowParameters>().answers::<Plugin>(200).answers_as(200, WASM).problems(NOT_FOUND);
+    show.query::<ShowParameters>().answers::<PluginWithExports>(200).answers_as(200, WASM).problems(NOT_FOUND);
     show.problems(&[ProblemKind::Refused]);
     let mut deploy = api.put("/v1/plugins/{name}", "Deploys a component, or says what that would change");
     deploy.query::<DeployParameters>().takes_as(WASM).answers::<Outcome>(200).problems(&[ProblemKind::NotWritableHere]);
-    let mut trial = api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts");
+    let mut trial =
+        api.post("/v1/plugins/{name}/try", "Says how a resolver would decide conflicts, or a rule would judge a write");
     trial.takes::<AnyTrial>().answers::<AnyTrialResult>(200).problems(NOT_FOUND);
     let mut last_merge = api.get(LAST_MERGE, "The last input that a document resolver gets for the view of a document");
     last_merge.answers::<LastMerge>(200).problems(&[ProblemKind::CollectionNotFound]);
@@ -73,7 +75,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 enum Outcome {
     Deployed(Deployed),
     /// With `?dry_run=true`.
-    Tried(DryRun),
+    Tried(DeploymentTrial),
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -94,13 +96,17 @@ struct DeployParameters {
     dry_run: bool,
 }
 
-async fn list(State((node, plugins)): State<(Node, PluginService)>) -> Result<Json<Plugins>, ProblemResponse> {
+async fn list(State((node, plugins)): State<(Node, PluginService)>) -> Result<Json<AllPlugins>, ProblemResponse> {
     let catalog = node.newest_catalog().await?;
     let digests: Vec<_> =
         catalog.plugins().flat_map(|(_, known)| &known.versions).map(|version| version.digest).collect();
     let mut calls = plugins.plugin_calls(&digests).await.into_iter();
-    let plugins = catalog.plugins().map(|(name, known)| describe(&catalog, name, known, &mut calls)).collect();
-    Ok(Json(Plugins { plugins }))
+    let mut all = Vec::new();
+    for (name, known) in catalog.plugins() {
+        let exports = plugins.exports(known.active).await?;
+        all.push(PluginWithExports { plugin: describe(&catalog, name, known, &mut calls), exports });
+    }
+    Ok(Json(AllPlugins { plugins: all }))
 }
 
 async fn show(
@@ -116,7 +122,10 @@ async fn show(
     if !wants_component {
         let digests: Vec<_> = known.versions.iter().map(|version| version.digest).collect();
         let mut calls = plugins.plugin_calls(&digests).await.into_iter();
-        return Ok(Json(describe(&catalog, &name, known, &mut calls)).into_response());
+        let exports = plugins.exports(known.active).await?;
+        return Ok(
+            Json(PluginWithExports { plugin: describe(&catalog, &name, known, &mut calls), exports }).into_response()
+        );
     }
     let digest = parameters.digest.map(|digest| digest.parse::<PluginDigest>()).transpose()?.unwrap_or(known.active);
     let component =
@@ -138,7 +147,7 @@ async fn deploy(
     RawBody(component): RawBody,
 ) -> Result<Json<Outcome>, ProblemResponse> {
     if parameters.dry_run {
-        return Ok(Json(Outcome::Tried(plugins.try_deploy(&name, component).await?)));
+        return Ok(Json(Outcome::Tried(plugins.try_deploy_with_rule(&name, component).await?)));
     }
     // Afterwards every shard of this node has the change.
     let deployment = plugins.deploy(&name, component).await?;
@@ -148,7 +157,7 @@ async fn deploy(
     Ok(Json(Outcome::Deployed(Deployed { name, digest, replaced, staged_on, collections, laws })))
 }
 
-/// The input for a field resolver or for a document resolver.
+/// The input for a field resolver, a document resolver or a write rule.
 // An untagged enum would not say which field of a body is wrong.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -158,6 +167,8 @@ struct AnyTrial {
     conflicts: Option<Vec<Conflict>>,
     /// Instead of `conflicts`: the concurrent writes for a document resolver.
     document: Option<DocumentConflict>,
+    /// Instead of `conflicts`: a write for a write rule.
+    write: Option<WriteTrial>,
     /// A component in Base64, which decides instead of the active version.
     component: Option<String>,
 }
@@ -167,22 +178,24 @@ struct AnyTrial {
 enum AnyTrialResult {
     Fields(TrialResult),
     Document(DocumentTrialResult),
+    Write(Verdict),
 }
 
 async fn try_resolver(
     State(plugins): State<PluginService>,
     Named(name): Named<PluginName>,
-    JsonBody(AnyTrial { conflicts, document, component }): JsonBody<AnyTrial>,
+    JsonBody(AnyTrial { conflicts, document, write, component }): JsonBody<AnyTrial>,
 ) -> Result<Json<AnyTrialResult>, ProblemResponse> {
-    let result = match (conflicts, document) {
-        (Some(conflicts), None) => {
+    let result = match (conflicts, document, write) {
+        (None, None, Some(write)) => plugins.try_write(name, component, write).await.map(AnyTrialResult::Write),
+        (Some(conflicts), None, None) => {
             plugins.try_resolver(name, Trial { conflicts, component }).await.map(AnyTrialResult::Fields)
         }
-        (None, Some(document)) => plugins
+        (None, Some(document), None) => plugins
             .try_document_resolver(name, DocumentTrial { document, component })
             .await
             .map(AnyTrialResult::Document),
-        _ => Err(Problem::new(ProblemKind::Malformed, "the body needs either `conflicts` or `document`")),
+        _ => Err(Problem::new(ProblemKind::Malformed, "the body needs one of `conflicts`, `document` and `write`")),
     };
     Ok(Json(result?))
 }

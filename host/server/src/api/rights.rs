@@ -18,6 +18,8 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "console", "ticket"]) | (true, ["v1", "restores"] | ["v1", "collections", _, "restore"]) => {
             return Ok(Needed::Credentials);
         }
+        // These routes check themselves which documents an entry names.
+        (_, ["v1", "stranded-documents", ..]) => return Ok(Needed::Credentials),
         (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
         (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {

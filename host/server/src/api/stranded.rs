@@ -1,41 +1,72 @@
-//! `/v1/stranded-documents`: what linked clusters could not merge, for a person to read and discard.
+//! `/v1/stranded-documents`: what waits at the core for a person. Administrators see what linked clusters could not merge. The
+//! refused work of edges is for all who may write its documents.
 //!
-//! The path differs from an edge's `/v1/stranded`, because the entries are whole documents and cannot be retried.
+//! The path differs from an edge's `/v1/stranded`, whose entries are changes of that edge.
 
-use axum::Router;
-use axum::extract::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::routing::get;
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use skerry_api::bodies::{StrandedDocument, StrandedDocuments};
+use skerry_api::access::Principal;
+use skerry_api::bodies::{StrandedDocument, Wanted};
+use skerry_api::claims::{AllStranded, Claim, ClaimedWrite, REFUSED_AT_EDGE, StrandedWithClaim};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
+use skerry_channel::refused::{Edit, RefusedWork, RefusedWrite};
 use skerry_model::Nonce;
+use skerry_model::document::{self, View};
 use skerry_model::problem::{Problem, ProblemKind};
 
+use super::{Services, audit};
+use crate::access::AccessService;
 use crate::api::limits::{STRANDED_LIMIT_DEFAULT, STRANDED_LIMIT_MAX};
-use crate::links::LinkService;
+use crate::documents::refused::{WorkPage, not_listed};
+use crate::shard::keys::refused::ListedWork;
 use crate::shard::keys::stranded;
 
-pub(super) fn routes(links: LinkService) -> Router {
+const APPLY: &str = "/v1/stranded-documents/{entry}/apply";
+
+pub(super) fn routes(services: Services) -> Router {
     Router::new()
         .route("/v1/stranded-documents", get(list))
         .route("/v1/stranded-documents/{entry}", get(show).delete(discard))
-        .with_state(links)
+        .route(APPLY, post(apply))
+        .route_layer(middleware::from_fn_with_state(services.access.clone(), admit))
+        .with_state(services)
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
     const NOT_FOUND: &[ProblemKind] = &[ProblemKind::StrandedNotFound];
     api.segment::<Nonce>("entry");
-    let mut list = api.get("/v1/stranded-documents", "Lists the documents that linked clusters could not merge");
-    list.query::<ListParameters>().answers::<StrandedDocuments>(200);
+    let mut list =
+        api.get("/v1/stranded-documents", "Lists refused work of edges, and what linked clusters could not merge");
+    list.query::<ListParameters>().answers::<AllStranded>(200);
     let mut show = api.get("/v1/stranded-documents/{entry}", "Shows a stranded document");
-    show.answers::<StrandedDocument>(200).problems(NOT_FOUND);
+    show.answers::<StrandedWithClaim>(200).problems(NOT_FOUND);
     let mut discard = api.delete("/v1/stranded-documents/{entry}", "Removes a stranded document from the list");
     discard.answers_empty(204).problems(NOT_FOUND);
+    let mut apply = api.post(APPLY, "Applies the refused work of an edge, as a write of the sender");
+    apply.answers_empty(204).problems(NOT_FOUND).problems(&[ProblemKind::CollectionNotFound, ProblemKind::Refused]);
+}
+
+/// The audit log has only administrators, so that other writers cannot fill it.
+async fn admit(access: State<AccessService>, sender: Extension<Principal>, request: Request, next: Next) -> Response {
+    if sender.rights.are_all() {
+        audit::record(access, sender, request, next).await
+    } else if sender.rights.allow_some_writes() {
+        next.run(request).await
+    } else {
+        ProblemResponse(sender.lacks(&"write")).into_response()
+    }
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -47,37 +78,71 @@ struct ListParameters {
 }
 
 async fn list(
-    State(links): State<LinkService>,
+    State(Services { documents, links, .. }): State<Services>,
+    Extension(sender): Extension<Principal>,
     Parameters(ListParameters { limit, after }): Parameters<ListParameters>,
-) -> Result<Json<StrandedDocuments>, ProblemResponse> {
+) -> Result<Json<AllStranded>, ProblemResponse> {
     let limit = limit.unwrap_or(STRANDED_LIMIT_DEFAULT);
     if !(1..=STRANDED_LIMIT_MAX).contains(&limit) {
         let detail = format!("limit is {limit}, it must be 1 to {STRANDED_LIMIT_MAX}");
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let page = links.stranded(after, limit).await?;
+    let WorkPage { entries, after: end_of_work } =
+        documents.refused_work(Arc::clone(&sender.rights), after, limit).await?;
+    let of_links = if sender.rights.are_all() { links.stranded(after, limit).await? } else { Vec::new() };
     // Large documents shorten a page, so a short page need not be the last one.
-    let after = match page.last() {
-        Some((last, _)) if !links.stranded(Some(*last), 1).await?.is_empty() => Some(last.to_string()),
+    let end_of_links = match of_links.last() {
+        Some((last, _)) if !links.stranded(Some(*last), 1).await?.is_empty() => Some(*last),
         _ => None,
     };
-    let stranded = page.into_iter().map(|(id, document)| describe(id, document)).collect::<Result<_, _>>()?;
-    Ok(Json(StrandedDocuments { stranded, after }))
+    let entries = entries.into_iter().map(|listed| (listed.id, describe_work(listed)));
+    let mut all: BTreeMap<_, _> = entries.chain(of_links.into_iter().map(|(id, it)| (id, describe(id, it)))).collect();
+    let end_of_page = all.keys().nth(limit - 1).copied().filter(|_| all.len() > limit);
+    let end = [end_of_work, end_of_links, end_of_page].into_iter().flatten().min();
+    all.retain(|id, _| end.is_none_or(|end| *id <= end));
+    let stranded =
+        all.into_iter().map(|(id, entry)| entry.map_err(|error| damaged(id, &error))).collect::<Result<_, _>>()?;
+    Ok(Json(AllStranded { stranded, after: end.map(|end| end.to_string()) }))
 }
 
 async fn show(
-    State(links): State<LinkService>,
+    State(Services { documents, links, .. }): State<Services>,
+    Extension(sender): Extension<Principal>,
     Named(EntryId(id)): Named<EntryId>,
-) -> Result<Json<StrandedDocument>, ProblemResponse> {
-    let document = links.stranded_document(id).await?.ok_or_else(|| not_found(id))?;
-    Ok(Json(describe(id, document)?))
+) -> Result<Json<StrandedWithClaim>, ProblemResponse> {
+    let entry = match documents.find_work(Arc::clone(&sender.rights), id).await? {
+        Some((_, listed)) => Some(describe_work(listed)),
+        None if sender.rights.are_all() => links.stranded_document(id).await?.map(|document| describe(id, document)),
+        None => None,
+    };
+    Ok(Json(entry.ok_or_else(|| not_listed(id))?.map_err(|error| damaged(id, &error))?))
 }
 
 async fn discard(
-    State(links): State<LinkService>,
+    State(Services { documents, links, .. }): State<Services>,
+    Extension(sender): Extension<Principal>,
     Named(EntryId(id)): Named<EntryId>,
 ) -> Result<StatusCode, ProblemResponse> {
-    if links.discard_stranded(id).await? { Ok(StatusCode::NO_CONTENT) } else { Err(not_found(id).into()) }
+    match documents.find_work(Arc::clone(&sender.rights), id).await? {
+        Some((shard, _)) => documents.discard_work(shard, id).await?,
+        None if sender.rights.are_all() && links.discard_stranded(id).await? => {}
+        None => return Err(not_listed(id).into()),
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn apply(
+    State(Services { transactions, links, .. }): State<Services>,
+    Extension(sender): Extension<Principal>,
+    Named(EntryId(id)): Named<EntryId>,
+) -> Result<StatusCode, ProblemResponse> {
+    if sender.rights.are_all() && links.stranded_document(id).await?.is_some() {
+        let detail =
+            "only the work of an edge can be applied: write what you need of this document, and discard the entry";
+        return Err(Problem::new(ProblemKind::Refused, detail).into());
+    }
+    Box::pin(transactions.apply_work(&sender, id)).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 struct EntryId(Nonce);
@@ -91,20 +156,40 @@ impl std::str::FromStr for EntryId {
     }
 }
 
-fn not_found(id: Nonce) -> Problem {
-    let detail = format!("this cluster has no stranded document {id}: each linked cluster has its own list");
-    Problem::new(ProblemKind::StrandedNotFound, detail)
+fn damaged(id: Nonce, error: &document::Error) -> Problem {
+    Problem::new(ProblemKind::Internal, format!("stranded document {id} is damaged: {error}"))
 }
 
-fn describe(id: Nonce, document: stranded::StrandedDocument) -> Result<StrandedDocument, Problem> {
-    let damaged = |error| Problem::new(ProblemKind::Internal, format!("stranded document {id} is damaged: {error}"));
-    Ok(StrandedDocument {
+fn describe(id: Nonce, document: stranded::StrandedDocument) -> Result<StrandedWithClaim, document::Error> {
+    let document = StrandedDocument {
         id: id.to_string(),
         collection: document.at.collection,
         key: document.at.key,
         time: document.time_ms,
         kind: document.cause.name().to_owned(),
         detail: document.reason,
-        value: document.content.map(|view| view.object()).transpose().map_err(damaged)?,
-    })
+        value: document.content.map(|view| view.object()).transpose()?,
+    };
+    Ok(StrandedWithClaim { document, claim: None })
+}
+
+fn describe_work(listed: ListedWork) -> Result<StrandedWithClaim, document::Error> {
+    let ListedWork { id, writer, replica, time_ms, work: RefusedWork { time_ms: time, refusal, writes }, .. } = listed;
+    let writes = writes.into_iter().map(describe_write).collect::<Result<Vec<_>, _>>()?;
+    let ClaimedWrite { collection, key, value, .. } = writes[0].clone();
+    let (id, kind) = (id.to_string(), REFUSED_AT_EDGE.to_owned());
+    let document = StrandedDocument { id, collection, key, time: time_ms, kind, detail: refusal.detail, value };
+    Ok(StrandedWithClaim { document, claim: Some(Claim { writer, replica, time, refusal: refusal.kind, writes }) })
+}
+
+fn describe_write(write: RefusedWrite) -> Result<ClaimedWrite, document::Error> {
+    let (base, value) =
+        (write.base.view().map(View::object).transpose()?, write.result()?.map(|it| it.object()).transpose()?);
+    let wanted = match &write.edit {
+        Edit::Put(document) => Wanted::Put(document.object()?.into()),
+        Edit::Patch(patch) => Wanted::Patch(document::parse(patch)?.into()),
+        Edit::Delete => Wanted::Delete,
+        Edit::Operation(operation, _) => Wanted::Operation(document::parse(operation)?.into()),
+    };
+    Ok(ClaimedWrite { collection: write.at.collection, key: write.at.key, base, value, wanted })
 }

@@ -116,7 +116,7 @@ async fn answer(
     }
     if let Request::Pull(pull) = &mut request.message {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
-        if turn.is_some() && is_small(pull, request.with.selection.as_deref()) {
+        if turn.is_some() && request.with.work.is_none() && is_small(pull, request.with.selection.as_deref()) {
             turn = None;
         } else if turn.is_some() {
             pull.wait_ms = 0;

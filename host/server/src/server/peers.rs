@@ -10,6 +10,7 @@ use openraft::errors::{Fatal, RaftError};
 use parking_lot::Mutex;
 use skerry_api::serve::Server;
 use skerry_model::env::Random;
+use skerry_model::request::Conditions;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::Semaphore;
 
@@ -33,6 +34,7 @@ use crate::node::Node;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::server::limits::TERMS_AHEAD_MAX;
+use crate::shard::envelope::StepEnvelope;
 use crate::shard::format::Format;
 use crate::shard::raft::{Raft, TypeConfig};
 
@@ -246,7 +248,7 @@ impl PeerServer {
         Ok(known() == Some(hello.folder))
     }
 
-    async fn answer(&self, id: ShardId, RequestEnvelope { request, rights }: RequestEnvelope) -> Response {
+    async fn answer(&self, id: ShardId, RequestEnvelope { request, with }: RequestEnvelope) -> Response {
         let Some(shard) = self.node().shard(id) else { return Response::Failed(format!("there is no shard {id}")) };
         let Services { node, documents, transactions, plugins, sync, archive, access, links, .. } = &self.services;
         match request {
@@ -277,6 +279,9 @@ impl PeerServer {
                 Err(fatal) => Response::Failed(fatal.to_string()),
             },
             Request::Snapshot(part) => self.take_snapshot(shard, part).await,
+            Request::ReadIndex if let Some(effect) = with.effect => {
+                answer(node.log_further_here(shard, effect).await, |done| Response::Token(Box::new(done)))
+            }
             Request::ReadIndex => reached(self.node().local_read_index(shard).await),
             Request::Reader(from, request) => match node.answer_reader(shard, ReaderId::Node(from), request).await {
                 Ok(reply) => Response::Reader(reply),
@@ -300,22 +305,22 @@ impl PeerServer {
                 stored => Response::SegmentStored(stored.map_err(|error| error.to_string())),
             },
             Request::Write(at, write) => {
-                answer(documents.write_here_within(shard, rights, None, at, write).await, |done| {
+                answer(documents.write_here_within(shard, with.rights, None, at, write).await, |done| {
                     Response::Written(Box::new(done))
                 })
             }
             Request::WriteAs(user, at, write) => {
-                answer(documents.write_here_within(shard, rights, Some(user), at, write).await, |done| {
+                answer(documents.write_here_within(shard, with.rights, Some(user), at, write).await, |done| {
                     Response::Written(Box::new(done))
                 })
             }
             Request::Transaction(request) => {
-                answer(transactions.answer_here_within(shard, rights, request).await, |done| {
+                answer(transactions.answer_here_within(shard, with, request).await, |done| {
                     Response::Transaction(Box::new(done))
                 })
             }
             Request::Open(sender, id, request) => {
-                Response::Open(Box::new(transactions.answer_open_within(&sender, rights, id, request).await))
+                Response::Open(Box::new(transactions.answer_open_within(&sender, with, id, request).await))
             }
             Request::Push(push, rights) => {
                 answer(sync.push_here(shard, &push, &rights, None).await, |done| Response::Pushed(Box::new(done)))
@@ -332,10 +337,12 @@ impl PeerServer {
                 answer(links.answer_here(shard, request).await, |done| Response::Link(Box::new(done)))
             }
             Request::Catalog(step) => {
-                answer(self.node().step_here(shard, step).await, |done| Response::Catalog(Box::new(done)))
+                let logged =
+                    node.take_step_here(shard, StepEnvelope { step, with: with.step }, &Conditions::default()).await;
+                answer(logged, |done| Response::Catalog(Box::new(done)))
             }
             Request::CatalogIf(step, conditions) => {
-                let logged = self.node().step_here_if(shard, step, &conditions).await;
+                let logged = node.take_step_here(shard, StepEnvelope { step, with: with.step }, &conditions).await;
                 answer(logged, |done| Response::Catalog(Box::new(done)))
             }
             Request::Token(id, token) => {

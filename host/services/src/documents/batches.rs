@@ -41,8 +41,7 @@ type Accepted = (BatchedWrite, DocumentChange);
 impl DocumentService {
     /// Starts a write in another task, so that the writes of other clients go on if this client goes away.
     pub(super) fn submit(&self, shard: &Arc<Shard>, id: DocumentId, write: QueuedWrite) {
-        let is_strict = shard.state.catalog().collection_by_id(id.0).is_some_and(|(_, known)| !known.policy.merges());
-        if !is_strict || write.bytes > BATCHED_BYTES_MAX {
+        if !shard.state.catalog().is_light(id.0) || write.bytes > BATCHED_BYTES_MAX {
             return self.enqueue(shard, id, write);
         }
         let mut next = self.batches[usize::from(shard.id.get())].lock();
@@ -146,15 +145,15 @@ fn evaluate(
     batched: &BatchedWrite,
 ) -> Option<(DocumentChange, DocumentEffect)> {
     let ((id, key), requests) = (&batched.id, [&batched.write.request]);
-    let (_, collection) = context.catalog.collection_by_id(*id).filter(|(_, known)| !known.policy.merges())?;
+    let (_, collection) = context.catalog.collection_by_id(*id).filter(|_| context.catalog.is_light(*id))?;
     let stored = read::stored_head(rows, *id, key).ok()?;
     if stored.as_ref().is_some_and(|stored| stored.head.stored.bytes as usize > BATCHED_BYTES_MAX) {
         return None;
     }
     let working = WorkingDocument::strict_with_head(rows, collection, key, stored, &requests).ok()?;
-    let writes = [(&batched.write.request, batched.write.rights.as_deref())];
+    let writes = [(&batched.write.request, &batched.write.sender)];
     let mut evaluation = evaluate_writes_within(rows, context, collection, working, &writes);
-    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.user.as_ref())))
+    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.sender.writer.as_ref())))
 }
 
 fn respond(context: &Context, (BatchedWrite { id, write, _latch: latch }, change): Accepted, version: VersionId) {

@@ -118,7 +118,10 @@ impl Reader {
                 deleted: stored.body == version::StoredView::Deleted,
                 value: view.filter(|_| wanted.with_values).and_then(|view| view.object().ok()),
             };
-            page.versions.push(VersionWithUser { version, user: stored.user.map(|user| user.to_string()) });
+            page.versions.push(VersionWithUser {
+                version,
+                user: stored.user.and_then(|writer| writer.signed_in()).map(|user| user.to_string()),
+            });
         }
         Ok(page)
     }

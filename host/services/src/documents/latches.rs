@@ -185,7 +185,7 @@ impl DocumentService {
 
 /// Collections without a plugin come last, so that nobody holds their latches while it waits behind a plugin.
 pub(crate) fn plugin_order(catalog: &Catalog, collection: CollectionId) -> Reverse<Option<PluginDigest>> {
-    Reverse(catalog.collection_by_id(collection).and_then(|(_, collection)| catalog.digest(&collection.policy)))
+    Reverse(catalog.digests(collection).next())
 }
 
 pub(crate) fn locked() -> Problem {

@@ -38,3 +38,8 @@ pub const REJOIN_WINDOW: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 pub const TRANSACTION_PATIENCE: Duration = Duration::from_secs(20);
 /// How long a leader lets a request wait for a lock before it answers. The node that sent the request then asks again.
 pub const LOCK_WAIT_STEP: Duration = Duration::from_secs(2);
+
+/// Entries of refused work that are examined for one page. A page may be empty if its reader may see none of them.
+pub const EXAMINED_WORK_MAX: usize = 2_000;
+/// Their bytes together.
+pub const EXAMINED_WORK_BYTES_MAX: usize = 4 << 20;

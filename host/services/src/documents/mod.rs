@@ -11,6 +11,8 @@ pub(crate) mod locks;
 mod pages;
 mod queues;
 mod recent;
+#[doc(hidden)]
+pub mod refused;
 pub mod requests;
 mod roster;
 mod schemas;
@@ -22,6 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use skerry_channel::user::User;
 use skerry_model::engine::{Author, MergeDocument};
 use skerry_model::{ClusterId, CollectionId, DocumentKey, Incarnation, Nonce, ShardId, Timeline, VersionId, Writer};
 use skerry_store::Batch;
@@ -31,6 +34,7 @@ use crate::evaluate::{Context, RenewalRule};
 use crate::evaluator::Evaluator;
 use crate::node::{Node, Shard};
 use crate::shard::DocumentId;
+use crate::shard::format::Format;
 use crate::shard::keys::fold::{self, Fold};
 use crate::shard::live::{Live, LiveDocuments};
 use crate::shard::mistake::Mistake;
@@ -105,6 +109,14 @@ impl DocumentService {
     #[must_use]
     pub fn live_bytes(&self) -> u64 {
         self.live.bytes()
+    }
+
+    /// What a write carries of its writer, who is the operator if there is no signature. Nodes before format 16 know only users.
+    pub(crate) fn signed(&self, signature: Option<User>) -> Option<User> {
+        match self.node.catalog_shard().state.catalog().format >= Format::SELECTORS {
+            true => Some(signature.unwrap_or_else(User::operator)),
+            false => signature?.signed_in(),
+        }
     }
 
     /// The context for an evaluation on a shard's leader.

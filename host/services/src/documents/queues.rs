@@ -1,16 +1,15 @@
 //! The queues of waiting writes, one for each document.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use parking_lot::Mutex;
-use skerry_channel::rights::Rights;
-use skerry_channel::user::User;
+
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
 use tokio::sync::oneshot;
 
 use crate::documents::limits::{DOCUMENT_QUEUE_BYTES_MAX, DOCUMENT_QUEUE_MAX};
+use crate::evaluate::Sender;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 
@@ -39,9 +38,7 @@ impl Queue {
 
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
-    pub(super) user: Option<User>,
-    /// Only if they depend on the document.
-    pub(super) rights: Option<Arc<Rights>>,
+    pub(super) sender: Sender,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,
@@ -102,7 +99,7 @@ impl Queues {
 
 impl QueuedWrite {
     /// A copy of what the evaluation needs.
-    pub(super) fn for_evaluation(&self) -> (WriteRequest, Option<Arc<Rights>>) {
-        (self.request.clone(), self.rights.clone())
+    pub(super) fn for_evaluation(&self) -> (WriteRequest, Sender) {
+        (self.request.clone(), self.sender.clone())
     }
 }

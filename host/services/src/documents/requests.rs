@@ -12,7 +12,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
     Address, Conflicts, Consistency, Moment, OpenConflict, Page, Read, Scan, Stamp, VersionState, WriteRequest, Written,
 };
-use skerry_model::{CollectionName, DocumentKey, Scn, VersionId};
+use skerry_model::{CollectionName, DocumentKey, PluginName, Scn, VersionId};
 use skerry_store::OrderedStore;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use super::DocumentService;
 use super::queues::QueuedWrite;
 use super::recent::DocumentState;
-use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
+use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
 use crate::documents::limits::TRANSACTION_PATIENCE;
-use crate::evaluate::{WorkingDocument, automerge_id, etag, storage_problem};
+use crate::evaluate::{Sender, WorkingDocument, automerge_id, etag, storage_problem};
 use crate::fusion::slots::Slot;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -83,7 +83,7 @@ impl Documents for DocumentService {
         at: Address,
         request: WriteRequest,
     ) -> impl Future<Output = Result<Written, Problem>> + Send {
-        self.write_within(None, user, at, request)
+        self.write_within(None, user.map(|user| User::signature(user.as_str(), &Rights::none())), at, request)
     }
 
     async fn scan(&self, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
@@ -167,6 +167,16 @@ impl DocumentService {
         check_horizon(shard, scn, limit)
     }
 
+    /// The plugin that judged the writes to a collection at a moment.
+    #[doc(hidden)]
+    pub async fn rule_as_of(&self, name: &CollectionName, moment: &Moment) -> Result<Option<PluginName>, Problem> {
+        let (scn, shard) = (self.node.newest_at(moment)?.scn, self.node.catalog_shard());
+        self.node.await_scn(shard, scn).await?;
+        let past =
+            catalog_rows::of_collection_at(&shard.state.store(), name, scn).map_err(|error| storage_problem(&error))?;
+        existing(name, Ok(past.collection(name).cloned())).map(|_| past.rule(name).cloned())
+    }
+
     /// The settings that a collection had at a moment.
     pub async fn collection_as_of(&self, name: &CollectionName, moment: &Moment) -> Result<Collection, Problem> {
         let version = self.node.newest_at(moment)?;
@@ -202,14 +212,14 @@ impl DocumentService {
         at: Address,
         request: WriteRequest,
     ) -> Result<Written, Problem> {
-        let shard = self.node.shard_of(&at.collection, &at.key);
+        let (shard, user) = (self.node.shard_of(&at.collection, &at.key), self.signed(user));
         let here = || self.write_here_within(shard, rights.clone(), user.clone(), at.clone(), request.clone());
         let asked = || {
             let request = match &user {
                 Some(user) => Request::WriteAs(user.clone(), at.clone(), request.clone()),
                 None => Request::Write(at.clone(), request.clone()),
             };
-            RequestEnvelope { request, rights: rights.clone() }
+            RequestEnvelope { request, with: RequestAdditions::within(rights.clone()) }
         };
         let answer = |response| match response {
             Response::Written(written) => Some(*written),
@@ -248,7 +258,8 @@ impl DocumentService {
     ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        let write = QueuedWrite { bytes: size_of(&request.write), request, user, rights, answer };
+        let write =
+            QueuedWrite { bytes: size_of(&request.write), request, sender: Sender { rights, writer: user }, answer };
         self.submit(shard, (collection, at.key), write);
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }

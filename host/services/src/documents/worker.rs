@@ -5,7 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use skerry_channel::rights::Rights;
+use skerry_channel::user::User;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{DocumentChange, Stamp, VersionState, WriteRequest, Written};
 use skerry_model::{DocumentKey, Epoch, PluginDigest, VersionId};
@@ -16,7 +16,7 @@ use super::limits::EVALUATED_INLINE_BYTES_MAX;
 use super::queues::QueuedWrite;
 use super::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt, behind, collection_deleted};
 use crate::evaluate::{
-    Context, EvaluatedWrite, WorkingDocument, WriteEvaluation, etag, evaluate_writes_within, storage_problem,
+    Context, EvaluatedWrite, Sender, WorkingDocument, WriteEvaluation, etag, evaluate_writes_within, storage_problem,
 };
 use crate::node::Shard;
 use crate::node::limits::EVALUATIONS_MAX;
@@ -146,7 +146,7 @@ async fn evaluate(
         rows.read(move |rows| read::stored_head(rows, of, &key)).await.map_err(|error| storage_problem(&error))?;
     let stored = head.as_ref().map_or(0, |stored| stored.head.stored.bytes as usize);
     let weight = batch.iter().map(|waiting| waiting.bytes + stored).sum::<usize>();
-    if !collection.policy.merges() && weight <= EVALUATED_INLINE_BYTES_MAX {
+    if attempt.context.catalog.is_light(id.0) && weight <= EVALUATED_INLINE_BYTES_MAX {
         let writes: Vec<_> = batch.iter().map(QueuedWrite::for_evaluation).collect();
         let (context, collection, key) = (attempt.context.clone(), collection.clone(), id.1.clone());
         let evaluation = rows.read(move |rows| {
@@ -171,18 +171,19 @@ async fn evaluate(
     attempt.evaluate(permit, job).await?
 }
 
-fn borrowed(writes: &[(WriteRequest, Option<Arc<Rights>>)]) -> Vec<(&WriteRequest, Option<&Rights>)> {
-    writes.iter().map(|(request, rights)| (request, rights.as_deref())).collect()
+fn borrowed(writes: &[(WriteRequest, Sender)]) -> Vec<(&WriteRequest, &Sender)> {
+    writes.iter().map(|(request, sender)| (request, sender)).collect()
 }
 
-/// Names the user of each write in the version that it has made.
+/// Names the writer of each write in the version that it has made.
 fn with_users(
     mut effect: DocumentEffect,
     batch: &[QueuedWrite],
     answers: &[Result<EvaluatedWrite, Problem>],
 ) -> DocumentEffect {
     for (write, answer) in batch.iter().zip(answers) {
-        if let (Some(user), Ok(EvaluatedWrite { change, position: Some(position) })) = (&write.user, answer)
+        if let (Some(user), Ok(EvaluatedWrite { change, position: Some(position) })) =
+            (write.sender.writer.as_ref().and_then(User::stored), answer)
             && *change != DocumentChange::Unchanged
         {
             effect.users.resize(effect.versions.len(), None);

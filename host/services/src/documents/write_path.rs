@@ -115,8 +115,7 @@ impl WriteAttempt<'_> {
     /// `weight` is the number of bytes and operations that the evaluation of these documents works on.
     pub(crate) async fn permit<'a>(&self, ids: impl IntoIterator<Item = &'a DocumentId>, weight: usize) -> Permit {
         let catalog = &self.context.catalog;
-        let plugins =
-            ids.into_iter().filter_map(|id| catalog.digest(&catalog.collection_by_id(id.0)?.1.policy)).collect();
+        let plugins = ids.into_iter().flat_map(|id| catalog.digests(id.0)).collect();
         self.service.evaluator.permit(plugins, weight).await
     }
 

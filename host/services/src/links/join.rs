@@ -44,6 +44,11 @@ impl LinkService {
             check_deletions(&own, &theirs).and(check_deletions(&theirs, &own))?;
         }
         let replaced = catalog.check_link(&own, &theirs)?;
+        catalog.check_rules_for(
+            [&linked(theirs.catalog.members[&theirs.cluster].clone(), None)]
+                .into_iter()
+                .chain(theirs.catalog.members.values()),
+        )?;
         let mut members = own.catalog.members;
         members.retain(|_, member| member.is_linked());
         members.insert(own.cluster, linked(self.begin().await?, theirs.catalog.members.get(&own.cluster)));
@@ -141,6 +146,7 @@ impl LinkService {
         if !members.contains_key(&cluster) {
             return Err(malformed("the cluster that wants to join has this cluster's id, or does not describe itself"));
         }
+        catalog.check_rules_for(members.values())?;
         let step = LinkStep::Join { members, route: None };
         catalog.check_link_step(&step)?;
         self.begin().await?;

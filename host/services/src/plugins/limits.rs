@@ -33,6 +33,10 @@ pub const DRY_RUN_TIME_MAX: Duration = Duration::from_secs(30);
 pub const DRY_RUN_DOCUMENTS_MAX: usize = 10_000;
 /// Documents that a dry run shows as examples of changed views.
 pub const DRY_RUN_EXAMPLES: usize = 5;
+/// Versions of all collections among which the dry run of a write rule looks for those of its collection.
+pub const DRY_RUN_FEED_MAX: usize = 200_000;
+/// Refused writes that such a dry run shows.
+pub const DRY_RUN_REFUSALS: usize = 20;
 /// How long a node may take to store and compile a plugin before the plugin is activated.
 pub const STAGE_TIMEOUT: Duration = Duration::from_secs(30);
 

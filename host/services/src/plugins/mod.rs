@@ -6,6 +6,7 @@ mod deploy;
 pub mod limits;
 mod recorder;
 mod review;
+mod rules;
 mod trial;
 
 use std::sync::Arc;

@@ -176,6 +176,13 @@ impl PluginService {
                     self.documents.evaluator().health().forget(digest);
                 }
                 let Some(reason) = self.documents.evaluator().health().complaint(digest) else { continue };
+                // Otherwise bad input could bring a laxer rule back.
+                if catalog.judged_by(name).next().is_some() {
+                    if stuck.insert(digest) {
+                        tracing::error!(plugin = %name, %digest, reason, "only a person rolls a write rule back");
+                    }
+                    continue;
+                }
                 if let Err(not_home) = catalog.check_plugin_home(name) {
                     if stuck.insert(digest) {
                         tracing::error!(plugin = %name, %digest, reason, %not_home, "only its home rolls a plugin back");

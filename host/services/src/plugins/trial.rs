@@ -53,7 +53,7 @@ impl PluginService {
     }
 
     /// Calls the uploaded component, or else the plugin's active version.
-    async fn run_trial<T: Send + 'static>(
+    pub(super) async fn run_trial<T: Send + 'static>(
         &self,
         name: PluginName,
         uploaded: Option<String>,

@@ -1,12 +1,10 @@
 //! Reads and writes for senders whose rights have selectors. A list is a query, so that it uses the indexes of their fields.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
+use skerry_api::access::Principal;
 use skerry_api::documents::Documents as _;
 use skerry_api::routes::SelectedDocuments;
 use skerry_channel::rights::Rights;
-use skerry_channel::user::User;
 use skerry_model::CollectionName;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
@@ -52,14 +50,8 @@ impl SelectedDocuments for QueryService {
         Ok(Page { documents: page.documents.into_iter().map(listed).collect(), cursor: page.cursor })
     }
 
-    async fn write(
-        &self,
-        rights: Arc<Rights>,
-        user: Option<User>,
-        at: Address,
-        request: WriteRequest,
-    ) -> Result<Written, Problem> {
-        self.documents.write_within(Some(rights), user, at, request).await
+    async fn write(&self, sender: &Principal, at: Address, request: WriteRequest) -> Result<Written, Problem> {
+        self.documents.write_within(sender.selectors(), Some(sender.signature()), at, request).await
     }
 
     fn restrict(&self, rights: &Rights, query: &Query) -> Query {

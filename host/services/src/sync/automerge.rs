@@ -193,10 +193,11 @@ impl SyncService {
         changes: Vec<Delta>,
         user: Option<User>,
     ) -> Result<(), Problem> {
-        self.merge_shared_within(shared, changes, user, None).await
+        let signature = user.map(|user| User::signature(user.as_str(), &Rights::none()));
+        self.merge_shared_within(shared, changes, signature, None).await
     }
 
-    /// The same, with the rights of the client if they depend on the document.
+    /// The same, with the signature of the client, and its rights if they depend on the document.
     ///
     /// # Errors
     /// The same.

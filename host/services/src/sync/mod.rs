@@ -17,6 +17,7 @@ mod pipeline;
 mod pull;
 mod push;
 pub(crate) mod read_ahead;
+mod refused;
 pub(crate) mod reissue;
 pub mod retention;
 mod selected;

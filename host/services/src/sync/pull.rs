@@ -73,7 +73,7 @@ impl SyncService {
         let Some(shown) = with.shows else { return Ok((Answer::Pulled(pulled).into(), reserved)) };
         let closed = control(self.node.catalog_shard(), &replica)?.closed;
         let moved = closed.into_iter().map(|chains| (chains.owner, chains.up_to)).collect();
-        let with = AnswerAdditions { shows: shows.or(Some(shown)), delay, moved };
+        let with = AnswerAdditions { shows: shows.or(Some(shown)), delay, moved, ..AnswerAdditions::default() };
         Ok((AnswerEnvelope { message: Answer::Pulled(pulled), with }, reserved))
     }
 

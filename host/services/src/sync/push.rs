@@ -18,6 +18,7 @@ use skerry_channel::push::receiver::{Judgement, Watermark, are_accepted, judge};
 use skerry_channel::rights::{Right, Rights};
 use skerry_channel::user::User;
 use skerry_model::engine::json::operations;
+use skerry_model::limits::RULE_INPUT_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Origin, Secret};
 use skerry_store::OrderedStore;
@@ -31,8 +32,9 @@ use super::users::check_owner;
 use crate::documents::latches::{Latching, plugin_order};
 use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt};
 use crate::env::executor::compute;
+use crate::evaluate::refused::refuse_retries;
 use crate::evaluate::{
-    ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
+    ByDocument, Context, Judged, PushEvaluation, Sender, WorkingDocument, by_document, check_changes, evaluate_push,
     judge_documents_within, storage_problem,
 };
 use crate::evaluator::limits::EVALUATION_THREADS;
@@ -123,7 +125,8 @@ impl SyncService {
         let context = self.documents.context(shard);
         let decode = {
             let (service, context, push, rights) = (self.clone(), context.clone(), Arc::clone(push), rights.clone());
-            move || service.decode_changes(&context, &push, &rights)
+            let writer = user.cloned();
+            move || service.decode_changes(&context, &push, (&rights, writer.as_ref()))
         };
         let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
         let footprints = decoded.footprints();
@@ -153,7 +156,7 @@ impl SyncService {
         &'a self,
         (shard, context): (&'a Arc<Shard>, &Context),
         push: &Arc<Push>,
-        DecodedBatch { groups, refused, operations, rights }: DecodedBatch,
+        DecodedBatch { groups, refused, operations, sender }: DecodedBatch,
         (footprints, latching): (&'a [Footprint], Latching),
     ) -> Result<ControlFlow<PushStep, (LatchedGroups<'a>, Vec<Judged>)>, Refused> {
         let (unmixed, mut writes, mut judged) = (unmixed_changes(&groups), Vec::new(), vec![refused]);
@@ -169,7 +172,7 @@ impl SyncService {
             }
             let parts: Vec<_> = parts(group)
                 .into_iter()
-                .map(|part| self.judge_part(&attempt, (push, rights.clone()), &operations, part))
+                .map(|part| self.judge_part(&attempt, (push, sender.clone()), &operations, part))
                 .collect();
             for part in futures::future::join_all(parts).await {
                 judged.push(part?);
@@ -205,11 +208,11 @@ impl SyncService {
             }
             Err(ended) => return Ok(Break(PushStep::OnlyFirst(ended))),
         };
-        if let Some(user) = user {
+        let record = &mut evaluation.documents;
+        record.documents = record.documents.drain(..).map(|effect| effect.by(user)).collect();
+        if let Some(user) = user.and_then(User::signed_in) {
             // The node that took the request may have had older watermarks.
-            check_owner(known.as_ref(), &push.replica, user)?;
-            let record = &mut evaluation.documents;
-            record.documents = record.documents.drain(..).map(|effect| effect.by(Some(user))).collect();
+            check_owner(known.as_ref(), &push.replica, &user)?;
             record.push.iter_mut().for_each(|push| push.watermark.user = Some(user.clone()));
         }
         let effect = evaluation.effect();
@@ -226,7 +229,7 @@ impl SyncService {
         &self,
         context: &Context,
         push: &Push,
-        rights: &Rights,
+        (rights, writer): (&Rights, Option<&User>),
     ) -> Result<DecodedBatch, Problem> {
         let mut checked = check_changes(context, push)?;
         refuse_beyond(&mut checked, &context.catalog, rights);
@@ -236,16 +239,19 @@ impl SyncService {
         if operations.iter().sum::<usize>() > PUSH_OPERATIONS_MAX && push.changes.len() > 1 {
             return Err(Problem::new(ProblemKind::TooLarge, "the push has too many operations"));
         }
-        let (changes, refused) = by_document(checked);
-        let rights = rights.have_selectors().then(|| Arc::new(rights.clone()));
-        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, rights })
+        let (mut changes, mut refused) = by_document(checked);
+        let rows = self.node.shard(push.shard).expect("the push was checked").state.store();
+        refuse_retries((context, &rows), push, &mut changes, &mut refused).map_err(|error| storage_problem(&error))?;
+        let sender =
+            Sender { rights: rights.have_selectors().then(|| Arc::new(rights.clone())), writer: writer.cloned() };
+        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, sender })
     }
 
     /// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
     async fn judge_part(
         &self,
         attempt: &WriteAttempt<'_>,
-        (push, rights): (&Arc<Push>, Option<Arc<Rights>>),
+        (push, sender): (&Arc<Push>, Sender),
         operations: &[usize],
         part: ByDocument,
     ) -> Result<Judged, Problem> {
@@ -253,8 +259,15 @@ impl SyncService {
         let (sizes, part) =
             compute(self.node.readers(), move || (stored_sizes(&rows, &part), part)).await.ok_or_else(failed)?;
         let sizes = sizes.map_err(|error| storage_problem(&error))?;
+        // A rule sees the whole document for each change.
+        let ruled = part.iter().filter(|(id, _)| attempt.context.catalog.rule_digest(id.0).is_some());
+        let repeated: usize = ruled.map(|(id, changes)| (changes.len() - 1) * sizes.get(id).unwrap_or(&0)).sum();
+        if repeated > RULE_INPUT_BYTES_MAX / 2 {
+            return Err(Problem::new(ProblemKind::TooLarge, "the push has too much work for the write rule"));
+        }
         let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
-        let weight = sizes.values().max().unwrap_or(&0) + part.values().flatten().map(changed).sum::<usize>();
+        let weight =
+            sizes.values().max().unwrap_or(&0) + repeated + part.values().flatten().map(changed).sum::<usize>();
         let permit = attempt.permit(part.keys(), weight).await;
         let push = Arc::clone(push);
         let job = move |loader: &mut Loader| {
@@ -263,7 +276,7 @@ impl SyncService {
                 let new = if sizes.contains_key(&id) { None } else { WorkingDocument::unwritten(&loader.context, &id) };
                 loaded.push((new.map_or_else(|| loader.load(&id), Ok)?, changes));
             }
-            judge_documents_within(&loader.context, &push, rights.as_deref(), loaded)
+            judge_documents_within(&loader.context, &push, &sender, loaded)
         };
         attempt.evaluate(permit, job).await?
     }
@@ -360,8 +373,7 @@ pub(super) struct DecodedBatch {
     pub(super) refused: Judged,
     /// The number of operations in each change.
     pub(super) operations: Vec<usize>,
-    /// Only if they depend on the documents.
-    pub(super) rights: Option<Arc<Rights>>,
+    pub(super) sender: Sender,
 }
 
 impl DecodedBatch {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
-use skerry_channel::envelope::{self, AnswerEnvelope, MOVE_WAITS, RIGHTS_CHANGED, RequestEnvelope};
+use skerry_channel::envelope::{self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, RIGHTS_CHANGED, RequestEnvelope};
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
-    self, Answer, Catalog, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Push,
-    Refusal, Restored, Welcome, newest_protocol,
+    self, Answer, Catalog, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Pulled,
+    Push, Refusal, Restored, Welcome, newest_protocol,
 };
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::push::sender::Confirmed;
@@ -70,11 +70,25 @@ impl SyncService {
         }
         let answer = match request {
             message::Request::Lookup(lookup) => Answer::Contained(self.look_up(lookup, &sender.rights).await?),
-            message::Request::Hello(hello) => self.welcome_edge(&hello, sender).await?,
+            message::Request::Hello(hello) => {
+                let welcome = self.welcome_edge(&hello, sender).await?.into();
+                return Ok((
+                    if hello.protocol >= envelope::PROTOCOL { self.with_rules(welcome, sender) } else { welcome },
+                    None,
+                ));
+            }
             message::Request::Push(push) => self.push(push, sender).await?,
             message::Request::JointPush(joint) => {
                 joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
                 Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?)
+            }
+            message::Request::Pull(pull) if let Some(report) = with.work.clone() => {
+                let fates = Box::pin(self.take_report(report, pull.replica, sender)).await?;
+                let with = AnswerAdditions { fates, ..AnswerAdditions::default() };
+                return Ok((
+                    AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with },
+                    None,
+                ));
             }
             message::Request::Pull(_) if with.rights.is_some_and(|known| known != sender.rights.digest()) => {
                 let detail = format!("the rights of {sender} have changed");
@@ -97,10 +111,21 @@ impl SyncService {
                     pull.catalog = CatalogVersion::new(u64::MAX);
                 }
                 self.contacts.note(&pull, self.node.clock().now_ms());
-                return self.pull(pull, &with).await;
+                let (pulled, reserved) = self.pull(pull, &with).await?;
+                return Ok((if with.shows.is_some() { self.with_rules(pulled, sender) } else { pulled }, reserved));
             }
         };
         Ok((answer.into(), None))
+    }
+
+    /// Adds the write rules to an answer that has a catalog. They are at least as new as that.
+    fn with_rules(&self, mut answer: AnswerEnvelope, sender: &Principal) -> AnswerEnvelope {
+        let has_catalog =
+            matches!(answer.message, Answer::Welcome(_) | Answer::Pulled(Pulled { catalog: Some(_), .. }));
+        if has_catalog && sender.rights.concern(None) {
+            answer.with.rules = self.newest_local_catalog().rules_for_edge(|| sender.signature());
+        }
+        answer
     }
 
     /// Checks that an edge sends requests only under its own name. A copy of its folder may use the name with four digits
@@ -212,8 +237,9 @@ impl SyncService {
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
         let (shard, rights) = (self.check_push(&push, sender)?, &*sender.rights);
-        let here = || self.push_here(shard, &push, rights, sender.user());
-        let asked = || match sender.user() {
+        let writer = self.documents.signed(Some(sender.signature()));
+        let here = || self.push_here(shard, &push, rights, writer.as_ref());
+        let asked = || match &writer {
             Some(user) => Request::PushAs(user.clone(), push.clone(), rights.clone()),
             None => Request::Push(push.clone(), rights.clone()),
         };

@@ -51,6 +51,7 @@ pub mod limits;
 mod locks;
 mod open;
 mod plan;
+mod refused;
 mod service;
 mod settle;
 mod snapshot;
@@ -62,7 +63,7 @@ use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skerry_channel::rights::Rights;
+
 use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::memory::Share;
@@ -72,7 +73,7 @@ use tokio::sync::Semaphore;
 
 use self::deadlocks::Detector;
 use self::open::OpenTransactions;
-use crate::consensus::network::message::{Request, RequestEnvelope, Response};
+use crate::consensus::network::message::{Request, RequestAdditions, RequestEnvelope, Response};
 use crate::documents::DocumentService;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -170,33 +171,31 @@ impl TransactionService {
         shard: &'a Shard,
         request: TransactionRequest,
     ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
-        self.answer_here_within(shard, None, request)
+        self.answer_here_within(shard, RequestAdditions::default(), request)
     }
 
-    /// The same, with the rights of the sender if they depend on the documents.
+    /// The same, with the additions of the request.
     #[doc(hidden)]
     pub fn answer_here_within<'a>(
         &'a self,
         shard: &'a Shard,
-        rights: Option<Arc<Rights>>,
+        with: RequestAdditions,
         request: TransactionRequest,
     ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
         // Boxed, because the future is large and deeply nested.
-        Box::pin(self.answer(shard, rights, request))
+        Box::pin(self.answer(shard, with, request))
     }
 
     async fn answer(
         &self,
         shard: &Shard,
-        rights: Option<Arc<Rights>>,
+        with: RequestAdditions,
         request: TransactionRequest,
     ) -> Result<TransactionReply, Refused> {
         let Inner { node, documents, .. } = &*self.0;
         node.ensure_leads(shard).await?;
         Ok(match request {
-            TransactionRequest::Visit(visit) => {
-                TransactionReply::Visited(self.visit_here(shard, &visit, rights).await?)
-            }
+            TransactionRequest::Visit(visit) => TransactionReply::Visited(self.visit_here(shard, &visit, &with).await?),
             TransactionRequest::Refuse(key, problem) => {
                 TransactionReply::Stored(self.refuse_here(shard, key, problem).await?)
             }
@@ -222,21 +221,21 @@ impl TransactionService {
 
     /// Has the leader of a shard answer a request.
     async fn ask(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Problem> {
-        self.ask_within(shard, None, request).await
+        self.ask_within(shard, RequestAdditions::default(), request).await
     }
 
     async fn ask_within(
         &self,
         shard: &Shard,
-        rights: Option<Arc<Rights>>,
+        with: RequestAdditions,
         request: TransactionRequest,
     ) -> Result<TransactionReply, Problem> {
-        let here = || self.answer_here_within(shard, rights.clone(), request.clone());
+        let here = || self.answer_here_within(shard, with.clone(), request.clone());
         let answer = |response| match response {
             Response::Transaction(reply) => Some(*reply),
             _ => None,
         };
-        let asked = || RequestEnvelope { request: Request::Transaction(request.clone()), rights: rights.clone() };
+        let asked = || RequestEnvelope { request: Request::Transaction(request.clone()), with: with.clone() };
         self.0.node.envelope_at_leader(shard, (request.lane(), PROPOSAL_TIMEOUT), here, asked, answer).await
     }
 

@@ -30,6 +30,7 @@ use super::keys::Repeatable;
 use super::locks::HeldLocks;
 use super::plan::{Plan, written_bytes};
 use super::snapshot::scn_of;
+use crate::consensus::network::message::RequestAdditions;
 use crate::documents::limits::{EVALUATED_INLINE_BYTES_MAX, TRANSACTION_PATIENCE};
 use crate::documents::requests::{not_found as no_document, size_of};
 use crate::documents::write_path::panicked;
@@ -43,7 +44,7 @@ use crate::transactions::limits::{
     DOCUMENT_WEIGHT_MIN, LOCK_IDLE_MAX, OPEN_BYTES_MAX, OPEN_IDLE_MAX, OPEN_LIFETIME, OPEN_REQUESTS_MAX,
 };
 
-type Call = (OpenRequest, Option<Arc<Rights>>, oneshot::Sender<Result<OpenReply, Problem>>);
+type Call = (OpenRequest, RequestAdditions, oneshot::Sender<Result<OpenReply, Problem>>);
 
 /// The open transactions of this node.
 pub(super) struct OpenTransactions {
@@ -73,6 +74,8 @@ struct OpenTransaction {
     sender: Arc<str>,
     /// The last rights with selectors that a request has come with.
     rights: Option<Arc<Rights>>,
+    /// The signature in the last request.
+    writer: Option<User>,
     /// `None` if the client wants no locks.
     locking: Option<Locking>,
     locks: Option<HeldLocks>,
@@ -118,6 +121,7 @@ impl TransactionService {
             id,
             sender,
             rights: None,
+            writer: None,
             locking,
             locks: None,
             documents,
@@ -136,15 +140,15 @@ impl TransactionService {
         id: TransactionId,
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
-        self.answer_open_within(sender, None, id, request).await
+        self.answer_open_within(sender, RequestAdditions::default(), id, request).await
     }
 
-    /// The same, with the rights of the sender if they depend on the documents.
+    /// The same, with the additions of the request.
     #[doc(hidden)]
     pub async fn answer_open_within(
         &self,
         sender: &str,
-        rights: Option<Arc<Rights>>,
+        with: RequestAdditions,
         id: TransactionId,
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
@@ -154,7 +158,7 @@ impl TransactionService {
             handle.aborted.cancel();
         }
         let (answer, answered) = oneshot::channel();
-        if handle.calls.send((request, rights, answer)).await.is_err() {
+        if handle.calls.send((request, with, answer)).await.is_err() {
             return Ok(OpenReply::NotOpen);
         }
         answered.await.unwrap_or(Ok(OpenReply::NotOpen))
@@ -173,7 +177,7 @@ impl OpenTransaction {
         let (ends, ending) = (Instant::now() + OPEN_LIFETIME, self.service.0.node.ending().clone());
         let mut idle_ends = Instant::now() + OPEN_IDLE_MAX;
         let outcome = loop {
-            let (request, rights, mut answer) = tokio::select! {
+            let (request, with, mut answer) = tokio::select! {
                 biased;
                 () = sleep_until(ends.min(idle_ends)) => break "expired",
                 Some(call) = calls.recv() => call,
@@ -183,7 +187,8 @@ impl OpenTransaction {
                     continue;
                 }
             };
-            self.rights = rights.or(self.rights.take());
+            self.rights = with.rights.or(self.rights.take());
+            self.writer = with.writer.or_else(|| User::of_owner(&self.sender));
             let stops = [&aborted, &ending];
             let reply = match request {
                 OpenRequest::Abort => Ok(OpenReply::Aborted),
@@ -240,7 +245,7 @@ impl OpenTransaction {
         if conditions != Conditions::default() {
             written = conditions.check(self.observe(&at).await?.map(|read| read.stamp.etag).as_ref());
         }
-        let mut plan = self.documents[&at].clone();
+        let mut plan = DocumentPlan { user: self.writer.clone(), ..self.documents[&at].clone() };
         plan.writes.push(request);
         let written = match written {
             Ok(()) => self.try_plan(&plan).await,
@@ -248,7 +253,8 @@ impl OpenTransaction {
         };
         self.check_reads(None).await?;
         let (read, change) = written?;
-        self.documents.get_mut(&at).expect("the document was admitted").writes = plan.writes;
+        let admitted = self.documents.get_mut(&at).expect("the document was admitted");
+        (admitted.writes, admitted.user) = (plan.writes, plan.user);
         (self.writes, self.written_bytes) = (self.writes + 1, bytes);
         self.memory.push(memory);
         Ok(Written::new(change, read.map(|read| read.stamp)))
@@ -300,10 +306,7 @@ impl OpenTransaction {
                 self.lock(at).await?;
             }
             self.memory.push(memory);
-            self.documents.insert(
-                at.clone(),
-                DocumentPlan { user: User::of_owner(&self.sender), ..DocumentPlan::new(at.clone()) },
-            );
+            self.documents.insert(at.clone(), DocumentPlan::new(at.clone()));
         }
         Ok(())
     }
@@ -378,8 +381,8 @@ impl OpenTransaction {
         }
         let stored = newest.map_or(0, |(head, _)| head.stored.bytes as usize);
         let weight = written_bytes(plan) + plan.writes.len() * stored;
-        let plugins = context.catalog.digest(&collection.policy).into_iter().collect();
-        let is_inline = !collection.policy.merges() && weight <= EVALUATED_INLINE_BYTES_MAX;
+        let plugins = context.catalog.digests(collection.id).collect();
+        let is_inline = context.catalog.is_light(collection.id) && weight <= EVALUATED_INLINE_BYTES_MAX;
         let stamp = Stamp {
             etag: ETag(format!("{}.{}", self.id, plan.writes.len())),
             scn: None,

@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use skerry_api::access::Principal;
 use skerry_channel::rights::Rights;
+use skerry_model::Nonce;
 use skerry_model::request::Address;
 use skerry_model::transaction::{Action, Transaction};
 
+use crate::consensus::network::message::RequestAdditions;
+use crate::documents::DocumentService;
 use crate::documents::requests::size_of;
 use crate::messages::transaction::DocumentPlan;
 use crate::node::{Node, Shard};
@@ -18,8 +21,7 @@ use crate::shard::mistake::Mistake;
 pub(super) struct PartPlan {
     pub(super) shard: Arc<Shard>,
     pub(super) documents: Arc<[DocumentPlan]>,
-    /// The rights of the sender, if they depend on the documents.
-    pub(super) rights: Option<Arc<Rights>>,
+    pub(super) with: RequestAdditions,
 }
 
 impl PartPlan {
@@ -46,7 +48,7 @@ impl Plan {
         let part = |(shard, documents): (_, Vec<_>)| PartPlan {
             shard: Arc::clone(shard),
             documents: documents.into(),
-            rights: rights.cloned(),
+            with: RequestAdditions::within(rights.cloned()),
         };
         let mut parts: Vec<_> = by_shard.into_values().map(part).collect();
         if Mistake::Unordered.is_made() && node.id().get().is_multiple_of(2) {
@@ -55,15 +57,24 @@ impl Plan {
         Self(parts.into())
     }
 
-    pub(super) fn of_request(node: &Node, transaction: Transaction, sender: &Principal) -> Self {
+    pub(super) fn of_request(documents: &DocumentService, transaction: Transaction, sender: &Principal) -> Self {
+        let (node, writer) = (documents.node(), documents.signed(Some(sender.signature())));
         let document = |(at, action)| match action {
             Action::Read => DocumentPlan { is_asked: true, ..DocumentPlan::new(at) },
             Action::Check(conditions) => DocumentPlan { conditions, ..DocumentPlan::new(at) },
             Action::Write(request) => {
-                DocumentPlan { writes: vec![request], user: sender.user().cloned(), ..DocumentPlan::new(at) }
+                DocumentPlan { writes: vec![request], user: writer.clone(), ..DocumentPlan::new(at) }
             }
         };
         Self::new(node, transaction.into_actions().into_iter().map(document), sender.selectors().as_ref())
+    }
+
+    pub(super) fn consuming(self, id: Nonce) -> Self {
+        let consuming = |part: &PartPlan| PartPlan {
+            with: RequestAdditions { consumes: Some(id), ..part.with.clone() },
+            ..part.clone()
+        };
+        Self(self.0.iter().map(consuming).collect())
     }
 
     pub(super) fn parts(&self) -> &[PartPlan] {

@@ -15,7 +15,7 @@ use super::keys::{MarkedAnswer, Repeatable, repeat};
 use super::open::not_found;
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
-use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
+use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
 use crate::consensus::network::peers;
 use crate::evaluate::etag;
 use crate::messages::transaction::{OpenReply, OpenRequest};
@@ -49,7 +49,7 @@ impl Transactions for TransactionService {
             Ok(repeatable) => repeatable,
             Err(problem) => return Marked::first(Err(problem)),
         };
-        let plan = Plan::of_request(&self.0.node, transaction, sender);
+        let plan = Plan::of_request(&self.0.documents, transaction, sender);
         let answer = self.run_plan(&plan, repeatable).await;
         self.count_result(&answer.result, plan.parts().len());
         answer.map(|result| result.map(|answer| self.committed(answer)))
@@ -175,14 +175,17 @@ impl TransactionService {
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
         self.await_format().await?;
-        let (node, rights, sender) = (&self.0.node, sender.selectors(), sender.owner_name());
+        // An older node knows no additions. It finds a user in the name of the sender.
+        let writer = self.0.documents.signed(Some(sender.signature())).filter(|writer| writer.roles().is_some());
+        let with = RequestAdditions { writer, ..RequestAdditions::within(sender.selectors()) };
+        let (node, sender) = (&self.0.node, sender.owner_name());
         if id.node == node.id() {
-            return self.answer_open_within(&sender, rights, id, request).await;
+            return self.answer_open_within(&sender, with, id, request).await;
         }
         if node.peers().address(id.node).is_none() || node.has_left(id.node) {
             return Ok(OpenReply::NotOpen);
         }
-        let request = RequestEnvelope { request: Request::Open(sender, id, request), rights };
+        let request = RequestEnvelope { request: Request::Open(sender, id, request), with };
         let silent = |outcome| {
             let detail = format!("node {} keeps this transaction, but does not answer: begin a new one", id.node);
             Problem::unavailable(outcome, detail)

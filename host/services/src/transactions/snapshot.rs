@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::TransactionService;
 use super::plan::{PartPlan, Plan};
+use crate::consensus::network::message::RequestAdditions;
 use crate::documents::limits::TRANSACTION_PATIENCE;
 use crate::documents::write_path::panicked;
 use crate::env::executor::compute;
@@ -149,7 +150,7 @@ impl TransactionService {
 fn snapshot(
     rows: &dyn OrderedStore,
     context: &Context,
-    PartPlan { documents: plans, rights, .. }: &PartPlan,
+    PartPlan { documents: plans, with: RequestAdditions { rights, .. }, .. }: &PartPlan,
     newest: VersionId,
     mut bytes_left: usize,
 ) -> Result<PartSnapshot, Problem> {

@@ -12,8 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use super::TransactionService;
 use super::attempts::{PartLog, is_late};
 use super::plan::written_bytes;
+use crate::consensus::network::message::RequestAdditions;
 use crate::documents::latches::Latching;
 use crate::documents::limits::EVALUATED_INLINE_BYTES_MAX;
+use crate::documents::refused::not_listed;
 use crate::documents::write_path::{Footprint, Loader, WriteAttempt, behind};
 use crate::evaluate::storage_problem;
 use crate::evaluate::transaction::{PartEvaluation, PartRefusal, PlannedDocument, evaluate_part_within};
@@ -21,6 +23,9 @@ use crate::messages::transaction::{DocumentPlan, Role, Visit, Visited};
 use crate::node::Shard;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
+use crate::shard::keys::refused;
+use crate::shard::mistake::FurtherMistake;
+use crate::shard::record::LinkNote;
 use crate::shard::transaction::Answer;
 use crate::shard::{DocumentId, read};
 use crate::transactions::limits::{ATTEMPT_DEADLINE, DOCUMENT_WEIGHT_MIN, UNQUEUED_READS_MAX, VISIT_PATIENCE};
@@ -30,7 +35,7 @@ impl TransactionService {
         &self,
         shard: &Shard,
         visit: &Visit,
-        rights: Option<Arc<Rights>>,
+        with: &RequestAdditions,
     ) -> Result<Visited, Refused> {
         let node = &self.0.node;
         let give_up = Instant::now() + VISIT_PATIENCE;
@@ -65,12 +70,18 @@ impl TransactionService {
                 continue;
             }
             attempt.context.catalog.restores.admit(visit.documents.iter().map(|plan| &plan.at.collection))?;
-            let evaluated = evaluate(&attempt, (visit, rights.clone()), &footprint, ids).await?;
+            if let Some(id) = with.consumes.filter(|_| !FurtherMistake::WorkCountsTwice.is_made())
+                && refused::consumed(&shard.state.store(), id).map_err(|error| storage_problem(&error))?.is_some()
+            {
+                return Err(not_listed(id).into());
+            }
+            let evaluated = evaluate(&attempt, (visit, with.rights.clone()), &footprint, ids).await?;
             if attempt.is_outdated().await {
                 continue;
             }
             match evaluated {
-                Ok(evaluation) => {
+                Ok(mut evaluation) => {
+                    evaluation.part.writes.notes.extend(with.consumes.map(LinkNote::consuming));
                     if let Some(visited) = self.log(shard, &visit.role, evaluation).await? {
                         return Ok(visited);
                     }
@@ -137,17 +148,13 @@ async fn evaluate(
     ids: Vec<DocumentId>,
 ) -> Result<Result<PartEvaluation, Box<PartRefusal>>, Problem> {
     let catalog = &attempt.context.catalog;
-    let merges = footprint
-        .writes
-        .iter()
-        .filter_map(|id| catalog.collection_by_id(id.0))
-        .any(|(_, collection)| collection.policy.merges());
+    let are_light = footprint.writes.iter().all(|id| catalog.is_light(id.0));
     let (plans, read_bytes_left) = (Arc::clone(&visit.documents), visit.read_bytes_left);
     let weighed = (Arc::clone(&plans), ids.clone());
     let job = move |loader: &mut Loader| {
         let planned = plans.iter().zip(&ids).map(|(plan, id)| {
             let (_, collection) = loader.context.catalog.collection_by_id(id.0).expect("the catalog has not changed");
-            let live = (merges && !plan.writes.is_empty()).then(|| loader.take_live(id)).flatten();
+            let live = (collection.policy.merges() && !plan.writes.is_empty()).then(|| loader.take_live(id)).flatten();
             PlannedDocument { plan, collection, live }
         });
         let mut evaluation =
@@ -163,7 +170,7 @@ async fn evaluate(
             let stored = head.map_or(0, |head| head.stored.bytes as usize);
             weight += DOCUMENT_WEIGHT_MIN + written_bytes(plan) + plan.writes.len().max(1) * stored;
         }
-        let is_light = !merges && weight <= EVALUATED_INLINE_BYTES_MAX;
+        let is_light = are_light && weight <= EVALUATED_INLINE_BYTES_MAX;
         Ok::<_, Problem>(if is_light { Break(job(&mut loader)) } else { Continue((weight, job)) })
     };
     match attempt.shard.state.store().read(weigh).await? {

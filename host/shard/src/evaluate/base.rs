@@ -31,7 +31,7 @@ pub(super) struct Based<'a> {
     pub(super) base: Option<PastVersion>,
     /// The values of others that a translated write replaces.
     pub(super) losers: Vec<Conflict>,
-    /// Whether the write was checked against the schema before it was translated.
+    /// Whether the write was checked against the schema and the rule before it was translated.
     pub(super) is_checked: bool,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Based<'a> {
 /// not merge.
 pub(super) fn find<'a>(
     rows: &dyn OrderedStore,
-    WriteRights { rights, context, collection }: WriteRights<'_>,
+    checks @ WriteRights { rights, context, collection, .. }: WriteRights<'_>,
     working: &WorkingDocument,
     (write, named): (&'a Write, &ETag),
 ) -> Result<Based<'a>, Problem> {
@@ -78,8 +78,10 @@ pub(super) fn find<'a>(
     let object = |view: &Option<View>| view.as_ref().map(View::object).transpose().map(Option::unwrap_or_default);
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
-    if let Some(schema) = schema::of(collection)? {
-        schema.check_write(past.view.as_ref(), late.forced_on(late.seen, &*engine)?.view.as_ref())?;
+    if collection.schema.text.is_some() || checks.has_rule() {
+        let alone = late.forced_on(late.seen, &*engine)?.view;
+        schema::check(collection, past.view.as_ref(), alone.as_ref())?;
+        checks.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
     }
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());

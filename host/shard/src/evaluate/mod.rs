@@ -9,11 +9,14 @@ pub mod limits;
 mod link;
 mod push;
 pub mod query;
+#[doc(hidden)]
+pub mod refused;
 mod reissue;
 mod renew;
 mod review;
 mod rights;
 mod roster;
+mod rule;
 mod schema;
 pub mod transaction;
 mod working_document;
@@ -44,7 +47,7 @@ pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, e
 pub use renew::{RenewalRule, purge_shared, renew_shared};
 pub use review::{diverges, review};
 #[doc(hidden)]
-pub use rights::{may_read, may_read_newest};
+pub use rights::{Sender, may_read, may_read_newest};
 pub use working_document::{WorkingDocument, load_merge};
 #[doc(hidden)]
 pub use write::evaluate_writes_within;

@@ -10,7 +10,7 @@ use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied;
 use skerry_channel::push::receiver::Watermark;
-use skerry_channel::rights::Rights;
+use skerry_model::engine::json::has_claims;
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
@@ -18,10 +18,11 @@ use skerry_model::problem::{Problem, ProblemKind};
 use std::sync::Arc;
 
 use super::authors::PushAuthors;
+use super::refused::consumptions;
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
-use super::rights::WriteRights;
-use super::schema::{self, NextVersion};
+use super::rights::{Sender, WriteRights};
+use super::schema::NextVersion;
 use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
@@ -84,6 +85,10 @@ impl Judged {
         let verdicts = refusals.iter().cloned().map(Verdict::Refused).enumerate().collect();
         Self { verdicts, ..by_document(changes).1 }
     }
+
+    pub(super) fn refuse(&mut self, at: usize, refusal: Refusal) {
+        self.verdicts.push((at, Verdict::Refused(refusal)));
+    }
 }
 
 /// Groups the changes of a push by document. Changes that are refused already get their verdicts.
@@ -113,17 +118,17 @@ pub fn judge_documents(
     push: &Push,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
-    judge_documents_within(context, push, None, documents)
+    judge_documents_within(context, push, &Sender::default(), documents)
 }
 
-/// Like [`judge_documents`], with the rights of the edge if they depend on the documents.
+/// Like [`judge_documents`], with the sender of the push.
 ///
 /// # Errors
 /// The same.
 pub fn judge_documents_within(
     context: &Context,
     push: &Push,
-    rights: Option<&Rights>,
+    sender: &Sender,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
     let authors = PushAuthors::new(context, push);
@@ -133,7 +138,7 @@ pub fn judge_documents_within(
     for (mut working, changes) in documents {
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
-        let rights = WriteRights { rights, context, collection };
+        let rights = sender.to(context, collection);
         if let Err(Problem { kind, detail, .. }) = rights.check_present(&working) {
             let verdict = Verdict::Refused(refusal(kind, detail));
             judged.verdicts.extend(changes.iter().map(|(at, _)| (*at, verdict.clone())));
@@ -221,6 +226,7 @@ pub fn evaluate_push(
     }
     let verdicts = verdicts.into_iter().map(|verdict| verdict.expect("each change was judged")).collect();
     let mut watermark = Watermark { judged_ms: context.now_ms, ..Watermark::after(known, push, end, verdicts) };
+    notes.extend(consumptions(context, push, &watermark.verdicts));
     let mut reapplied = reapplied::spans(originals.iter().map(|(_, original)| original));
     if context.catalog.format < Format::QUERIES {
         watermark.clear_ranges();
@@ -319,20 +325,14 @@ impl DocumentPush<'_> {
 
     /// Creates a document from its first change without a merge, if the engine can. Returns whether it did.
     fn create(&self, working: &mut WorkingDocument, change: &Change) -> bool {
-        if working.head().is_some() {
+        if working.head().is_some() || (self.rights.has_rule() && has_claims(&change.delta)) {
             return false;
         }
         let now_ms = self.context.time_ms();
         // After a panic or a refusal, the merge gives the verdict.
         let first = catch_unwind(AssertUnwindSafe(|| {
             let first = self.engine.first_version(&change.delta, self.author, now_ms);
-            first.filter(|first| {
-                let view = Some(&first.view);
-                self.rights
-                    .check_result(&change.key, view)
-                    .and_then(|()| schema::check(self.collection, None, view))
-                    .is_ok()
-            })
+            first.filter(|first| self.rights.check_creation(&change.key, &first.view).is_ok())
         }));
         let Ok(Some(first)) = first else { return false };
         let plugin = self.context.catalog.digest(&self.collection.policy);
@@ -397,6 +397,7 @@ impl DocumentPush<'_> {
                 return Ok(Err(refusal(ProblemKind::Malformed, "the change cannot be merged".to_owned())));
             }
         };
+        let pushed = deltas.len();
         let viewed = catch_unwind(AssertUnwindSafe(|| {
             deltas.extend(self.deduplication.after_push(
                 (unmerged, working),
@@ -409,6 +410,7 @@ impl DocumentPush<'_> {
             self.rights.check_result(working.key(), new.view.as_ref())?;
             let next = NextVersion { context: self.context, collection: self.collection, working, new: &new };
             next.check_pushed(self.push, changes)?;
+            self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;
             Ok::<_, Problem>(new)
         }));
         let new = match viewed {

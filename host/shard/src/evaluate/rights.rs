@@ -1,13 +1,16 @@
 //! Checks reads and writes against rights with selectors. The leader checks a write under the latch of its document, so the
 //! view cannot change meanwhile. Rights are `None` if the node that took the request could decide by the key alone.
 
+use std::sync::Arc;
+
 use skerry_channel::rights::{DocumentRights, Rights};
+use skerry_channel::user::User;
 use skerry_model::document::View;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey};
 use skerry_store::OrderedStore;
 
-use super::{Context, WorkingDocument};
+use super::{Context, WorkingDocument, schema};
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::read;
 
@@ -36,7 +39,7 @@ pub fn may_read_newest(
     Ok(covers(None) || covers(read::live(rows, id, key)?.and_then(|newest| newest.view).as_ref()))
 }
 
-fn to_document<'a>(
+pub(super) fn to_document<'a>(
     rights: &'a Rights,
     catalog: &'a Catalog,
     id: CollectionId,
@@ -45,10 +48,25 @@ fn to_document<'a>(
     catalog.collection_by_id(id).map(|(name, collection)| rights.to(name, key, catalog.engine(&collection.policy)))
 }
 
+/// Who sends a write.
+#[derive(Debug, Clone, Default)]
+pub struct Sender {
+    pub rights: Option<Arc<Rights>>,
+    /// The signature, which a write rule needs.
+    pub writer: Option<User>,
+}
+
+impl Sender {
+    pub(super) fn to<'a>(&'a self, context: &'a Context, collection: &'a Collection) -> WriteRights<'a> {
+        WriteRights { rights: self.rights.as_deref(), writer: self.writer.as_ref(), context, collection }
+    }
+}
+
 /// The checks for the writes of one sender to one collection.
 #[derive(Clone, Copy)]
 pub(super) struct WriteRights<'a> {
     pub(super) rights: Option<&'a Rights>,
+    pub(super) writer: Option<&'a User>,
     pub(super) context: &'a Context,
     pub(super) collection: &'a Collection,
 }
@@ -70,6 +88,14 @@ impl WriteRights<'_> {
 
     pub(super) fn check_result(self, key: &DocumentKey, view: Option<&View>) -> Result<(), Problem> {
         self.check(key, |rights| rights.check_result(view))
+    }
+
+    /// All checks for the first version of a document.
+    pub(super) fn check_creation(self, key: &DocumentKey, view: &View) -> Result<(), Problem> {
+        self.check_view(key, None)?;
+        self.check_result(key, Some(view))?;
+        schema::check(self.collection, None, Some(view))?;
+        self.judge(key, None, Some(view))
     }
 
     fn check(

@@ -467,7 +467,7 @@ impl WorkingDocument {
 }
 
 /// The newest view before a deletion.
-fn last_content(
+pub(super) fn last_content(
     rows: &dyn OrderedStore,
     id: CollectionId,
     key: &DocumentKey,

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use skerry_channel::rights::Rights;
+
 use skerry_model::Scn;
 use skerry_model::document::{self, View};
 use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
@@ -17,7 +17,7 @@ use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
-use super::rights::WriteRights;
+use super::rights::{Sender, WriteRights};
 use super::schema::{self, NextVersion};
 use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser, storage_problem};
@@ -56,31 +56,32 @@ pub fn evaluate_writes(
     working: WorkingDocument,
     requests: &[&WriteRequest],
 ) -> WriteEvaluation {
-    let requests: Vec<_> = requests.iter().map(|request| (*request, None)).collect();
+    let sender = Sender::default();
+    let requests: Vec<_> = requests.iter().map(|request| (*request, &sender)).collect();
     evaluate_writes_within(rows, context, collection, working, &requests)
 }
 
-/// Like [`evaluate_writes`]. A write comes with the rights of its sender if they depend on the document.
+/// Like [`evaluate_writes`]. Each write comes with its sender.
 #[must_use]
 pub fn evaluate_writes_within(
     rows: &dyn OrderedStore,
     context: &Context,
     collection: &Collection,
     mut working: WorkingDocument,
-    requests: &[(&WriteRequest, Option<&Rights>)],
+    requests: &[(&WriteRequest, &Sender)],
 ) -> WriteEvaluation {
     // After a panic or a refusal on this short way, the full evaluation gives the answer.
-    if let [(request, None)] = requests
+    if let [(request, sender)] = requests
         && let Ok(Some(first)) =
-            catch_unwind(AssertUnwindSafe(|| first_version(context, collection, &working, request)))
+            catch_unwind(AssertUnwindSafe(|| first_version(sender.to(context, collection), &working, request)))
     {
         working.create(&context.core, context.time_ms(), context.catalog.digest(&collection.policy), first);
         let answers = vec![Ok(EvaluatedWrite { change: DocumentChange::Created, position: Some(0) })];
         return WriteEvaluation { effect: working.effect(), working: Some(working), answers };
     }
     let mut answers = Vec::with_capacity(requests.len());
-    for &(request, rights) in requests {
-        let rights = WriteRights { rights, context, collection };
+    for &(request, sender) in requests {
+        let rights = sender.to(context, collection);
         // A panic may damage the document in memory. It is dropped below and never used again.
         let evaluated = catch_unwind(AssertUnwindSafe(|| evaluate(rows, rights, &mut working, request)));
         let Ok(answer) = evaluated else {
@@ -109,11 +110,11 @@ pub fn evaluate_writes_within(
 
 /// The result of a write that creates a merge document, if the engine finds it without building the document.
 fn first_version(
-    context: &Context,
-    collection: &Collection,
+    rights: WriteRights<'_>,
     working: &WorkingDocument,
     request: &WriteRequest,
 ) -> Option<engine::FirstVersion> {
+    let WriteRights { context, collection, .. } = rights;
     if working.head().is_some() || request.base.is_some() || request.conditions.check(None).is_err() {
         return None;
     }
@@ -121,7 +122,7 @@ fn first_version(
     let (author, time_ms) = (&context.core_in(collection), context.time_ms());
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
     let first = engine.first_write(&request.write, &circumstances, Basis::without_resolver(true));
-    first.filter(|first| schema::check(collection, None, Some(&first.view)).is_ok())
+    first.filter(|first| rights.check_creation(working.key(), &first.view).is_ok())
 }
 
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
@@ -199,6 +200,9 @@ fn strict(
     if let Some(schema) = schema::of(collection)? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
+    if rights.has_rule() {
+        rights.judge(working.key(), present_view(rows, collection, working)?.as_ref(), view.as_ref())?;
+    }
     if collection.shared().is_some() {
         let last = working.revision.max(working.head().map_or(0, |head| head.linked_revision()));
         // With the time in it, a revision is also higher than those that a lost or restored home has given out.
@@ -255,7 +259,8 @@ fn merge(
         base: base.map(|base| &base.seen),
         seen: seen.as_ref(),
     };
-    let before = (base.is_some() || matches!(write, Write::Merge { .. })).then(|| merge.version());
+    let is_of_client = matches!(write, Write::Merge { .. });
+    let before = (base.is_some() || is_of_client).then(|| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
     let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
     let listed = match merge.as_json() {
@@ -269,11 +274,15 @@ fn merge(
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
         let next = NextVersion { context, collection, working, new: &new };
-        match write {
-            _ if is_checked => {}
-            Write::Merge { .. } => next.check_merged(&[&deltas[0]], Chooser::Json)?,
-            _ if base.is_some() => next.check_merged(&[&deltas[0]], Chooser::Lww)?,
-            _ => next.check()?,
+        let view = new.view.as_ref();
+        if is_checked {
+            rights.judge_translated(working, view)?;
+        } else if base.is_some() || is_of_client {
+            next.check_merged(&[&deltas[0]], if is_of_client { Chooser::Json } else { Chooser::Lww })?;
+            rights.judge_merged(working, &deltas[..1], view)?;
+        } else {
+            next.check()?;
+            rights.judge(working.key(), working.view.as_ref(), view)?;
         }
         Ok(new)
     });

@@ -5,6 +5,7 @@
 mod changes;
 mod documents;
 mod links;
+mod refused;
 
 use std::collections::BTreeSet;
 
@@ -17,6 +18,7 @@ use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use self::changes::{ChangeInstaller, forget_answers};
 use super::catalog::{Catalog, CatalogStep};
+use super::envelope::FurtherEffect;
 use super::finished::{FinishedChange, FinishedChanges};
 use super::format::Format;
 use super::intents::{Access, Intents, StandingIntents};
@@ -142,7 +144,8 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
         Effect::Catalog { version, step } => {
             let holds = *version == known.version.next();
             if holds {
-                let next = known.after(step);
+                let (_, envelope) = record.catalog_step().expect("the effect is a step");
+                let next = known.after_envelope(&envelope);
                 for digest in next.gone_since(known) {
                     forget_component(&mut batch, rows, digest)?;
                 }
@@ -157,7 +160,12 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                 }
                 indexes::follow_catalog(&mut batch, rows, known, &next)?;
                 links::note_new_ids(&mut batch, known, &next, step);
-                catalog::write(&mut batch, &next, step, if record.is_migrated() { Scn::ZERO } else { scn });
+                catalog::write_envelope(
+                    &mut batch,
+                    &next,
+                    envelope,
+                    if record.is_migrated() { Scn::ZERO } else { scn },
+                );
                 moved = Some(next);
             }
             holds
@@ -260,7 +268,14 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             }
             holds
         }
-        Effect::Nothing => true,
+        Effect::Nothing => {
+            match &record.with {
+                Some(FurtherEffect::ListWork(offered)) => refused::list(&mut batch, rows, offered)?,
+                Some(FurtherEffect::DiscardWork(ids)) => refused::discard(&mut batch, rows, ids)?,
+                Some(FurtherEffect::Step(_)) | None => {}
+            }
+            true
+        }
     };
     let applied = if installed { Applied::Installed { scn } } else { Applied::Stale };
     Ok(Application { batch, applied, scn, catalog: moved, founded, ..Application::new(scn) })

@@ -8,6 +8,7 @@ pub mod links;
 mod migrated;
 mod problems;
 pub mod restores;
+mod rules;
 pub mod schemas;
 pub mod shared;
 
@@ -26,6 +27,7 @@ use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin,
 use self::indexes::{IndexId, IndexStep, Indexes};
 use self::links::{LinkStep, Links};
 use self::restores::{RestoreStep, Restores};
+use self::rules::RuleEntry;
 use self::schemas::SchemaEntry;
 use self::shared::{End, Sharing};
 use super::format::{Format, is_default};
@@ -66,6 +68,8 @@ pub struct Catalog {
     migrated: CatalogVersion,
     #[serde(default, skip_serializing_if = "is_default")]
     last_index: IndexId,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    rules: BTreeMap<CollectionName, RuleEntry>,
     #[serde(skip)]
     names: NameIndex,
 }
@@ -430,10 +434,13 @@ impl Catalog {
         }
     }
 
-    /// Collections whose policy names a plugin.
+    /// Collections whose policy or write rule names a plugin.
     pub fn users<'a>(&'a self, plugin: &'a PluginName) -> impl Iterator<Item = &'a CollectionName> {
         let names = move |policy: &Policy| matches!(policy, Policy::Plugin { name, .. } if name == plugin);
-        self.collections.iter().filter(move |(_, collection)| names(&collection.policy)).map(|(name, _)| name)
+        let uses = move |(name, known): &(&CollectionName, &Collection)| {
+            names(&known.policy) || self.rule(name) == Some(plugin)
+        };
+        self.collections.iter().filter(uses).map(|(name, _)| name)
     }
 
     /// Whether a step has to be proposed. `false` if it would change nothing.
@@ -636,6 +643,7 @@ impl Catalog {
 
     fn delete_collection(&mut self, name: &CollectionName) {
         self.restores.take(name, RestoreStep::Abandon);
+        self.rules.remove(name);
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }

@@ -42,7 +42,8 @@ impl Format {
     pub const QUERIES: Self = Self(14);
     /// Links carry whole transactions with their idempotency keys, and shared documents have epochs.
     pub const LINKED_TRANSACTIONS: Self = Self(15);
-    /// Rights have selectors, and travel with writes. Issuers require claims.
+    /// Rights have selectors, and travel with writes. Issuers require claims. Collections have write rules, writes
+    /// have signatures, and shards list the refused work of edges.
     pub const SELECTORS: Self = Self(16);
 
     /// The newest format that this program can read.

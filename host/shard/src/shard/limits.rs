@@ -85,3 +85,8 @@ pub const MOVED_NAMESAKES_MAX: usize = 8;
 pub const SHARDS_MAX: u16 = 64;
 
 const _: () = assert!(SHARDS_MAX as usize == skerry_channel::limits::SHARDS_MAX);
+
+/// Entries of refused work that a shard lists for one writer. Further work stays on its device.
+pub const LISTED_WORK_MAX: usize = 1_000;
+/// Their bytes together.
+pub const LISTED_WORK_BYTES_MAX: usize = 16 << 20;

@@ -73,6 +73,8 @@ pub enum Mistake {
 pub enum FurtherMistake {
     /// Edges get the newest version of each document, and not that of one cut.
     EdgesGetHeads,
+    /// Refused work can be applied although its id is consumed.
+    WorkCountsTwice,
 }
 
 thread_local! {

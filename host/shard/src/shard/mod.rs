@@ -7,6 +7,8 @@ pub mod catalog;
 pub mod claims;
 pub mod conflicts;
 pub mod effects;
+#[doc(hidden)]
+pub mod envelope;
 pub mod finished;
 pub mod format;
 pub mod indexes;

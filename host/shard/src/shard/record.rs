@@ -25,6 +25,7 @@ use super::ancestry::Ancestry;
 use super::catalog::CatalogStep;
 use super::catalog::indexes::IndexId;
 use super::claims::Claims;
+use super::envelope::{EffectEnvelope, FurtherEffect, StepEnvelope};
 use super::finished::FinishedChanges;
 use super::format::Format;
 use super::keys::archived::ArchivedLog;
@@ -59,6 +60,8 @@ pub struct Record {
     /// The SCN that the leader proposes. The record gets max(proposed, last + 1).
     pub proposed: Scn,
     pub effect: Effect,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) with: Option<FurtherEffect>,
 }
 
 /// What a record changes.
@@ -431,10 +434,15 @@ impl VersionEffect {
 }
 
 impl DocumentEffect {
-    /// Names the user who wrote all versions.
+    /// Names the writer of all versions.
     #[must_use]
     pub fn by(self, user: Option<&User>) -> Self {
-        Self { users: user.map_or_else(Vec::new, |user| vec![Some(user.clone()); self.versions.len()]), ..self }
+        Self {
+            users: user
+                .and_then(User::stored)
+                .map_or_else(Vec::new, |user| vec![Some(user.clone()); self.versions.len()]),
+            ..self
+        }
     }
 
     /// About how many bytes this takes in a record. The estimate is seldom too low.
@@ -471,6 +479,9 @@ struct Beginning {
     proposed: Scn,
     #[expect(dead_code, reason = "it is skipped")]
     effect: IgnoredAny,
+    #[expect(dead_code, reason = "it is skipped")]
+    #[serde(default)]
+    with: Option<IgnoredAny>,
 }
 
 impl Record {
@@ -483,7 +494,29 @@ impl Record {
             }
             effect => effect,
         };
-        Self { format, proposed, effect }
+        Self { format, proposed, effect, with: None }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_envelope(format: Format, proposed: Scn, EffectEnvelope { effect, with }: EffectEnvelope) -> Self {
+        Self { with, ..Self::new(format, proposed, effect) }
+    }
+
+    /// The step of [`Effect::Catalog`], and the version that it leads to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn catalog_step(&self) -> Option<(CatalogVersion, StepEnvelope)> {
+        let Effect::Catalog { version, step } = &self.effect else { return None };
+        let with = if let Some(FurtherEffect::Step(with)) = &self.with { Some(with.clone()) } else { None };
+        Some((*version, StepEnvelope { step: step.clone(), with }))
+    }
+
+    /// Like [`Effect::is_content`], with the addition of the effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_content(&self) -> bool {
+        self.effect.is_content() || self.with.is_some()
     }
 
     /// Whether release 0.1.0 has logged this record.

@@ -42,6 +42,8 @@ enum Made {
     Resolver,
     /// Defines a type of document by a function that merges two states
     MergePolicy,
+    /// Says which writes are allowed
+    WriteRule,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -67,13 +69,14 @@ impl New {
             Lang::Rust => Language::Rust,
             Lang::Js => Language::JavaScript,
         };
-        let kind = match self.kind {
-            Made::DocumentResolver => PluginKind::DocumentResolver,
-            Made::Resolver => PluginKind::Resolver,
-            Made::MergePolicy => PluginKind::MergePolicy,
-        };
         let folder = PathBuf::from(self.name.as_str());
-        skerry_author::new(&folder, &self.name, language, kind)?;
+        let new = |kind| skerry_author::new(&folder, &self.name, language, kind);
+        match self.kind {
+            Made::DocumentResolver => new(PluginKind::DocumentResolver),
+            Made::Resolver => new(PluginKind::Resolver),
+            Made::MergePolicy => new(PluginKind::MergePolicy),
+            Made::WriteRule => skerry_author::new_write_rule(&folder, &self.name, language),
+        }?;
         let name = &self.name;
         let file = if language == Language::Rust { "src/lib.rs" } else { "plugin.js" };
         let text = |_: &Folder<'_>| {
@@ -153,7 +156,8 @@ impl Test {
             documents: examples::documents(&files)?,
             ..Samples::default()
         };
-        let checked = LawChecker::new(&RuntimeProfile::newest())?.check(&component, &samples, effort(self.cases))?;
+        let (checker, writes) = (LawChecker::new(&RuntimeProfile::newest())?, examples::writes(&files)?);
+        let checked = checker.try_with_writes(checker.compile(&component)?, (&samples, &writes), effort(self.cases))?;
         let file = self.folder.join(simulation::FILE);
         let simulation = if file.exists() {
             output.note(&format!("playing the edits of {}", simulation::FILE));
@@ -163,7 +167,7 @@ impl Test {
         };
         let tested = Tested { examples: files.len(), simulation, checked };
         let text = |tested: &Tested| {
-            let mut table = checked_table(&tested.checked);
+            let mut table = checked_table(&tested.checked, &component);
             table.row([&"examples", &format!("{} files give the expected result", tested.examples)]);
             if let Some(report) = &tested.simulation {
                 simulate::add_rows(&mut table, report);
@@ -192,7 +196,7 @@ impl Check {
         let checker = LawChecker::new(&RuntimeProfile::newest())?;
         let checked = checker.check(&component, &Samples::default(), effort(self.cases))?;
         let text = |checked: &CheckedPlugin| {
-            let mut table = checked_table(checked);
+            let mut table = checked_table(checked, &component);
             table.row([&"bytes", &format!("{}, the limit is {PLUGIN_BYTES_MAX}", component.len())]);
             table.to_string()
         };
@@ -200,11 +204,11 @@ impl Check {
     }
 }
 
-fn checked_table(checked: &CheckedPlugin) -> Table {
+fn checked_table(checked: &CheckedPlugin, component: &[u8]) -> Table {
     let CheckedPlugin { digest, world, report, fuel_most, fuel_limit, profile, .. } = checked;
     let mut table = Table::default();
     table.row([&"digest", digest]);
-    table.row([&"kind", &show::kind(*world)]);
+    table.row([&"kind", &show::kind(*world, skerry_runtime::exports(component))]);
     table.row([&"profile", profile]);
     table.row([&"laws", &format!("hold in {} cases, {} of them decided", report.cases, report.answered)]);
     table.row([&"fuel", &format!("{fuel_most} at most, the limit is {fuel_limit}")]);
@@ -216,7 +220,7 @@ fn checked_table(checked: &CheckedPlugin) -> Table {
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct Try {
-    /// JSON file with documents or conflicts for a resolver, or with operations for a merge policy
+    /// JSON file with documents or conflicts for a resolver, with operations for a merge policy, or with a write for a rule
     file: PathBuf,
     /// File with the component, or folder of the plugin, which is built first
     #[arg(long, default_value = ".")]

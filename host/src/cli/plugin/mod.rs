@@ -1,4 +1,5 @@
-//! `skerry plugin`: WebAssembly components that resolve conflicts between concurrent writes or define how states merge.
+//! `skerry plugin`: WebAssembly components that resolve conflicts between concurrent writes, define how states merge, or judge
+//! writes.
 
 mod author;
 mod show;
@@ -39,7 +40,7 @@ pub(super) enum Plugin {
     /// Check a component without a cluster, as a deployment does: its exports and the laws
     #[command(after_help = "Example:\n  skerry plugin check my-stock.wasm")]
     Check(author::Check),
-    /// Deploy a component. Nodes store and compile it; then all collections with the policy plugin:NAME use it
+    /// Deploy a component. Nodes store and compile it; then all collections with the policy plugin:NAME or this write rule use it
     #[command(after_help = "Example:\n  skerry plugin deploy stock stock.wasm --dry-run")]
     Deploy {
         /// Name of the plugin
@@ -48,7 +49,7 @@ pub(super) enum Plugin {
         /// File with the component, or folder of the plugin, which is built first [default: the plugin in the current
         /// folder, or else the standard plugin NAME]
         from: Option<PathBuf>,
-        /// Deploy nothing, only show which documents would change
+        /// Deploy nothing, only show which documents would change, and which recent writes its rule would have refused
         #[arg(long)]
         dry_run: bool,
     },
@@ -121,7 +122,7 @@ impl Plugin {
             Self::Check(check) => check.run(output),
             Self::Deploy { name, from, dry_run: true } => {
                 let component = to_deploy(name, from.as_deref(), output)?;
-                let found = patiently("trying", client()?.try_deploy(name, component.into())).await?;
+                let found = patiently("trying", client()?.try_deploy_with_rule(name, component.into())).await?;
                 Ok(output.show(&found, show::dry_run)?)
             }
             Self::Deploy { name, from, dry_run: false } => {
@@ -139,11 +140,11 @@ impl Plugin {
                 Ok(output.show(&done, show::rolled_back)?)
             }
             Self::List => {
-                let found = patiently("listing", client()?.plugins()).await?;
+                let found = patiently("listing", client()?.all_plugins()).await?;
                 Ok(output.show(&found, |found| show::list(&found.plugins))?)
             }
             Self::Show { name } => {
-                let found = patiently("reading", client()?.plugin(name)).await?;
+                let found = patiently("reading", client()?.plugin_with_exports(name)).await?;
                 Ok(output.show(&found, show::versions)?)
             }
         }

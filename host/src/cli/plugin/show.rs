@@ -2,15 +2,22 @@
 
 use std::fmt::Write;
 
-use skerry_api::bodies::{self, Deployed, DryRun, RolledBack};
+use skerry_api::bodies::{Deployed, RolledBack};
 use skerry_api::cli::{Table, short};
+use skerry_api::rules::{DeploymentTrial, PluginWithExports};
 use skerry_model::plugin::Laws;
 use skerry_model::policy::World;
+use skerry_model::rule::Exports;
 
-pub(super) fn kind(world: World) -> &'static str {
-    match world {
-        World::Resolver => "resolver",
-        World::MergePolicy => "merge policy",
+use crate::cli::collection::refused_writes;
+
+/// An older server names no exports.
+pub(super) const fn kind(world: World, Exports { policy, rule }: Exports) -> &'static str {
+    match (world, policy, rule) {
+        (World::MergePolicy, ..) => "merge policy",
+        (World::Resolver, _, false) => "resolver",
+        (World::Resolver, false, true) => "write rule",
+        (World::Resolver, true, true) => "resolver and write rule",
     }
 }
 
@@ -36,11 +43,11 @@ fn laws(table: &mut Table, laws: &Laws) {
     }
 }
 
-pub(super) fn dry_run(run: &DryRun) -> String {
+pub(super) fn dry_run(DeploymentTrial { views: run, exports, writes }: &DeploymentTrial) -> String {
     let mut table = Table::default();
     table.row([&"plugin", &run.name]);
     table.row([&"would become", &short(&run.digest)]);
-    table.row([&"kind", &kind(run.world)]);
+    table.row([&"kind", &kind(run.world, *exports)]);
     table.row([&"collections", &listed(&run.collections)]);
     laws(&mut table, &run.laws);
     let all = if run.complete { "all" } else { "the first" };
@@ -54,6 +61,9 @@ pub(super) fn dry_run(run: &DryRun) -> String {
         // Writing to a String cannot fail.
         let _ = write!(text, "\n{collection}/{key}\n  now   {}\n  then  {}{because}", change.before, change.after);
     }
+    for (collection, trial) in writes {
+        let _ = write!(text, "\n{}", refused_writes(collection, trial));
+    }
     text
 }
 
@@ -66,16 +76,22 @@ pub(super) fn rolled_back(done: &RolledBack) -> String {
     table.to_string()
 }
 
-pub(super) fn list(plugins: &[bodies::Plugin]) -> String {
+pub(super) fn list(plugins: &[PluginWithExports]) -> String {
     let mut table = Table::new(&["PLUGIN", "KIND", "VERSIONS", "ACTIVE", "COLLECTIONS"]);
-    for plugin in plugins {
+    for PluginWithExports { plugin, exports } in plugins {
         let collections = listed(&plugin.collections);
-        table.row([&plugin.name, &kind(plugin.world), &plugin.versions.len(), &short(&plugin.active), &collections]);
+        table.row([
+            &plugin.name,
+            &kind(plugin.world, *exports),
+            &plugin.versions.len(),
+            &short(&plugin.active),
+            &collections,
+        ]);
     }
     table.to_string()
 }
 
-pub(super) fn versions(plugin: &bodies::Plugin) -> String {
+pub(super) fn versions(PluginWithExports { plugin, exports }: &PluginWithExports) -> String {
     let mut table = Table::new(&["DIGEST", "BYTES", "ACTIVE", "CALLS", "FAILED", "FUEL A CALL"]);
     for version in &plugin.versions {
         let active = if version.digest == plugin.active { "yes" } else { "" };
@@ -94,7 +110,7 @@ pub(super) fn versions(plugin: &bodies::Plugin) -> String {
     let collections =
         if plugin.collections.is_empty() { "no collection".to_owned() } else { listed(&plugin.collections) };
     // Writing to a String cannot fail.
-    let _ = write!(text, "\n{}, used by {collections}", kind(plugin.world));
+    let _ = write!(text, "\n{}, used by {collections}", kind(plugin.world, *exports));
     if let (Some(digest), Some(reason)) = (&plugin.rolled_back, &plugin.reason) {
         let _ = write!(text, "\nversion {} was rolled back: {reason}", short(digest));
     }

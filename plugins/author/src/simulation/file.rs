@@ -8,6 +8,7 @@ use skerry_model::document;
 use skerry_model::engine::Write;
 
 use super::filter::Filter;
+use super::history::REPLICAS;
 
 /// The variables of every edit. Its parameters follow.
 const EDIT_VARIABLES: [&str; 3] = ["first", "replica", "time"];
@@ -22,6 +23,8 @@ pub struct Simulation {
     /// The document that all replicas have at the start, or null.
     pub(super) first: Value,
     pub(super) template: Option<Map<String, Value>>,
+    /// The roles of the writer at each replica, for a write rule.
+    pub(super) roles: BTreeMap<String, Vec<String>>,
     pub(super) edits: Vec<Edit>,
     pub(super) invariants: BTreeMap<String, Filter>,
 }
@@ -49,6 +52,8 @@ struct Content {
     key: Option<String>,
     first: Option<toml::Value>,
     template: Option<toml::Value>,
+    #[serde(default)]
+    roles: BTreeMap<String, Vec<String>>,
     edits: toml::Table,
     invariants: BTreeMap<String, String>,
 }
@@ -59,6 +64,9 @@ impl Simulation {
         let content: Content = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         if content.edits.is_empty() || content.invariants.is_empty() {
             return Err("a simulation needs at least one edit and one invariant".to_owned());
+        }
+        if let Some(name) = content.roles.keys().find(|name| !REPLICAS.contains(&name.as_str())) {
+            return Err(format!("`roles` names {name:?}, but the replicas are {}", REPLICAS.join(", ")));
         }
         let edit = |(name, value): (String, _)| {
             to_json(value)
@@ -76,6 +84,7 @@ impl Simulation {
             key: content.key.unwrap_or_else(|| crate::examples::KEY.to_owned()),
             first: optional("first", content.first)?.into(),
             template: optional("template", content.template)?,
+            roles: content.roles,
             edits: content.edits.into_iter().map(edit).collect::<Result<_, _>>()?,
             invariants: content.invariants.into_iter().map(invariant).collect::<Result<_, String>>()?,
         })

@@ -19,6 +19,7 @@ use fastrand::Rng;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::StateEngine;
 use skerry_model::policy::{Chooser, Resolver};
+use skerry_model::rule::WriteRule;
 use skerry_runtime::CompiledPlugin;
 
 pub use self::file::Simulation;
@@ -67,6 +68,9 @@ impl Simulation {
     pub fn run(&self, plugin: &CompiledPlugin, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
         let calls_before = plugin.calls().answered();
         let report = match plugin {
+            CompiledPlugin::Resolver(rule) if !rule.resolves_fields() && rule.documents().is_none() => {
+                self.run_json(Chooser::Lww, rule.rule(), seed, rounds)?
+            }
             CompiledPlugin::Resolver(resolver) => self.run_resolver(&**resolver, seed, rounds)?,
             CompiledPlugin::MergePolicy(policy) => {
                 let has_document = !self.first.is_null() || self.template.is_some();
@@ -74,20 +78,29 @@ impl Simulation {
                     return Err(Error::NotForMergePolicy);
                 }
                 let engine = StateEngine::new(policy.clone());
-                search(Setup { simulation: self, engine: &engine, chooser: Chooser::Lww }, seed, rounds)?
+                search(Setup { simulation: self, engine: &engine, chooser: Chooser::Lww, rule: None }, seed, rounds)?
             }
         };
         Ok(SimulationReport { plugin_calls: plugin.calls().answered() - calls_before, ..report })
     }
 
     fn run_resolver(&self, resolver: &dyn Resolver, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
+        self.run_json(Chooser::Resolver(resolver).for_key(&self.key), resolver.rule(), seed, rounds)
+    }
+
+    fn run_json(
+        &self,
+        chooser: Chooser<'_>,
+        rule: Option<&dyn WriteRule>,
+        seed: u64,
+        rounds: u32,
+    ) -> Result<SimulationReport, Error> {
         if self.edits.iter().any(|edit| edit.verb == Verb::Operation) {
             return Err(Error::NotForResolver);
         }
         let settings = JsonSettings { template: self.template.clone(), ..JsonSettings::default() };
         let engine = JsonEngine::new(settings).map_err(Error::Template)?;
-        let chooser = Chooser::Resolver(resolver).for_key(&self.key);
-        search(Setup { simulation: self, engine: &engine, chooser }, seed, rounds)
+        search(Setup { simulation: self, engine: &engine, chooser, rule }, seed, rounds)
     }
 }
 

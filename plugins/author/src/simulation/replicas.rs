@@ -7,6 +7,8 @@ use serde_json::{Map, Value, json};
 use skerry_model::document::View;
 use skerry_model::engine::{self, Author, Basis, Delta, Engine, MergeDocument, Viewed, Write, WriteContext};
 use skerry_model::policy::Chooser;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::rule::{RULE_FAILED, RuleCheck, WriteRule};
 use skerry_model::{Incarnation, Nonce};
 
 use super::file::{Edit, Simulation};
@@ -24,6 +26,7 @@ pub(super) struct Setup<'a> {
     pub(super) simulation: &'a Simulation,
     pub(super) engine: &'a dyn Engine,
     pub(super) chooser: Chooser<'a>,
+    pub(super) rule: Option<&'a dyn WriteRule>,
 }
 
 /// What happened in one history, up to its first fault.
@@ -96,6 +99,13 @@ impl Setup<'_> {
         Playback { history: History { settle, steps }, timeline, fault }
     }
 
+    /// The rule for the writes of a replica.
+    fn check(&self, at: usize) -> Option<RuleCheck<'_>> {
+        let Simulation { key, roles, .. } = self.simulation;
+        let roles = roles.get(REPLICAS[at]).cloned().unwrap_or_default();
+        Some(RuleCheck { rule: self.rule?, key, writer: REPLICAS[at], roles })
+    }
+
     fn describe(self, action: &Action) -> String {
         match action {
             Action::Edit { index, choices } => {
@@ -142,6 +152,7 @@ impl Replicas<'_> {
         variables.extend(arguments(edit, choices).map(|(_, value)| value));
         let wrong = |reason| Fault::Edit { name: edit.name.clone(), reason };
         let Some(write) = edit.write(&before, &self.received(at), &variables).map_err(wrong)? else { return Ok(false) };
+        let unwritten = self.replicas[at].document.scratch();
         let delta = match self.write(at, &write) {
             Ok(Some(delta)) => delta,
             // A merge policy may refuse an operation, such as taking more than there is.
@@ -149,6 +160,13 @@ impl Replicas<'_> {
             Err(engine::Error::Document(error)) => return Err(wrong(error.to_string())),
             Err(error) => return Err(error.into()),
         };
+        if let Some(rule) = self.setup.check(at) {
+            let [before, after] = [&unwritten, &self.replicas[at].document].map(|it| it.view(self.setup.chooser));
+            if !is_allowed(rule.check(before?.view.as_ref(), after?.view.as_ref()))? {
+                self.replicas[at].document = unwritten;
+                return Ok(false);
+            }
+        }
         let index = self.ledger.len();
         if at == CORE {
             self.log.push(delta);
@@ -181,14 +199,37 @@ impl Replicas<'_> {
             return Ok(false);
         }
         let before = core.document.version();
+        let mut is_refused = false;
         for (index, delta) in edge.unsent.drain(..count_max.min(edge.unsent.len())) {
+            let unmerged = core.document.scratch();
             let accepted = core.document.merge_from(&delta, &edge.author, self.now_ms)?;
+            if let Some(rule) = self.setup.check(at).filter(|_| !accepted.0.is_empty()) {
+                let chooser = self.setup.chooser;
+                let (present, merged) = (unmerged.view(chooser)?.view, core.document.view(chooser)?.view);
+                let document = core.document.as_json().expect("only resolvers have rules");
+                let views = (present.as_ref(), merged.as_ref());
+                if !is_allowed(rule.check_merged(document, std::slice::from_ref(&accepted), chooser, views))? {
+                    (core.document, is_refused) = (unmerged, true);
+                    break;
+                }
+            }
             self.log.extend((!accepted.0.is_empty()).then_some(accepted));
             core.received.insert(index);
         }
         self.log.extend(core.document.repair(&before, &core.author, self.setup.chooser)?);
         self.refresh(CORE)?;
+        if is_refused {
+            self.strand(at)?;
+        }
         Ok(true)
+    }
+
+    /// After a refusal, an edge drops its unsent edits, because they build on the refused one. It shows the core's document.
+    fn strand(&mut self, at: usize) -> Result<(), Fault> {
+        let [core, edge] = self.replicas.get_disjoint_mut([CORE, at]).expect("only edges push");
+        (edge.document, edge.received, edge.pulled) = (core.document.scratch(), core.received.clone(), self.log.len());
+        edge.unsent.clear();
+        self.refresh(at)
     }
 
     fn pull(&mut self, at: usize) -> Result<bool, Fault> {
@@ -263,6 +304,15 @@ impl Replica {
             unsent: Vec::new(),
             pulled: 0,
         }
+    }
+}
+
+/// A rule that fails is a fault, although it refuses the write too.
+fn is_allowed(verdict: Result<(), Problem>) -> Result<bool, Fault> {
+    match verdict {
+        Ok(()) => Ok(true),
+        Err(Problem { kind: ProblemKind::Refused, detail, .. }) if !detail.starts_with(RULE_FAILED) => Ok(false),
+        Err(problem) => Err(Fault::Plugin { reason: problem.detail }),
     }
 }
 

@@ -31,7 +31,11 @@ fn left(article: &Value) -> i64 {
 
 fn simulate(file: &str, rule: &Rule, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
     let (simulation, engine) = (Simulation::parse(file).unwrap(), JsonEngine::new(JsonSettings::default()).unwrap());
-    search(Setup { simulation: &simulation, engine: &engine, chooser: Chooser::Document(rule, "key") }, seed, rounds)
+    search(
+        Setup { simulation: &simulation, engine: &engine, chooser: Chooser::Document(rule, "key"), rule: None },
+        seed,
+        rounds,
+    )
 }
 
 #[track_caller]

@@ -3,10 +3,10 @@
 
 import './globals.js';
 import * as plugin from '../plugin.js';
-import { toText } from './json.js';
+import { parsed, toText } from './json.js';
 import { sentence } from './sentence.js';
 
-/** @import { Document, DocumentResolver, Side } from './types.d.ts' */
+/** @import { DocumentResolver, Side } from './types.d.ts' */
 
 const { merge } = /** @type {DocumentResolver} */ (/** @type {unknown} */ (plugin));
 // This error appears when the component is built.
@@ -20,14 +20,6 @@ export function resolveDocument({ key, base, current, incoming, merged }) {
   } catch (thrown) {
     throw sentence(thrown);
   }
-}
-
-/**
- * @param {string | null | undefined} text
- * @returns {Document}
- */
-function parsed(text) {
-  return typeof text === 'string' ? JSON.parse(text) : null;
 }
 
 /**

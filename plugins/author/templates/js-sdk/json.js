@@ -68,3 +68,11 @@ function sorted(value) {
   const what = typeof value === 'object' ? (value.constructor?.name ?? 'class') : typeof value;
   throw new TypeError(`${what === 'number' || what === 'undefined' ? value : `a ${what}`} is no JSON value`);
 }
+
+/**
+ * @param {string | null | undefined} text
+ * @returns {import('./types.d.ts').Document}
+ */
+export function parsed(text) {
+  return typeof text === 'string' ? JSON.parse(text) : null;
+}

@@ -13,7 +13,7 @@ const MESSAGES_MAX = 200;
 const modules = ['buffer', 'console', 'process', 'stream/consumers', 'vm'].map((name) => import(`node:${name}`));
 const [{ Buffer }, { Console }, process, { json }, { runInNewContext }] = await Promise.all(modules);
 
-const { document, conflicts, operations, state } = await json(process.stdin);
+const { judged, document, conflicts, operations, state } = await json(process.stdin);
 
 let messages = 0;
 /** @param {string} text */
@@ -50,7 +50,9 @@ function mergeReplicas() {
 /** Makes the calls of the example. */
 function run() {
   try {
-    if (document) {
+    if (judged) {
+      plugin.check(judged);
+    } else if (document) {
       for (const side of [document.current, document.incoming]) side.fields ??= [];
       plugin.merge(document);
     } else if (conflicts) {
@@ -60,7 +62,7 @@ function run() {
     }
   } catch (thrown) {
     // The error of a resolver has this text too. `merge` and `view` of a merge policy can only trap, without a message.
-    if (!document && !conflicts) console.error(withPlace(thrown));
+    if (!judged && !document && !conflicts) console.error(withPlace(thrown));
   }
 }
 

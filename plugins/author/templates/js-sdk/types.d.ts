@@ -41,6 +41,31 @@ export interface Side {
   fields: { path: string; origin: string; time: number }[];
 }
 
+/** The exports of plugin.js for a write rule, which says which writes are allowed. */
+export interface WriteRule {
+  /**
+   * Returns nothing to allow the write, or one sentence for its writer to refuse it. Equal writes must get equal
+   * verdicts. An exception or any other result refuses the write too.
+   */
+  check(write: Write): string | undefined;
+}
+
+/** One write to a document. `before` and `after` differ. */
+export interface Write {
+  /** The document's key. */
+  key: string;
+  /** The document that the writer saw, or null if the write creates it. */
+  before: Document;
+  /** The document that the write leaves, or null if the write deletes it. */
+  after: Document;
+  /** `ISSUER:SUBJECT` for a user. Otherwise `token NAME`, `edge NAME` or `operator`. */
+  writer: string;
+  /** The roles in the writer's rights. An administrator has the role `admin`. */
+  roles: string[];
+  /** Whether others have written meanwhile. Then `before` is the core's document, and `after` is the merged one. */
+  isMerge: boolean;
+}
+
 /** The exports of plugin.js for a resolver, which decides what readers see when concurrent writes conflict. */
 export interface Resolver {
   /** Which conflicts the resolver decides, and whether it needs ancestors. */

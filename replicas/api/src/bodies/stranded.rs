@@ -99,7 +99,7 @@ pub struct StrandedDocument {
     pub key: DocumentKey,
     /// When the document was stranded, in milliseconds since 1970.
     pub time: i64,
-    /// The cause, for programs: `not-merged`, `overwritten`, `collection-deleted` or `repeated`.
+    /// The cause, for programs: `not-merged`, `overwritten`, `collection-deleted`, `repeated` or `refused-at-edge`.
     pub kind: String,
     /// The cause, in one sentence.
     pub detail: String,

@@ -10,6 +10,7 @@ mod exchange;
 mod issuers;
 mod queries;
 mod replicas;
+mod rules;
 mod schemas;
 mod selectors;
 mod transactions;
@@ -441,9 +442,7 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn try_deploy(&self, name: &PluginName, component: Bytes) -> Result<DryRun, Error> {
-        let path = format!("{}?dry_run=true", plugin_path(name));
-        let request = Request::new(Method::PUT, path).timeout(CATALOG_TIMEOUT).without_effect();
-        self.send(request.body(media::WASM, component)).await?.json()
+        Ok(self.try_deploy_with_rule(name, component).await?.views)
     }
 
     /// Returns to an earlier version of a plugin.

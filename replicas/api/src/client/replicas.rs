@@ -8,6 +8,7 @@ use super::{Client, Error, collection_path, escaped};
 use crate::bodies::{
     ClusterName, Collection, NewHome, NewLink, Replica, Replicas, StrandedDocument, StrandedDocuments,
 };
+use crate::claims::{AllStranded, StrandedWithClaim};
 use crate::limits::CATALOG_TIMEOUT;
 
 /// What an operator can do to a replica.
@@ -91,16 +92,16 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn stranded_documents(&self, after: Option<&str>, limit: usize) -> Result<StrandedDocuments, Error> {
-        let after = after.map_or_else(String::new, |after| format!("&after={}", escaped(after)));
-        self.send(Request::get(format!("/v1/stranded-documents?limit={limit}{after}"))).await?.json()
+        let AllStranded { stranded, after } = self.all_stranded(after, limit).await?;
+        Ok(StrandedDocuments { stranded: stranded.into_iter().map(|entry| entry.document).collect(), after })
     }
 
-    /// Reads one entry of that list.
+    ///  Reads one entry of that list.
     ///
     /// # Errors
     /// [`Error`]; a problem of kind `stranded-not-found` if the list has no such entry.
     pub async fn stranded_document(&self, id: &str) -> Result<StrandedDocument, Error> {
-        self.send(Request::get(format!("/v1/stranded-documents/{}", escaped(id)))).await?.json()
+        Ok(self.stranded_with_claim(id).await?.document)
     }
 
     /// Deletes one entry of that list. The document in its collection does not change.
@@ -109,6 +110,25 @@ impl Client {
     /// [`Error`]; a problem of kind `stranded-not-found` if the list has no such entry.
     pub async fn discard_stranded_document(&self, id: &str) -> Result<(), Error> {
         self.send(Request::new(Method::DELETE, format!("/v1/stranded-documents/{}", escaped(id)))).await.map(drop)
+    }
+
+    /// Applies the refused work of an edge, as a write of this client.
+    ///
+    /// # Errors
+    /// [`Error`]. After a refusal the entry stays in the list.
+    pub async fn apply_stranded_document(&self, id: &str) -> Result<(), Error> {
+        self.send(Request::new(Method::POST, format!("/v1/stranded-documents/{}/apply", escaped(id)))).await.map(drop)
+    }
+
+    #[doc(hidden)]
+    pub async fn all_stranded(&self, after: Option<&str>, limit: usize) -> Result<AllStranded, Error> {
+        let after = after.map_or_else(String::new, |after| format!("&after={}", escaped(after)));
+        self.send(Request::get(format!("/v1/stranded-documents?limit={limit}{after}"))).await?.json()
+    }
+
+    #[doc(hidden)]
+    pub async fn stranded_with_claim(&self, id: &str) -> Result<StrandedWithClaim, Error> {
+        self.send(Request::get(format!("/v1/stranded-documents/{}", escaped(id)))).await?.json()
     }
 
     /// Sets the name under which linked clusters list this one.

@@ -128,7 +128,7 @@ async fn write_checked<D: Documents>(
             let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();
             edge.write_through(writes).await
         }
-        None if sender.user().is_some() || sender.rights.have_selectors() => {
+        None if sender.user().is_some() || served.must_know(sender) => {
             write_concurrently(|at, request| served.write(Some(sender), at, request), collection, writes).await
         }
         None => served.documents.write_bulk(collection, writes).await,

@@ -1,17 +1,18 @@
-//! Documents for senders whose rights have selectors. The guard lets them pass, so each document is checked behind it.
+//! Documents for senders whose rights have selectors. The guard lets them pass, so each document is checked behind it. A core
+//! also takes all writes here, because a write rule must know their sender.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use skerry_channel::rights::Rights;
-use skerry_channel::user::User;
+
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
 use skerry_query::Query;
 
 use super::{Sender, Served};
-use crate::access::Principal;
+use crate::access::{Principal, Proof};
 use crate::documents::{DocumentReader, Documents};
 
 /// Like [`Documents`], within rights. A document that they do not cover counts as missing.
@@ -27,13 +28,7 @@ pub trait SelectedDocuments: Send + Sync + 'static {
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem>;
 
     /// See [`Documents::write_as`].
-    async fn write(
-        &self,
-        rights: Arc<Rights>,
-        user: Option<User>,
-        at: Address,
-        request: WriteRequest,
-    ) -> Result<Written, Problem>;
+    async fn write(&self, sender: &Principal, at: Address, request: WriteRequest) -> Result<Written, Problem>;
 
     /// The same query, among the documents that the rights cover.
     fn restrict(&self, rights: &Rights, query: &Query) -> Query;
@@ -85,10 +80,14 @@ impl<D: Documents> Served<D> {
         at: Address,
         request: WriteRequest,
     ) -> Result<Written, Problem> {
-        let user = sender.and_then(Principal::user).cloned();
-        match sender.and_then(Principal::selectors) {
-            Some(rights) => self.selected.documents()?.write(rights, user, at, request).await,
-            None => self.documents.write_as(user, at, request).await,
+        match sender.filter(|sender| self.must_know(sender)) {
+            Some(sender) => self.selected.documents()?.write(sender, at, request).await,
+            None => self.documents.write_as(sender.and_then(Principal::user).cloned(), at, request).await,
         }
+    }
+
+    /// Whether a write must come with its sender. Without one, it is a write of the operator.
+    pub(super) fn must_know(&self, sender: &Principal) -> bool {
+        sender.rights.have_selectors() || (self.selected.0.is_some() && sender.proof != Proof::Operator)
     }
 }

@@ -1,4 +1,4 @@
-//! The text of rights with selectors, and of an issuer's requirements.
+//! The text of rights with selectors, of roles, and of an issuer's requirements.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,17 +8,20 @@ use serde::{Deserialize, Serialize};
 use skerry_model::limits::KEY_BYTES_MAX;
 
 use super::{BadRight, Right};
+use crate::limits::ROLE_BYTES_MAX;
 use crate::selection::Scope;
 
-/// A right: `read`, `write:orders/eu-`, `write:orders:assignee=ann`, `assign:orders:tenant=north`, `monitor`, `peer` or `admin`.
+/// A right: `read`, `write:orders/eu-`, `write:orders:assignee=ann`, `assign:orders:tenant=north`, `role:technician`, `monitor`, `peer` or `admin`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
-#[schemars(extend("pattern" = "^(monitor|peer|admin|read|write|(read|write|assign):[a-z0-9][a-z0-9._-]*(:.+=.+)?(/.*)?)$"))]
+#[schemars(extend("pattern" = "^(monitor|peer|admin|read|write|role:.+|(read|write|assign):[a-z0-9][a-z0-9._-]*(:.+=.+)?(/.*)?)$"))]
 pub struct AnyRight(pub(super) Form);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Form {
     Plain(Right),
+    /// Allows nothing by itself. Write rules see it.
+    Role(String),
     /// The selector is empty only with [`Verb::Assign`].
     Selected(Verb, Scope),
 }
@@ -69,7 +72,7 @@ impl AnyRight {
             Form::Plain(Right::Read(Some(entry))) => Some((Verb::Read, entry.clone().into())),
             Form::Plain(Right::Write(Some(entry))) => Some((Verb::Write, entry.clone().into())),
             Form::Selected(verb, scope) => Some((*verb, scope.clone())),
-            Form::Plain(_) => None,
+            Form::Plain(_) | Form::Role(_) => None,
         }
     }
 
@@ -85,6 +88,28 @@ impl AnyRight {
     /// If the prefix is longer than a key.
     pub fn with_scope(&self, scope: Scope) -> Result<Self, BadAnyRight> {
         self.parts().map_or_else(|| Ok(self.clone()), |(verb, _)| Self::new(verb, scope))
+    }
+
+    /// # Errors
+    /// If the name is empty or too long, or has control characters.
+    pub fn of_role(name: &str) -> Result<Self, BadAnyRight> {
+        if !(1..=ROLE_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+            return Err(BadAnyRight::new(format!(
+                "a role needs 1 to {ROLE_BYTES_MAX} bytes without control characters"
+            )));
+        }
+        Ok(Self(Form::Role(name.to_owned())))
+    }
+
+    #[must_use]
+    pub fn role(&self) -> Option<&str> {
+        if let Form::Role(name) = &self.0 { Some(name) } else { None }
+    }
+
+    /// Whether it depends on the content of documents.
+    #[must_use]
+    pub const fn is_selected(&self) -> bool {
+        matches!(self.0, Form::Selected(..))
     }
 
     /// Whether a [`Right`] can express it.
@@ -107,6 +132,7 @@ impl FromStr for AnyRight {
         let scope_after = |verb: Verb| Some((verb, text.strip_prefix(verb.name())?.strip_prefix(':')?));
         match [Verb::Read, Verb::Write, Verb::Assign].into_iter().find_map(scope_after) {
             Some((verb, scope)) => Self::new(verb, scope.parse().map_err(BadAnyRight::new)?),
+            None if let Some(name) = text.strip_prefix("role:") => Self::of_role(name),
             None => text.parse::<Right>().map(Self::from).map_err(BadAnyRight::new),
         }
     }
@@ -116,6 +142,7 @@ impl fmt::Display for AnyRight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Form::Plain(right) => write!(f, "{right}"),
+            Form::Role(name) => write!(f, "role:{name}"),
             Form::Selected(verb, scope) => write!(f, "{}:{scope}", verb.name()),
         }
     }

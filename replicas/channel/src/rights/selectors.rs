@@ -11,7 +11,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::Query;
 
-use super::any::{Form, Verb};
+use super::any::{AnyRight, Form, Verb};
 use super::{Right, Rights};
 use crate::selection::{Scope, Selection};
 use crate::subscription::Entry;
@@ -23,7 +23,7 @@ impl Rights {
     /// Whether some right depends on the content of documents.
     #[must_use]
     pub fn have_selectors(&self) -> bool {
-        self.all.last().is_some_and(|right| !right.is_plain())
+        self.all.last().is_some_and(AnyRight::is_selected)
     }
 
     /// Whether a right with a selector may allow a part of what `needed` allows. The caller must then check each document.
@@ -81,7 +81,7 @@ impl Rights {
     fn scopes(&self, verbs: &[Verb]) -> impl Iterator<Item = &Scope> {
         self.all.iter().filter_map(move |right| match &right.0 {
             Form::Selected(verb, scope) if verbs.contains(verb) => Some(scope),
-            Form::Selected(..) | Form::Plain(_) => None,
+            Form::Selected(..) | Form::Plain(_) | Form::Role(_) => None,
         })
     }
 }

@@ -3,7 +3,8 @@
 use axum::http::Method;
 use bytes::Bytes;
 use maud::{Markup, html};
-use skerry_api::bodies::{Collection, Collections, Plugins};
+use skerry_api::bodies::{Collection, Collections};
+use skerry_api::rules::AllPlugins;
 use skerry_model::CollectionName;
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -19,6 +20,7 @@ pub(super) enum Tab {
     Documents,
     Indexes,
     Schema,
+    Rule,
     Settings,
 }
 
@@ -61,7 +63,7 @@ pub(super) fn list(api: &Api) -> Result<Markup, Problem> {
     })
 }
 
-fn creation_form(deployed: &Plugins) -> Markup {
+fn creation_form(deployed: &AllPlugins) -> Markup {
     html! {
         section class="card" data-key="new-collection" {
             h2 { "New collection" }
@@ -75,7 +77,9 @@ fn creation_form(deployed: &Plugins) -> Markup {
                         option value="json" { "json: fields merge as in Automerge" }
                         option value="counter" { "counter: increments add up" }
                         option value="set" { "set: additions win over removals" }
-                        @for plugin in &deployed.plugins { option { "plugin:" (plugin.name) } }
+                        @for it in deployed.plugins.iter().filter(|it| it.exports.policy) {
+                            option { "plugin:" (it.plugin.name) }
+                        }
                     }
                 }
                 button class="primary" { "Create collection" }
@@ -142,8 +146,14 @@ pub(super) fn heading(api: &Api, collection: &Collection, current: Tab, action: 
         (Tab::Documents, "Documents", Page::collection(name)),
         (Tab::Indexes, "Indexes", Page::Indexes { collection: name.clone() }),
         (Tab::Schema, "Schema", Page::Schema { collection: name.clone() }),
+        (Tab::Rule, "Rule", Page::Rule { collection: name.clone() }),
         (Tab::Settings, "Settings", Page::Settings { collection: name.clone() }),
     ];
+    let is_shown = |tab| match tab {
+        Tab::Indexes => api.may(Method::GET, &indexes::path(name)),
+        Tab::Rule => api.core().is_some(),
+        Tab::Documents | Tab::Schema | Tab::Settings => true,
+    };
     html! {
         div class="row spread" data-key="heading" {
             div { h1 { (name) } p class="quiet" { (policy(collection)) } }
@@ -151,7 +161,7 @@ pub(super) fn heading(api: &Api, collection: &Collection, current: Tab, action: 
         }
         div class="tabs" data-key="tabs" role="navigation" aria-label="Collection" {
             @for (tab, label, page) in tabs {
-                @if tab != Tab::Indexes || api.may(Method::GET, &indexes::path(name)) {
+                @if is_shown(tab) {
                     a href=(page) aria-current=[(tab == current).then_some("page")] { (label) }
                 }
             }

@@ -11,6 +11,8 @@ mod indexes;
 mod on_edge;
 mod overview;
 mod playground;
+mod refused;
+mod rule;
 mod schema;
 mod table;
 mod versions;
@@ -70,11 +72,15 @@ fn content(api: &Api, page: Page) -> Result<Markup, Problem> {
     match page {
         Page::Overview if api.core().is_none() => on_edge::overview(api),
         Page::Waiting { cursor } if api.core().is_none() => on_edge::stranded(api, cursor.as_deref()),
-        Page::Playground { .. } | Page::Edges { .. } if api.core().is_none() => {
+        Page::Playground { .. } | Page::Edges { .. } | Page::Rule { .. } | Page::Refused { .. }
+            if api.core().is_none() =>
+        {
             Err(Problem::new(ProblemKind::RouteNotFound, "this is an edge: open this page at a core node"))
         }
         Page::Overview => overview::page(api),
         Page::Waiting { cursor } => waiting::page(api, cursor.as_deref()),
+        Page::Refused { cursor } => refused::page(api, cursor),
+        Page::Rule { collection } => rule::page(api, &collection),
         Page::Collections => collections::list(api),
         Page::Collection(link) => table::page(api, link),
         Page::Indexes { collection } => indexes::page(api, &collection),
@@ -107,6 +113,10 @@ pub(crate) fn carry_out(api: &Api, action: Action, form: &[u8]) -> Markup {
         Action::DropIndex { collection, index } => indexes::remove(api, collection, &index, &form),
         Action::SetSchema { collection } => schema::set(api, collection, &form),
         Action::TrySchema { collection, cursor } => schema::dry_run(api, collection, cursor, &form),
+        Action::SetRule { collection, etag } => rule::set(api, &collection, &etag, &form),
+        Action::TryRule { collection } => rule::dry_run(api, &collection, &form),
+        Action::ApplyWork { id } => refused::apply(api, &id),
+        Action::DiscardWork { id } => refused::discard(api, &id),
         Action::Drain => overview::drain(api, &form),
         Action::Transfer => overview::transfer(api, &form),
         Action::Block { edge } => edges::block(api, edge),
@@ -148,11 +158,12 @@ fn navigation(api: &Api) -> impl Iterator<Item = Page> {
 fn section(page: &Page) -> &'static str {
     match page {
         Page::Overview => "Overview",
-        Page::Waiting { .. } => "Waiting",
+        Page::Waiting { .. } | Page::Refused { .. } => "Waiting",
         Page::Collections
         | Page::Collection(_)
         | Page::Indexes { .. }
         | Page::Schema { .. }
+        | Page::Rule { .. }
         | Page::Settings { .. }
         | Page::Editor { .. }
         | Page::Document(_)

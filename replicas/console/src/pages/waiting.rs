@@ -1,19 +1,19 @@
-//! What waits for a person in a cluster: open conflicts, and stranded changes at edges.
+//! What waits for a person in a cluster: open conflicts, refused work, and stranded changes at edges.
 
 use maud::{Markup, html};
 use skerry_api::bodies::{ConflictPage, Replicas};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
-use super::edges;
+use super::{edges, refused};
 use crate::api::{Api, encoded, parameter};
 use crate::html::{age, document_link, sentence, table, time};
 use crate::limits::LISTED_MAX;
 use crate::links::Page;
 
 /// What to do about stranded changes.
-pub(super) const STRANDED: &str = "The core refused or lost such a change, and only the edge has it. Retry or discard it \
-                                   in the console of the edge, or with `skerry-edge stranded`";
+pub(super) const STRANDED: &str = "The core refused or lost such a change. Decide about it under Refused work if the edge has sent it \
+                                   there, in the console of the edge, or with `skerry-edge stranded`";
 
 pub(super) fn page(api: &Api, cursor: Option<&str>) -> Result<Markup, Problem> {
     let page = conflicts(api, cursor)?;
@@ -30,6 +30,7 @@ pub(super) fn page(api: &Api, cursor: Option<&str>) -> Result<Markup, Problem> {
                 @if page.documents.is_empty() { p class="quiet" { "No conflict is open." } } @else { (list(&page)) }
             }
         }
+        @if api.visitor.rights.allow_some_writes() { (refused::section(api, None)?) }
         @if let Some(edges) = edges {
             section class="card" {
                 h2 { "Stranded changes" }

@@ -1,10 +1,12 @@
-//! The core's latest catalog: its collections and active plugins. One row.
+//! The core's latest catalog: its collections and active plugins. One row, and one more if it has write rules.
 
+use skerry_channel::envelope::Rules;
 use skerry_channel::message::Catalog;
 
 use super::{RowKind, Rows};
 
 pub(crate) const ROWS: Rows<(), Catalog> = Rows::new(RowKind::Catalog, "catalog");
+pub(crate) const RULES: Rows<(), Rules> = Rows::new(RowKind::Rules, "write rules");
 
 #[cfg(test)]
 mod tests {

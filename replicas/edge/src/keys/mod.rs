@@ -15,6 +15,7 @@ pub(crate) mod identity;
 pub(crate) mod index;
 pub(crate) mod kept;
 pub(crate) mod legacy;
+pub(crate) mod offer;
 pub(crate) mod outbox;
 pub(crate) mod pending;
 pub(crate) mod plugin;
@@ -55,6 +56,7 @@ enum RowKind {
     Catalog = 0x03,
     Tally = 0x04,
     Subscription = 0x05,
+    Rules = 0x06,
     Plugin = 0x10,
     Cursor = 0x20,
     Heard = 0x21,
@@ -77,6 +79,7 @@ enum RowKind {
     Transaction = 0x47,
     Response = 0x48,
     ResponseAge = 0x49,
+    Offer = 0x4a,
     Indexes = 0x50,
     IndexEntry = 0x51,
     ChangeLog = 0x52,

@@ -213,6 +213,8 @@ impl Replica {
     ) -> Result<Welcomed, Error> {
         let found = KnownCluster { cluster: welcome.cluster, timeline: welcome.timeline, shards: welcome.shards };
         let before = self.identity.clone();
+        // The core may now take work that it has declined.
+        self.offer_again();
         match self.identity.home {
             Some(own) if own.cluster != found.cluster && !welcome.is_move() => {
                 return Ok(Welcomed::OtherCluster { own: own.cluster, found: found.cluster });

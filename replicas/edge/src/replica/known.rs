@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use skerry_channel::envelope::{Rule, Rules};
 use skerry_channel::message::{Catalog, Collection};
 use skerry_channel::rights::{Right, Rights};
 use skerry_channel::selection::{Coverage, Selection};
@@ -13,7 +14,7 @@ use skerry_model::document::View;
 use skerry_model::policy::{EngineKind, Policy};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, DocumentKey, Origin, PluginDigest};
+use skerry_model::{CatalogVersion, CollectionId, CollectionName, DocumentKey, Origin, PluginDigest, PluginName};
 use skerry_query::Query;
 
 use crate::keys::identity::KnownCluster;
@@ -35,6 +36,7 @@ pub(crate) struct ClusterView {
     pub(crate) catalog: CatalogVersion,
     by_name: BTreeMap<CollectionName, Arc<Collection>>,
     by_id: BTreeMap<CollectionId, Arc<Collection>>,
+    pub(super) rules: Option<Arc<Rules>>,
 }
 
 /// The newest [`ClusterView`] that is committed.
@@ -54,6 +56,7 @@ impl ClusterView {
             catalog: CatalogVersion::default(),
             by_name,
             by_id,
+            rules: None,
         }
     }
 
@@ -90,6 +93,27 @@ impl ClusterView {
 
     pub(crate) fn with_rights(self, may: Option<Rights>) -> Self {
         Self { may, ..self }
+    }
+
+    pub(crate) fn rules(&self) -> &[Rule] {
+        self.rules.as_ref().map_or(&[], |rules| &rules.all)
+    }
+
+    pub(crate) fn rule(&self, collection: &CollectionName) -> Option<&Rule> {
+        self.rules().iter().find(|rule| rule.collection == *collection)
+    }
+
+    /// The versions that policies and write rules name.
+    pub(super) fn plugins(&self) -> impl Iterator<Item = (&PluginName, PluginDigest)> {
+        let of_policies = self.collections().filter_map(|collection| match &collection.policy {
+            Policy::Plugin { name, .. } => Some((name, collection.plugin?)),
+            Policy::Strict | Policy::Lww | Policy::Json | Policy::Counter | Policy::Set => None,
+        });
+        of_policies.chain(self.rules().iter().map(|rule| (&rule.plugin, rule.digest)))
+    }
+
+    pub(super) fn may_write_in(&self, collection: &CollectionName) -> bool {
+        self.may.as_ref().is_none_or(|may| may.allow_writes_in(collection))
     }
 
     /// Checks that the core would take a change to this document from this edge.

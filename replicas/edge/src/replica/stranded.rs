@@ -1,4 +1,5 @@
-//! Stranded changes: people can list them, retry them, or discard them. Nothing else removes them.
+//! Stranded changes: people can list them, retry them, or discard them. Nothing else removes them. A person at the
+//! core can decide too (`offers.rs`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -24,6 +25,9 @@ use crate::limits::STRANDED_PAGE_BYTES;
 pub(super) const COLLECTION_GONE: &str = "collection-gone";
 /// The kind of the refusal of a change that a restored core lacks.
 pub(super) const RESTORED: &str = "restored";
+
+/// Marks a doubt that only a copied folder can have.
+pub(super) const IF_COPIED: &str = "if this folder was copied or restored";
 
 /// The reason for a change whose verdict nobody knows.
 pub(super) fn in_doubt() -> Refusal {
@@ -238,6 +242,7 @@ impl Replica {
         let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false };
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
         self.stranded += 1;
+        self.offer_again();
         Ok(())
     }
 
@@ -278,10 +283,15 @@ impl Replica {
     pub fn discard_stranded(&mut self, id: StrandedId) -> Result<(), RequestError> {
         let (positions, members) = self.stranded_with(id)?;
         tracing::info!(%id, "a stranded change was discarded");
-        self.unstrand(&members);
+        self.withdraw(self.ticket(&members)?);
+        self.forget_stranded(positions, &members);
+        Ok(())
+    }
+
+    pub(super) fn forget_stranded(&mut self, positions: Positions, members: &[StrandedRow]) {
+        self.unstrand(members);
         self.set_size(positions, 0);
         self.remember_decision(positions, &Remembered::Discarded);
-        Ok(())
     }
 
     pub(super) fn stranded_row(&self, id: StrandedId) -> Result<Option<Stranded>, Error> {

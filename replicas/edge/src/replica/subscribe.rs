@@ -90,7 +90,7 @@ impl Replica {
     #[must_use]
     pub fn pull_additions(&self, cursors: &[Cursor]) -> RequestAdditions {
         let (selection, rights) = (self.subscribed.selected.clone(), self.identity.may.as_ref().map(Rights::digest));
-        RequestAdditions { shows: Some(self.shows(cursors)), selection, compare_beyond: None, rights }
+        RequestAdditions { shows: Some(self.shows(cursors)), selection, rights, ..RequestAdditions::default() }
     }
 
     /// Takes the rights that the core states in its welcome.

@@ -82,22 +82,23 @@ impl Replica {
                 }
             }
         }
-        let wanted: BTreeSet<_> = known.collections().filter_map(|collection| collection.plugin).collect();
+        self.delete_unused_components();
+        Ok(())
+    }
+
+    pub(super) fn delete_unused_components(&mut self) {
+        let wanted: BTreeSet<_> = self.known.plugins().map(|(_, digest)| digest).collect();
         for digest in self.components.iter().filter(|digest| !wanted.contains(digest)) {
             self.table.delete(keys::plugin::ROWS.key(digest));
         }
         self.components.retain(|digest| wanted.contains(digest));
-        Ok(())
     }
 
     /// Plugins that the catalog names and whose components are not stored yet, in the order of their names.
     #[must_use]
     pub fn missing_components(&self) -> Vec<(PluginName, PluginDigest)> {
-        let named = self.known.collections().filter_map(|collection| match &collection.policy {
-            Policy::Plugin { name, .. } => collection.plugin.map(|digest| (name.clone(), digest)),
-            Policy::Strict | Policy::Lww | Policy::Json | Policy::Counter | Policy::Set => None,
-        });
-        let missing: BTreeSet<_> = named.filter(|(_, digest)| !self.components.contains(digest)).collect();
+        let missing = self.known.plugins().filter(|(_, digest)| !self.components.contains(digest));
+        let missing: BTreeSet<_> = missing.map(|(name, digest)| (name.clone(), digest)).collect();
         missing.into_iter().collect()
     }
 

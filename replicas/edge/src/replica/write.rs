@@ -254,7 +254,7 @@ impl Replica {
         let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
         let before = shown.and_then(|shown| shown.view.as_ref());
         self.known.check_selectors(&target.collection, &target.place.key, before, outcome.viewed.view.as_ref())?;
-        let change = self.checked(&target.collection, change, &|| match (&document, &branch) {
+        let change = self.checked((&target.collection, &target.place.key), change, &|| match (&document, &branch) {
             (WrittenDocument::Merged(document), Some((before, left))) => {
                 let alone =
                     self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view_at(left, chooser))?;

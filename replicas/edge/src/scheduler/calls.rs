@@ -17,6 +17,7 @@ use skerry_model::policy::{
     ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolution, Resolver,
     Subtraction, Wants,
 };
+use skerry_model::rule::{JudgedWrite, WriteRule};
 use skerry_model::{PluginDigest, Writer, cbor};
 
 use crate::limits::MEMOIZED_BYTES_MAX;
@@ -146,6 +147,18 @@ impl Resolver for Memoized<dyn Resolver> {
     fn documents(&self) -> Option<&dyn DocumentResolver> {
         self.inner.documents()?;
         Some(self)
+    }
+
+    fn rule(&self) -> Option<&dyn WriteRule> {
+        self.inner.rule()?;
+        Some(self)
+    }
+}
+
+impl WriteRule for Memoized<dyn Resolver> {
+    fn check(&self, write: &JudgedWrite) -> Result<(), PluginError> {
+        let rule = self.inner.rule().expect("`rule` has checked it");
+        self.call(&(self.inner.digest(), "check-write", write), || rule.check(write))
     }
 }
 

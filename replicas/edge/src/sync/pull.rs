@@ -193,7 +193,11 @@ impl Exchange {
             if replica.doubts_core() {
                 return Ok(None);
             }
+            let version = catalog.as_ref().map(|catalog| catalog.version);
             let taken = replica.pulled(timeline, catalog, &too_old)?;
+            if let Some(version) = version.filter(|_| taken) {
+                replica.take_rules(version, with.rules);
+            }
             Ok(Some((taken, replica.missing_components())))
         });
         // The documents would hide the lost changes. Only a push notices the loss once the core's log has passed the cursor.

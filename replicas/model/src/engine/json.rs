@@ -54,7 +54,7 @@
 //! | json/repair.rs, original.rs, doubles.rs | writing its result into Automerge |
 //! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
-//! | json/runs.rs | the versions that the writers of changes saw |
+//! | json/runs.rs, transitions.rs | the versions and documents that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
 //! | json/sync.rs | the sync protocol of Automerge clients |
@@ -90,6 +90,7 @@ mod splice;
 pub mod sync;
 mod table;
 mod text;
+mod transitions;
 mod tree;
 mod walk;
 mod write;
@@ -118,6 +119,8 @@ pub use self::replay::three_way::merged;
 pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
 pub use self::splice::{merged_by_character, splices_between, texts};
+#[doc(hidden)]
+pub use self::transitions::{Transition, has_claims};
 use self::walk::Reader;
 use super::lineage::SharedDocument;
 use super::{
@@ -630,6 +633,10 @@ impl MergeDocument for JsonDocument {
     }
 
     fn as_json(&mut self) -> Option<&mut JsonDocument> {
+        Some(self)
+    }
+
+    fn json(&self) -> Option<&JsonDocument> {
         Some(self)
     }
 

@@ -498,6 +498,12 @@ pub trait MergeDocument: Send {
         None
     }
 
+    /// The same, for reading.
+    #[doc(hidden)]
+    fn json(&self) -> Option<&json::JsonDocument> {
+        None
+    }
+
     /// The document as linked clusters use it. `None` if its engine does not support them.
     fn as_shared(&mut self) -> Option<&mut dyn lineage::SharedDocument> {
         None

@@ -14,7 +14,7 @@ use skerry_model::plugin::PluginCalls;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Conditions, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
-use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId, TokenName};
+use skerry_model::{CatalogVersion, NodeId, Nonce, Origin, PluginDigest, PluginName, Scn, ShardId, TokenName};
 
 use super::raft::{
     AppendRejection, AppendRequest, HeartbeatResponse, TransferRejection, TransferRequest, VoteRequest, VoteResponse,
@@ -30,6 +30,7 @@ use crate::messages::plugin::Deployment;
 use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
 use crate::messages::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
 use crate::shard::catalog::CatalogStep;
+use crate::shard::envelope::{FurtherEffect, FurtherStep};
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::audit::AuditEntry;
 use crate::shard::keys::token::StoredToken;
@@ -51,13 +52,43 @@ pub struct Call {
 #[derive(Debug)]
 pub struct RequestEnvelope {
     pub request: Request,
+    pub with: RequestAdditions,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RequestAdditions {
     /// For a write or a transaction: the rights of its sender, if they depend on the content of documents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<Arc<Rights>>,
+    /// For a request in an open transaction: the signature of its sender.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<User>,
+    /// For a step of the catalog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<FurtherStep>,
+    /// For the visit of a transaction: the refused work that it applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumes: Option<Nonce>,
+    /// For [`Request::ReadIndex`]: the leader logs this, which may be repeated. It answers like [`Request::Token`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effect: Option<FurtherEffect>,
+}
+
+impl RequestAdditions {
+    #[must_use]
+    pub fn within(rights: Option<Arc<Rights>>) -> Self {
+        Self { rights, ..Self::default() }
+    }
+
+    pub(super) fn are_none(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl From<Request> for RequestEnvelope {
     fn from(request: Request) -> Self {
-        Self { request, rights: None }
+        Self { request, with: RequestAdditions::default() }
     }
 }
 
@@ -67,8 +98,8 @@ pub(super) struct CallEnvelope {
     pub(super) id: u64,
     pub(super) shard: ShardId,
     pub(super) request: Request,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) rights: Option<Arc<Rights>>,
+    #[serde(default, skip_serializing_if = "RequestAdditions::are_none")]
+    pub(super) with: RequestAdditions,
 }
 
 /// The answer to a [`Call`].
@@ -291,7 +322,7 @@ mod tests {
     #[test]
     fn without_additions_an_envelope_has_the_bytes_of_its_call() {
         let (id, shard) = (7, ShardId::new(1));
-        let envelope = CallEnvelope { id, shard, request: Request::Health, rights: None };
+        let envelope = CallEnvelope { id, shard, request: Request::Health, with: RequestAdditions::default() };
         assert_eq!(envelope.encode(), wire::encode(&Call { id, shard, request: Request::Health }));
     }
 }

@@ -297,14 +297,14 @@ impl Peers {
         node: NodeId,
         lane: Lane,
         shard: ShardId,
-        RequestEnvelope { request, rights }: RequestEnvelope,
+        RequestEnvelope { request, with }: RequestEnvelope,
     ) -> Result<PendingReply, Error> {
         let connection = self.connection(node, lane).await?;
         let id = connection.waiting.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
         connection.waiting.replies.lock().insert(id, sender);
         let pending = PendingReply { node, reply, waiting: Arc::clone(&connection.waiting), id };
-        let frame = CallEnvelope { id, shard, request, rights }.encode();
+        let frame = CallEnvelope { id, shard, request, with }.encode();
         // Only this request fails. If it were sent, the peer would close the connection, and all other requests would
         // fail too.
         if frame.len() > NODE_FRAME_BYTES_MAX {

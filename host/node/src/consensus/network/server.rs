@@ -63,11 +63,13 @@ pub trait Handler: Send + Sync + 'static {
     fn call_envelope(
         &self,
         shard: ShardId,
-        RequestEnvelope { request, rights }: RequestEnvelope,
+        RequestEnvelope { request, with }: RequestEnvelope,
     ) -> BoxFuture<'_, Response> {
-        match rights {
-            None => self.call(shard, request),
-            Some(_) => Box::pin(async { Response::Failed("this node cannot check selectors".to_owned()) }),
+        match with.are_none() {
+            true => self.call(shard, request),
+            false => {
+                Box::pin(async { Response::Failed("this node does not know the additions of format 16".to_owned()) })
+            }
         }
     }
 
@@ -245,7 +247,7 @@ async fn take_requests(
             }
             None => reading.await?,
         };
-        let CallEnvelope { id, shard, request, rights } = CallEnvelope::decode(&frame)?;
+        let CallEnvelope { id, shard, request, with } = CallEnvelope::decode(&frame)?;
         if let Some(term) = request.term()
             && !handler.may_be_in(shard, term)
         {
@@ -281,7 +283,7 @@ async fn take_requests(
                 let (handler, replies) = (Arc::clone(&handler), replies.clone());
                 tokio::spawn(async move {
                     let _under_way = room;
-                    let response = handler.call_envelope(shard, RequestEnvelope { request, rights }).await;
+                    let response = handler.call_envelope(shard, RequestEnvelope { request, with }).await;
                     reply(&replies, id, response).await;
                 });
             }

@@ -214,7 +214,7 @@ impl Connection {
         let needed = Right::to_write(shared.at.collection.clone(), &shared.at.key);
         let rights = &self.sender.rights;
         let may_write = match rights.include(&needed) || rights.may_select(&needed) {
-            true => Ok((self.sender.user().cloned(), self.sender.selectors())),
+            true => Ok((Some(self.sender.signature()), self.sender.selectors())),
             false => Err(self.sender.lacks(&needed)),
         };
         match exchange((&self.hub.node, &self.hub.sync), (&shared, may_write), peer, said.data).await {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skerry_channel::limits::{JWT_EARLY_MAX, RIGHTS_MAX};
-use skerry_channel::rights::{AnyRight, Right, Rights};
+use skerry_channel::rights::{AnyRight, BadAnyRight, Right, Rights};
 use skerry_channel::selection::{Scope, placeholder};
 use skerry_channel::subscription::Entry;
 use skerry_channel::user::UserJwt;
@@ -88,6 +88,9 @@ pub(super) fn check_templates(may: &Rights) -> Result<(), String> {
         if *right == AnyRight::from(Right::Peer) {
             return Err("users cannot have the right peer: link clusters with a token".to_owned());
         }
+        if right.role().is_some_and(|role| role.contains(['{', '}']) && placeholder(role).is_none()) {
+            return Err(format!("in {right}, a claim must be the whole role, as in role:{{roles}}"));
+        }
         let Some(Scope { entry, selector }) = right.scope() else { continue };
         if parse_prefix(&entry.prefix).is_none() {
             return Err(format!("in {right}, each claim needs braces and a / behind it, as in write:notes/{{sub}}/"));
@@ -137,6 +140,10 @@ impl<'a> Filler<'a> {
 
     /// One right for each combination of values.
     fn fill(&mut self, template: &AnyRight) -> Result<Vec<AnyRight>, String> {
+        if let Some(name) = template.role().and_then(placeholder) {
+            let roles = self.texts(name)?.into_iter().map(AnyRight::of_role).collect();
+            return Ok(self.usable(roles));
+        }
         let Some(Scope { entry, selector }) = template.scope() else { return Ok(vec![template.clone()]) };
         let (start, claims) = parse_prefix(&entry.prefix).ok_or("a right of its issuer is malformed")?;
         let mut filled = vec![(start.to_owned(), Vec::new())];
@@ -155,12 +162,15 @@ impl<'a> Filler<'a> {
         for (prefix, pairs) in filled {
             let selector = Selector::new(&pairs).map_err(|problem| problem.detail)?;
             let entry = Entry { collection: entry.collection.clone(), prefix };
-            match template.with_scope(Scope { entry, selector }) {
-                Ok(right) => rights.push(right),
-                Err(error) => self.notes.push(format!("a value is skipped: {error}")),
-            }
+            rights.push(template.with_scope(Scope { entry, selector }));
         }
-        Ok(rights)
+        Ok(self.usable(rights))
+    }
+
+    fn usable(&mut self, rights: Vec<Result<AnyRight, BadAnyRight>>) -> Vec<AnyRight> {
+        let noted =
+            |right: Result<_, _>| right.map_err(|error| self.notes.push(format!("a value is skipped: {error}"))).ok();
+        rights.into_iter().filter_map(noted).collect()
     }
 }
 

@@ -1,11 +1,13 @@
 //! Dry run of a deployment: shows which documents would change, and deploys nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use serde_json::Value;
 use skerry_api::bodies::{DryRun, ViewChange};
+use skerry_api::rules::DeploymentTrial;
 use skerry_model::PluginName;
 use skerry_model::document::View;
 use skerry_model::engine::state::StateEngine;
@@ -27,6 +29,15 @@ impl PluginService {
     /// # Errors
     /// A problem if the deployment would be refused.
     pub async fn try_deploy(&self, name: &PluginName, component: Bytes) -> Result<DryRun, Problem> {
+        Ok(self.try_deploy_with_rule(name, component).await?.views)
+    }
+
+    /// The same, and which recent writes its write rule would refuse.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn try_deploy_with_rule(&self, name: &PluginName, component: Bytes) -> Result<DeploymentTrial, Problem> {
         let _trial = self.trial()?;
         let (checked, live) = self.check_laws(name, &component).await?;
         let (service, name) = (self.clone(), name.clone());
@@ -52,14 +63,17 @@ impl PluginService {
             let plugin =
                 service.documents.evaluator().plugins().compile(&component).map_err(|error| unfit(&error.into()))?;
             let each = DRY_RUN_DOCUMENTS_MAX / node.shards().len();
-            let end = Instant::now() + DRY_RUN_TIME_MAX;
+            let (end, mut writes) = (Instant::now() + DRY_RUN_TIME_MAX, BTreeMap::new());
+            for (judged, known) in catalog.collections().filter(|(judged, _)| catalog.rule(judged) == Some(&name)) {
+                writes.insert(judged.clone(), service.judge_recent(&plugin, known.id, end - DRY_RUN_TIME_MAX / 2)?);
+            }
             for shard in node.shards() {
                 run.complete &= visit(&service, shard, &name, each, |visited| {
                     compare(&mut run, &plugin, visited)?;
                     Ok(Instant::now() < end)
                 })?;
             }
-            Ok(run)
+            Ok(DeploymentTrial { views: run, exports: skerry_runtime::exports(&component), writes })
         });
         let failed = || Problem::new(ProblemKind::Internal, "this node failed to compare documents, which is a bug");
         compared.await.unwrap_or_else(|| Err(failed()))

@@ -16,6 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::PluginService;
+use super::rules::check_exports;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::env::executor::compute_apart;
 use crate::evaluate::storage_problem;
@@ -65,6 +66,9 @@ impl PluginService {
             Problem::new(ProblemKind::Refused, detail)
         };
         let to = to.or_else(|| known.before()).ok_or_else(none)?;
+        if known.version(to).is_some() {
+            check_exports(&catalog, name, self.exports(to).await?)?;
+        }
         let from = known.active;
         self.node.change_catalog(CatalogStep::RollBackPlugin { name: name.clone(), from, to, reason: None }).await?;
         let active = self.node.catalog_shard().state.catalog().plugin(name).map(|plugin| plugin.active);
@@ -127,6 +131,7 @@ impl PluginService {
         }
         // The format also decides the runtime profile, and a new cluster raises it in a moment.
         let upgraded = self.node.await_format(Format::RESOLVERS, "document resolvers").await;
+        let (catalog, uploaded) = (self.node.catalog_shard().state.catalog(), (name, component));
         let (service, name, component) = (self.clone(), name.clone(), component.clone());
         let checked = compute_apart(self.node.executor(), move || {
             let plugins = service.documents.evaluator().plugins();
@@ -140,9 +145,13 @@ impl PluginService {
         });
         let failed = || Problem::new(ProblemKind::Refused, "the component cannot be checked: see this node's log");
         let (checked, live, documents_only) = checked.await.unwrap_or_else(|| Err(failed()))?;
-        if documents_only {
+        let exports = skerry_runtime::exports(uploaded.1);
+        if !exports.policy {
+            self.node.await_format(Format::SELECTORS, "write rules").await?;
+        } else if documents_only {
             upgraded?;
         }
+        check_exports(&catalog, uploaded.0, exports)?;
         Ok((checked, live))
     }
 
@@ -260,7 +269,7 @@ fn report(checked: &CheckedPlugin, live: u64) -> Laws {
 }
 
 /// Whether a collection with this policy uses the active version of a plugin.
-fn follows(policy: &skerry_model::policy::Policy, name: &PluginName) -> bool {
+pub(super) fn follows(policy: &skerry_model::policy::Policy, name: &PluginName) -> bool {
     matches!(policy, skerry_model::policy::Policy::Plugin { name: named, pinned: None } if named == name)
 }
 

@@ -113,7 +113,7 @@ impl SyncService {
             Arc::new(JointPart {
                 push: Arc::new(push),
                 rights: Rights::clone(&sender.rights),
-                user: sender.user().cloned(),
+                user: self.documents.signed(Some(sender.signature())),
                 refusals,
             })
         };

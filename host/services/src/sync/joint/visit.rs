@@ -13,7 +13,7 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
 use crate::documents::write_path::WriteAttempt;
 use crate::env::executor::compute;
-use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, storage_problem};
+use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, Sender, storage_problem};
 use crate::messages::sync::{JointPart, PartReply, PartStep};
 use crate::messages::transaction::Role;
 use crate::node::Shard;
@@ -91,9 +91,9 @@ impl SyncService {
     }
 
     fn decode_part(&self, context: &Context, part: &JointPart) -> Result<DecodedBatch, Problem> {
-        let JointPart { push, rights, refusals, .. } = part;
+        let JointPart { push, rights, refusals, user } = part;
         let Some(refusals) = refusals else {
-            let (decoded, catalog) = (self.decode_changes(context, push, rights)?, &context.catalog);
+            let (decoded, catalog) = (self.decode_changes(context, push, (rights, user.as_ref()))?, &context.catalog);
             let documents = decoded.groups.iter().flat_map(ByDocument::keys);
             let admitted = catalog.restores.admit(documents.filter_map(|id| Some(catalog.collection_by_id(id.0)?.0)));
             return admitted
@@ -103,7 +103,7 @@ impl SyncService {
         let mut changes: Vec<_> = push.changes.iter().filter_map(|frame| Change::decode(frame).ok().map(Ok)).collect();
         self.drop_claims(&mut changes, push.secret.as_ref())?;
         let refused = Judged::refusing(changes, refusals);
-        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), rights: None })
+        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), sender: Sender::default() })
     }
 
     /// Findings are a read, so they wait for the read index.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skerry_channel::refused::WorkFate;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Nonce, Ordinal, Origin, Scn, VersionId};
 use skerry_store::{Batch, Direction, Limit, OrderedStore};
@@ -17,9 +18,9 @@ use crate::shard::keys::answer::{self, AnswerTally, StoredAnswer};
 use crate::shard::keys::decision::{self, Decision};
 use crate::shard::keys::feed::Tie;
 use crate::shard::keys::intent::{self, StoredIntents};
-use crate::shard::keys::{self, reissued, stranded, suspect};
+use crate::shard::keys::{self, refused, reissued, stranded, suspect};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
-use crate::shard::mistake::Mistake;
+use crate::shard::mistake::{FurtherMistake, Mistake};
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{Applied, LinkNote};
 use crate::shard::transaction::{Answer, Attempt, Commit, IntentId, Part, ReadVersion, RequestKey, ShardChange};
@@ -108,6 +109,12 @@ impl<'a> ChangeInstaller<'a> {
         if !is_current {
             return Ok(None);
         }
+        // Two changes that consume one id share a document, so they are never in one record, and an intent keeps the other out.
+        for id in writes.notes.iter().filter_map(LinkNote::consumed) {
+            if refused::consumed(self.shard.rows, id)?.is_some() && !FurtherMistake::WorkCountsTwice.is_made() {
+                return Ok(None);
+            }
+        }
         for ReadVersion { document: (collection, key), version } in reads {
             let head = read::head(self.shard.rows, *collection, key)?;
             if head.map(|head| head.version) != *version || !self.is_free(*collection, key, Access::Read) {
@@ -141,6 +148,7 @@ impl<'a> ChangeInstaller<'a> {
     fn install_note(&mut self, note: &LinkNote) -> Result<(), Error> {
         let batch = &mut self.application.batch;
         match note {
+            _ if let Some(id) = note.consumed() => refused::consume(batch, self.shard.rows, id, WorkFate::Applied)?,
             LinkNote::Piece => {}
             LinkNote::Announce(keys, problem) => keys.iter().try_for_each(|key| self.refuse(key, problem).map(drop))?,
             LinkNote::Key(key, answer) => {

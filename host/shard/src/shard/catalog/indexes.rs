@@ -12,9 +12,10 @@ use skerry_model::{CollectionId, CollectionName, IndexName};
 use skerry_query::Index;
 use skerry_query::limits::INDEXES_MAX;
 
+use super::rules::RuleEntry;
 use super::shared::Birth;
 use super::{Catalog, Collection, links};
-use crate::shard::format::Format;
+use crate::shard::format::{Format, is_default};
 
 /// Identifies an index within one cluster. It is never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -34,12 +35,14 @@ pub struct DeclaredIndex {
     pub index: Index,
 }
 
-/// The indexes of a collection, as one cluster tells them to another.
+/// The indexes and the write rule of a collection, as one cluster tells them to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedIndexes {
     birth: Birth,
     revision: u64,
     definitions: Vec<IndexDefinition>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) rule: RuleEntry,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +79,10 @@ impl Indexes {
     /// About how many bytes the definitions take in the catalog of an edge.
     pub(super) fn bytes(&self) -> usize {
         self.definitions().map(definition_bytes).sum()
+    }
+
+    fn yield_to(&self, theirs: &SharedIndexes) -> bool {
+        self.revision.cmp(&theirs.revision).then_with(|| self.definitions().cmp(&theirs.definitions)).is_lt()
     }
 
     fn definitions_after(&self, step: &IndexStep) -> Vec<IndexDefinition> {
@@ -131,10 +138,14 @@ impl Catalog {
     }
 
     pub(super) fn shared_indexes(&self) -> BTreeMap<CollectionName, SharedIndexes> {
-        let indexed = self.collections.iter().filter(|(_, known)| known.indexes != Indexes::default());
+        let indexed = self
+            .collections
+            .iter()
+            .filter(|(name, known)| known.indexes != Indexes::default() || self.rules.contains_key(name));
         let shared = indexed.filter_map(|(name, known)| {
             let (birth, definitions) = (known.shared()?.birth, known.indexes.definitions().cloned().collect());
-            Some((name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions }))
+            let rule = self.rules.get(name).cloned().unwrap_or_default();
+            Some((name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions, rule }))
         });
         shared.collect()
     }
@@ -147,9 +158,8 @@ impl Catalog {
         let Some(known) = self.collections.get(name).filter(|_| self.has_birth(name, &theirs.birth)) else {
             return Ok(false);
         };
-        let own = &known.indexes;
-        if own.revision.cmp(&theirs.revision).then_with(|| own.definitions().cmp(&theirs.definitions)).is_ge() {
-            return Ok(false);
+        if !known.indexes.yield_to(theirs) {
+            return Ok(self.is_newer_rule(name, &theirs.rule));
         }
         if !theirs.definitions.is_sorted_by(|one, next| one.name < next.name) {
             return Err(links::Error::Malformed("a list of indexes").into());
@@ -158,7 +168,13 @@ impl Catalog {
     }
 
     pub(super) fn take_shared_indexes(&mut self, name: &CollectionName, theirs: &SharedIndexes) {
-        self.set_indexes(name, theirs.revision, &theirs.definitions);
+        let Some(known) = self.collections.get(name) else { return };
+        if known.indexes.yield_to(theirs) {
+            self.set_indexes(name, theirs.revision, &theirs.definitions);
+        }
+        if self.is_newer_rule(name, &theirs.rule) {
+            self.rules.insert(name.clone(), theirs.rule.clone());
+        }
     }
 
     fn check_indexes(

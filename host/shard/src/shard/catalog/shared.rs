@@ -303,6 +303,9 @@ impl Catalog {
             if theirs.catalog.schemas.get(name).is_some_and(|theirs| known.schema.clashes_with(&theirs.entry)) {
                 return Err(Error::OtherCollection { name: name.clone(), differing: "different schemas" });
             }
+            if own.rule(name).clashes_with(&theirs.rule(name)) {
+                return Err(Error::OtherCollection { name: name.clone(), differing: "different write rules" });
+            }
             let Some(birth) = births.0 else { continue };
             // A cluster that was restored to a moment before its link has its own collections under another birth.
             let is_own = (birth.cluster, birth.id) == (births.1.cluster, births.1.id);

@@ -2,6 +2,7 @@
 //! too.
 
 use bytes::Bytes;
+use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, Scn};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
@@ -9,6 +10,7 @@ use super::{RowKind, Unreadable};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::shared::Birth;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::envelope::{FurtherStep, StepEnvelope};
 use crate::shard::format::Format;
 
 /// The key of the whole catalog.
@@ -36,9 +38,27 @@ const WRITTEN_EVERY: u64 = 64;
 /// Steps that are read at once.
 const STEPS_READ: usize = 1_024;
 
+/// The row of a step.
+#[derive(Serialize_tuple, Deserialize_tuple)]
+struct StoredStep {
+    scn: Scn,
+    step: CatalogStep,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    with: Option<FurtherStep>,
+}
+
 /// Adds the rows for the step that led to `catalog`.
 pub fn write(batch: &mut Batch, catalog: &Catalog, step: &CatalogStep, scn: Scn) {
-    batch.put(step_key(catalog.version), super::encode(&(scn, step)));
+    write_envelope(batch, catalog, step.clone().into(), scn);
+}
+
+pub(crate) fn write_envelope(
+    batch: &mut Batch,
+    catalog: &Catalog,
+    StepEnvelope { step, with }: StepEnvelope,
+    scn: Scn,
+) {
+    batch.put(step_key(catalog.version), super::encode(&StoredStep { scn, step, with }));
     if catalog.version.get().is_multiple_of(WRITTEN_EVERY) {
         batch.put(key(), encode(catalog));
     }
@@ -54,7 +74,7 @@ where
 {
     let mut catalog = rows.get(&key())?.map(|row| decode(&row)).transpose()?.unwrap_or_default();
     for (_, row) in rows.scan(&steps_after(catalog.version), Limit::rows(usize::MAX), Direction::Forward)? {
-        catalog = catalog.after(&decode_step(&row)?.1);
+        catalog = catalog.after_envelope(&decode_envelope(&row)?.1);
     }
     Ok(catalog)
 }
@@ -80,12 +100,24 @@ pub fn steps<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersi
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
+    Ok(envelopes::<E>(rows)?.into_iter().map(|(version, envelope)| (version, envelope.step)).collect())
+}
+
+/// The same, with the additions of the steps.
+///
+/// # Errors
+/// The same.
+#[doc(hidden)]
+pub fn envelopes<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersion, StepEnvelope)>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
     let range = KeyRange::prefix(Bytes::from_static(&[RowKind::CatalogStep as u8]));
     let mut steps = Vec::new();
     for (key, row) in rows.scan(&range, Limit::rows(usize::MAX), Direction::Forward)? {
         let version = key.get(1..).and_then(|version| version.try_into().ok()).map(u64::from_be_bytes);
         let version = version.ok_or_else(|| super::malformed("catalog step", &key))?;
-        steps.push((CatalogVersion::new(version), decode_step(&row)?.1));
+        steps.push((CatalogVersion::new(version), decode_envelope(&row)?.1));
     }
     Ok(steps)
 }
@@ -145,23 +177,34 @@ pub fn settings_at<E>(
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
-    // Follows only the steps of this collection, since a whole catalog takes long to change.
+    Ok(of_collection_at::<E>(rows, name, scn)?.collection(name).cloned())
+}
+
+/// A catalog that has followed only the steps of one collection up to an SCN, since a whole catalog takes long to change.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+#[doc(hidden)]
+pub fn of_collection_at<E>(rows: &(impl OrderedStore + ?Sized), name: &CollectionName, scn: Scn) -> Result<Catalog, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
     let mut catalog = Catalog::default();
     loop {
         let step = rows.scan(&steps_after(catalog.version), Limit::rows(STEPS_READ), Direction::Forward)?;
         for (_, row) in &step {
-            let (at, step) = decode_step(row)?;
+            let (at, step) = decode_envelope(row)?;
             if at > scn {
-                return Ok(catalog.collection(name).cloned());
+                return Ok(catalog);
             }
             if step.collection() == Some(name) {
-                catalog = catalog.after(&step);
+                catalog = catalog.after_envelope(&step);
             } else {
                 catalog.version = catalog.version.next();
             }
         }
         if step.len() < STEPS_READ {
-            return Ok(catalog.collection(name).cloned());
+            return Ok(catalog);
         }
     }
 }
@@ -261,5 +304,14 @@ where
 /// # Errors
 /// [`Unreadable`].
 pub fn decode_step(value: &[u8]) -> Result<(Scn, CatalogStep), Unreadable> {
-    super::decode("catalog step", value)
+    decode_envelope(value).map(|(scn, envelope)| (scn, envelope.step))
+}
+
+/// The same, with the addition of the step.
+///
+/// # Errors
+/// [`Unreadable`].
+#[doc(hidden)]
+pub fn decode_envelope(value: &[u8]) -> Result<(Scn, StepEnvelope), Unreadable> {
+    super::decode("catalog step", value).map(|StoredStep { scn, step, with }| (scn, StepEnvelope { step, with }))
 }

@@ -34,6 +34,8 @@ pub mod lineage;
 pub mod link;
 pub mod plugin;
 pub mod reapplied;
+#[doc(hidden)]
+pub mod refused;
 pub mod reissued;
 pub mod stranded;
 pub mod suspect;
@@ -88,6 +90,9 @@ pub(super) enum RowKind {
     StrandedTally = 0x53,
     Suspect = 0x54,
     ListedSuspect = 0x55,
+    RefusedWork = 0x56,
+    RefusedByOwner = 0x57,
+    ConsumedWork = 0x58,
     IndexStates = 0x60,
     IndexEntry = 0x61,
 }

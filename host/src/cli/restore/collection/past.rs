@@ -4,10 +4,10 @@ use futures::Stream;
 use serde_json::{Map, Value};
 use skerry_api::bodies::CollectionSpec;
 use skerry_api::client::{self, Client};
-use skerry_model::CollectionName;
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Consistency, Listed, Moment};
+use skerry_model::{CollectionName, PluginName};
 
 use super::{Error, has_kind};
 
@@ -35,6 +35,14 @@ impl Past<'_> {
         };
         match found {
             // An older server has no schemas.
+            Err(error) if has_kind(&error, ProblemKind::RouteNotFound) => Ok(None),
+            found => Ok(found?),
+        }
+    }
+
+    pub(super) async fn rule(&self, name: &CollectionName) -> Result<Option<PluginName>, Error> {
+        match self.client.rule(name, self.moment.as_ref()).await {
+            // An older server has no rules.
             Err(error) if has_kind(&error, ProblemKind::RouteNotFound) => Ok(None),
             found => Ok(found?),
         }

@@ -19,7 +19,7 @@ use super::report::{Documents, Report};
 use super::writer::Writer;
 use super::{Error, has_kind};
 
-/// The id of a restore begins with this if the collection still needs its old schema and indexes. So the next run knows it.
+/// The id of a restore begins with this if the collection still needs its old schema, indexes and rule. So the next run knows it.
 const NEEDS_SETTINGS: &[u8] = b"settings";
 
 pub(super) fn needs_settings(id: Nonce) -> bool {
@@ -37,7 +37,7 @@ pub(super) struct Target<'a> {
     pub(super) is_missing: bool,
     /// The plugin of a missing collection, if only the archive has it.
     missing_plugin: Option<PluginName>,
-    /// The old schema and indexes. `None` if the collection keeps its present schema and indexes.
+    /// The old schema, indexes and rule. `None` if the collection keeps its present ones.
     settings: Option<Settings>,
     was_open: bool,
     /// The id under which transactions are kept out.
@@ -48,11 +48,12 @@ pub(super) struct Target<'a> {
 struct Settings {
     schema: Option<Map<String, Value>>,
     indexes: Vec<IndexDefinition>,
+    rule: Option<PluginName>,
 }
 
 impl Settings {
     async fn of(past: &Past<'_>, name: &CollectionName) -> Result<Self, Error> {
-        Ok(Self { schema: past.schema(name).await?, indexes: past.indexes(name).await? })
+        Ok(Self { schema: past.schema(name).await?, indexes: past.indexes(name).await?, rule: past.rule(name).await? })
     }
 }
 
@@ -211,10 +212,17 @@ impl<'a> Target<'a> {
             self.client.put_collection(self.written, &self.spec).await?;
             self.fence().await?;
         }
-        let Some(Settings { schema, indexes }) = &self.settings else { return Ok(()) };
+        let Some(Settings { schema, indexes, rule }) = &self.settings else { return Ok(()) };
         // An earlier run may have set it already.
         if schema.is_some() && !self.is_missing {
             self.client.remove_schema(self.written).await?;
+        }
+        if let Some(plugin) = rule {
+            if self.client.plugin(plugin).await.is_err_and(|error| has_kind(&error, ProblemKind::PluginNotFound)) {
+                let digest = self.past.client.plugin(plugin).await?.active;
+                self.client.deploy(plugin, self.past.client.plugin_component(plugin, &digest).await?).await?;
+            }
+            self.client.remove_rule(self.written).await?;
         }
         for index in indexes {
             self.client.create_index(self.written, index).await?;
@@ -228,7 +236,10 @@ impl<'a> Target<'a> {
         let (policy, has_template) = (self.spec.policy.clone(), self.spec.template.is_some());
         let writer = Writer { client, target, policy, has_template, only_missing, is_preview };
         let report = writer.undo_all(self.differences(!(self.is_missing && is_preview))).await?;
-        // The schema comes last, because old documents may break it.
+        // Rule and schema come last, because they may refuse old documents.
+        if let Some(plugin) = self.settings.as_ref().and_then(|it| it.rule.as_ref()).filter(|_| !is_preview) {
+            client.set_rule(target, plugin).await?;
+        }
         if let Some(schema) = self.settings.as_ref().and_then(|it| it.schema.as_ref()).filter(|_| !is_preview) {
             client.set_schema(target, schema).await?;
         }

@@ -164,7 +164,7 @@ impl LocalChange<'_> {
     }
 
     /// The number under which the change was first written.
-    pub(super) fn original(&self) -> Original {
+    pub(in crate::replica) fn original(&self) -> Original {
         self.change.original.clone().unwrap_or_else(|| self.number())
     }
 

@@ -44,7 +44,7 @@ use skerry_model::{Incarnation, Nonce, ShardId, VersionId};
 use self::classify::{Evidence, Fate, LocalChange, classify};
 use self::strategy::{EarlierChanges, ReapplyOn, ReapplyResult};
 use super::outbox::EVERYTHING;
-use super::stranded::{RESTORED, in_doubt, refusal};
+use super::stranded::{IF_COPIED, RESTORED, in_doubt, refusal};
 use super::{Error, PendingChange, PendingPhase, PushOutcome, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
@@ -229,8 +229,7 @@ impl Replica {
             Fate::Missing | Fate::NumberUsed => match self.reapply(place, &local, ReapplyOn::Seen(earlier))? {
                 // The cause may be this very transaction, which another copy of the folder has sent.
                 ReapplyResult::Stranded(cause) if entry.ties.transaction.is_some() => {
-                    let detail =
-                        format!("{}; if this folder was copied or restored, {CHECK_BEFORE_RETRY}", cause.detail);
+                    let detail = format!("{}; {IF_COPIED}, {CHECK_BEFORE_RETRY}", cause.detail);
                     ReapplyResult::Stranded(refusal(&cause.kind, &detail))
                 }
                 result => result,

@@ -1,8 +1,10 @@
 //! A person retries a stranded change or transaction.
 //!
 //! The new change does not name its original. The core notes only the last reapplied change of an incarnation, so it
-//! would take the retry of an earlier one for a repeat. The edge itself must find out whether the core has the change.
+//! would take the retry of an earlier one for a repeat. The edge itself must find out whether the core has the change. It does name the
+//! [offer](crate::replica::offers) of the work, so that nobody at the core applies that too.
 
+use skerry_channel::refused::with_ticket;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
@@ -12,6 +14,7 @@ use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
 use crate::keys::response::Remembered;
 use crate::keys::stranded::Stranded;
 use crate::keys::{DocumentId, OutboxSlot};
+use crate::replica::schema::too_large;
 use crate::replica::stranded::RESTORED;
 use crate::replica::{Replica, RequestError, Retried, StrandedId};
 
@@ -36,14 +39,16 @@ impl Replica {
         if in_core.iter().any(|(_, row)| row.refusal.kind != RESTORED) {
             in_core.append(&mut missing);
         }
+        let ticket = self.ticket(&members)?;
         let made = self.prepare_together(|replica| {
             let mut made = Vec::new();
             for (slot, row) in &missing {
                 let place = row.entry.place()?;
                 let entry = replica.prepare_retry(&place, *slot, row);
-                if let Some(entry) =
+                if let Some(mut entry) =
                     entry.map_err(|error| if is_transaction { error.about(&place.key) } else { error })?
                 {
+                    entry.change = with_ticket(entry.change, ticket).map_err(too_large)?;
                     replica.use_sequence(slot.shard);
                     made.push((slot.shard, place, entry));
                 }
@@ -64,7 +69,10 @@ impl Replica {
             self.set_size(positions, 0);
         }
         self.unstrand(&members);
-        let Some(new) = new else { return Ok(Retried::Moot) };
+        let Some(new) = new else {
+            self.withdraw(ticket);
+            return Ok(Retried::Moot);
+        };
         self.remember_decision(positions, &Remembered::Retried(new));
         Ok(Retried::MadeAgain)
     }

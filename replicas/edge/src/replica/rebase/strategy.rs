@@ -137,12 +137,11 @@ impl Replica {
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
             let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
-            let frame = with_originals(frame(&change, create_only)?, &local.originals())
-                .map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
-            // A retry is a new write. Any other reapplied change is a merge, which the schema does not judge.
+            let frame = with_originals(frame(&change, create_only)?, &local.originals()).map_err(schema::too_large)?;
+            // A retry is a new write. Any other reapplied change is a merge, which only the core judges.
             let frame = match change.original {
                 Some(_) => schema::marked_like(frame, &entry.change)?,
-                None => self.checked(collection, frame, &|| {
+                None => self.checked((collection, &place.key), frame, &|| {
                     let after = self.outcome(collection, &place.key, target.document.as_ref())?;
                     Ok((present.view.clone(), after.viewed.view))
                 })?,

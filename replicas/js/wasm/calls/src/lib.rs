@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use skerry_model::rule::JudgedWrite;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,7 +18,7 @@ pub type Loaded = Result<Description, String>;
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "world", rename_all = "kebab-case")]
 pub enum Description {
-    Resolver { wants: Wants, has_documents: bool },
+    Resolver { wants: Wants, has_documents: bool, has_rule: bool },
     MergePolicy { state_version: u32 },
 }
 
@@ -34,6 +35,8 @@ pub struct Request<'a> {
 pub enum Call<'a> {
     Resolve(Cow<'a, ConflictSet>),
     ResolveDocument(Box<DocumentConflict>),
+    /// JSON has no bytes, so the documents travel as text, beside a write without them.
+    CheckWrite(Box<JudgedWrite>, [Option<String>; 2]),
     Empty,
     Apply { state: Bytes, operation: Cow<'a, Value>, origin: Writer, incarnation: u32, sequence: u64, time_ms: i64 },
     Merge(Bytes, Bytes),

@@ -7,6 +7,8 @@ mod unchecked;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use skerry_model::rule::{JudgedWrite, WriteRule as _};
+use skerry_model::document::View;
 use serde::Serialize;
 use skerry_js_calls::{Call, Description, Loaded, Request, Response};
 use skerry_model::PluginDigest;
@@ -38,7 +40,7 @@ fn load(profile: &str, bytecode: &[u8]) -> Result<Description, Error> {
     let plugin = runtime.plugin_of(bytecode.digest, &component)?;
     let description = match &plugin {
         CompiledPlugin::Resolver(it) => {
-            Description::Resolver { wants: it.wants().clone(), has_documents: it.documents().is_some() }
+            Description::Resolver { wants: it.wants().clone(), has_documents: it.documents().is_some(), has_rule: it.rule().is_some() }
         }
         CompiledPlugin::MergePolicy(it) => Description::MergePolicy { state_version: it.state_version() },
     };
@@ -59,6 +61,10 @@ pub fn call_plugin(request: &str) -> String {
     match (&plugin, call) {
         (CompiledPlugin::Resolver(it), Call::Resolve(conflicts)) => meter.respond(it.resolve(&conflicts)),
         (CompiledPlugin::Resolver(it), Call::ResolveDocument(conflict)) => meter.respond(it.merge(&conflict)),
+        (CompiledPlugin::Resolver(it), Call::CheckWrite(write, documents)) => {
+            let [before, after] = documents.map(|text| text.map(|text| View::from_canonical(text.into())));
+            meter.respond(it.check(&JudgedWrite { before, after, ..*write }))
+        }
         (CompiledPlugin::MergePolicy(it), Call::Empty) => meter.respond(it.empty()),
         (CompiledPlugin::MergePolicy(it), Call::Apply { state, operation, origin, incarnation, sequence, time_ms }) => {
             let context = OperationContext { origin: &origin, incarnation, sequence, time_ms };

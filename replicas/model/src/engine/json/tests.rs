@@ -12,6 +12,7 @@ mod properties;
 mod removed;
 mod renew;
 mod replay;
+mod rules;
 mod splices;
 mod writes;
 

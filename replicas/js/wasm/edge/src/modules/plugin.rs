@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skerry_model::rule::{JudgedWrite, WriteRule};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -35,6 +36,7 @@ pub(super) struct ResolverPlugin {
     pub(super) plugin: Plugin,
     pub(super) wants: Wants,
     pub(super) has_documents: bool,
+    pub(super) has_rule: bool,
 }
 
 impl Resolver for ResolverPlugin {
@@ -52,6 +54,18 @@ impl Resolver for ResolverPlugin {
 
     fn documents(&self) -> Option<&dyn DocumentResolver> {
         self.has_documents.then_some(self)
+    }
+
+    fn rule(&self) -> Option<&dyn WriteRule> {
+        self.has_rule.then_some(self)
+    }
+}
+
+impl WriteRule for ResolverPlugin {
+    fn check(&self, write: &JudgedWrite) -> Result<(), PluginError> {
+        let mut write = Box::new(write.clone());
+        let documents = [write.before.take(), write.after.take()].map(|view| view.map(|view| view.to_string()));
+        self.plugin.call(Call::CheckWrite(write, documents))
     }
 }
 

@@ -13,7 +13,7 @@ const FIRST: i64 = 1_000_000;
 
 type Merged = Result<Option<Map<String, Value>>, PluginError>;
 
-struct OfDocuments<F>(F);
+pub(super) struct OfDocuments<F>(pub(super) F);
 
 impl<F: Fn(&DocumentConflict) -> Merged + Send + Sync> DocumentResolver for OfDocuments<F> {
     fn version(&self) -> PluginDigest {
@@ -25,7 +25,7 @@ impl<F: Fn(&DocumentConflict) -> Merged + Send + Sync> DocumentResolver for OfDo
     }
 }
 
-fn add_up(conflict: &DocumentConflict) -> Merged {
+pub(super) fn add_up(conflict: &DocumentConflict) -> Merged {
     let [base, current, incoming] = [&conflict.base, &conflict.current.value, &conflict.incoming.value]
         .map(|document| document.as_ref().unwrap()["n"].as_i64().unwrap());
     let mut merged = conflict.merged.clone().unwrap();
@@ -38,7 +38,7 @@ fn delete_wins(conflict: &DocumentConflict) -> Merged {
 }
 
 /// Runs a test with a resolver of fields and with one of documents. Both add up the changes of `n`.
-fn with_both_kinds(test: impl Fn(Chooser<'_>)) {
+pub(super) fn with_both_kinds(test: impl Fn(Chooser<'_>)) {
     let resolve = |conflicts: &ConflictSet| Ok(Resolution { notes: Vec::new(), ..sum(conflicts)? });
     test(Chooser::Resolver(&Test { wants: wants(true, &["/n"]), resolve }));
     test(Chooser::Document(&OfDocuments(add_up), "key"));
@@ -46,7 +46,7 @@ fn with_both_kinds(test: impl Fn(Chooser<'_>)) {
 
 impl Replica {
     #[track_caller]
-    fn write_seen(&mut self, write: &Write, chooser: Chooser<'_>) {
+    pub(super) fn write_seen(&mut self, write: &Write, chooser: Chooser<'_>) {
         let viewed = self.view(chooser);
         self.write_on(write, &viewed, Basis::new(chooser, viewed.fallback.is_none()));
     }

@@ -1,0 +1,55 @@
+//! Asks the write rule of a collection. Changes of linked clusters, repairs and reviews have no writer here, and are not judged.
+
+use skerry_channel::user::User;
+use skerry_model::DocumentKey;
+use skerry_model::document::View;
+use skerry_model::engine::Delta;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::rule::{RULE_FAILED, RuleCheck};
+
+use super::rights::WriteRights;
+use super::{WorkingDocument, chooser, not_now};
+
+impl WriteRights<'_> {
+    pub(super) fn has_rule(self) -> bool {
+        self.context.catalog.rule_digest(self.collection.id).is_some()
+    }
+
+    /// Judges a write whose writer saw `before`.
+    pub(super) fn judge(self, key: &DocumentKey, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
+        self.ask(key, |rule| rule.check(before, after))
+    }
+
+    /// Judges the merge of a write that was translated from an earlier epoch.
+    pub(super) fn judge_translated(self, working: &WorkingDocument, merged: Option<&View>) -> Result<(), Problem> {
+        self.ask(working.key(), |rule| rule.check_merge(working.view.as_ref(), merged))
+    }
+
+    /// Judges changes to past versions, which `working` has merged.
+    pub(super) fn judge_merged(
+        self,
+        working: &WorkingDocument,
+        deltas: &[Delta],
+        merged: Option<&View>,
+    ) -> Result<(), Problem> {
+        self.ask(working.key(), |rule| {
+            let (policy, document) = (&self.collection.policy, working.document().and_then(|merge| merge.json()));
+            let document = document.expect("the state engine has no rules");
+            let resolver = self.context.resolver(policy)?;
+            let chooser = chooser(policy, resolver.as_ref()).for_key(rule.key);
+            rule.check_merged(document, deltas, chooser, (working.view.as_ref(), merged))
+        })
+    }
+
+    fn ask(self, key: &DocumentKey, ask: impl FnOnce(&RuleCheck<'_>) -> Result<(), Problem>) -> Result<(), Problem> {
+        let Some(digest) = self.context.catalog.rule_digest(self.collection.id) else { return Ok(()) };
+        let Some((writer, roles)) = self.writer.map(User::as_str).zip(self.writer.and_then(User::roles)) else {
+            return Err(not_now(
+                "the node that took this write does not know of write rules yet: try again".to_owned(),
+            ));
+        };
+        let plugin = self.context.resolvers.resolver(digest).map_err(not_now)?;
+        let missing = || Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: version {digest} exports no rule"));
+        ask(&RuleCheck { rule: plugin.rule().ok_or_else(missing)?, key: key.as_str(), writer, roles })
+    }
+}

@@ -1,0 +1,109 @@
+//! The [refused work](skerry_channel::refused) that a shard lists. A second row counts each entry against its writer. A consumed id
+//! leaves a small row for good, because its edge may return after any time.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use skerry_channel::refused::{RefusedWork, WorkFate};
+use skerry_model::{CatalogVersion, Nonce, Origin};
+use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
+
+use super::RowKind;
+use crate::shard::limits::{LISTED_WORK_BYTES_MAX, LISTED_WORK_MAX};
+use crate::shard::read::Error;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedWork {
+    pub id: Nonce,
+    /// Who has sent it, as a write rule would name them.
+    pub writer: String,
+    pub replica: Origin,
+    /// When it was listed, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// A collection that was created after this version is not the one of the work.
+    pub catalog: CatalogVersion,
+    pub work: RefusedWork,
+}
+
+/// What a writer may still list in a shard.
+pub struct Room {
+    entries: usize,
+    bytes: usize,
+}
+
+impl Room {
+    /// # Errors
+    /// When a row cannot be read, or decoded.
+    pub fn of(rows: &dyn OrderedStore, writer: &str) -> Result<Self, Error> {
+        let mut room = Self { entries: LISTED_WORK_MAX, bytes: LISTED_WORK_BYTES_MAX };
+        for (_, row) in
+            rows.scan(&KeyRange::prefix(of_writer(writer)), Limit::rows(LISTED_WORK_MAX), Direction::Forward)?
+        {
+            room.entries -= 1;
+            room.bytes = room.bytes.saturating_sub(super::decode("size of refused work", &row)?);
+        }
+        Ok(room)
+    }
+
+    /// Returns whether the work fits. Then it uses room.
+    pub fn take(&mut self, work: &RefusedWork) -> bool {
+        let left = self.entries.checked_sub(1).zip(self.bytes.checked_sub(work.bytes()));
+        left.map(|(entries, bytes)| *self = Self { entries, bytes }).is_some()
+    }
+}
+
+fn key(kind: RowKind, id: Nonce) -> Bytes {
+    [&[kind as u8][..], id.as_bytes()].concat().into()
+}
+
+fn of_writer(writer: &str) -> Vec<u8> {
+    [&[RowKind::RefusedByOwner as u8][..], &blake3::hash(writer.as_bytes()).as_bytes()[..16]].concat()
+}
+
+fn counted_key(listed: &ListedWork) -> Bytes {
+    [&of_writer(&listed.writer)[..], listed.id.as_bytes()].concat().into()
+}
+
+/// # Errors
+/// When the row cannot be read, or decoded.
+pub fn read(rows: &dyn OrderedStore, id: Nonce) -> Result<Option<ListedWork>, Error> {
+    Ok(rows.get(&key(RowKind::RefusedWork, id))?.map(|row| super::decode("refused work", &row)).transpose()?)
+}
+
+/// The first entry after an id.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+pub fn next(rows: &dyn OrderedStore, after: Option<Nonce>) -> Result<Option<ListedWork>, Error> {
+    let all = KeyRange::prefix(Bytes::from_static(&[RowKind::RefusedWork as u8]));
+    let range = after.into_iter().fold(all, |all, id| all.behind(key(RowKind::RefusedWork, id), Direction::Forward));
+    let first = rows.scan(&range, Limit::rows(1), Direction::Forward)?.pop();
+    Ok(first.map(|(_, row)| super::decode("refused work", &row)).transpose()?)
+}
+
+/// What has consumed an id in this shard.
+///
+/// # Errors
+/// When the row cannot be read, or decoded.
+pub fn consumed(rows: &dyn OrderedStore, id: Nonce) -> Result<Option<WorkFate>, Error> {
+    Ok(rows.get(&key(RowKind::ConsumedWork, id))?.map(|row| super::decode("consumed id", &row)).transpose()?)
+}
+
+/// # Errors
+/// When a row cannot be read.
+pub fn is_listed(rows: &dyn OrderedStore, id: Nonce) -> Result<bool, Error> {
+    Ok(rows.get(&key(RowKind::RefusedWork, id))?.is_some())
+}
+
+pub(crate) fn list(batch: &mut Batch, listed: &ListedWork) {
+    batch.put(key(RowKind::RefusedWork, listed.id), super::encode(listed));
+    batch.put(counted_key(listed), super::encode(&listed.work.bytes()));
+}
+
+pub(crate) fn consume(batch: &mut Batch, rows: &dyn OrderedStore, id: Nonce, fate: WorkFate) -> Result<(), Error> {
+    if let Some(listed) = read(rows, id)? {
+        batch.delete(key(RowKind::RefusedWork, id));
+        batch.delete(counted_key(&listed));
+    }
+    batch.put(key(RowKind::ConsumedWork, id), super::encode(&fate));
+    Ok(())
+}

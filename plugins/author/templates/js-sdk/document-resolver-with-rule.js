@@ -1,0 +1,5 @@
+// Connects plugin.js to the world `document-resolver-with-rule`.
+// Skerry writes this file again with each build, so your changes here would be lost.
+
+export * from './document-resolver.js';
+export * from './write-rule.js';

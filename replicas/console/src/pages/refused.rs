@@ -1,0 +1,93 @@
+//! The refused work that edges have offered to the core.
+
+use axum::http::Method;
+use bytes::Bytes;
+use maud::{Markup, html};
+use serde_json::Value;
+use skerry_api::bodies::Wanted;
+use skerry_api::claims::{AllStranded, Claim, ClaimedWrite, StrandedWithClaim};
+use skerry_model::problem::Problem;
+use skerry_model::request::Address;
+
+use crate::api::{Api, encoded, parameter};
+use crate::html::{button, document_link, done, text, time};
+use crate::limits::{LISTED_MAX, WORK_SHOWN_MAX};
+use crate::links::{Action, Page};
+use crate::values;
+
+const PATH: &str = "/v1/stranded-documents";
+
+pub(super) fn page(api: &Api, cursor: Option<String>) -> Result<Markup, Problem> {
+    Ok(html! { h1 { "Waiting for a person" } (section(api, cursor)?) })
+}
+
+pub(super) fn section(api: &Api, cursor: Option<String>) -> Result<Markup, Problem> {
+    let AllStranded { stranded, after } =
+        api.get(&format!("{PATH}?limit={WORK_SHOWN_MAX}{}", parameter("after", cursor.as_deref())))?;
+    Ok(html! {
+        section class="card" data-key="refused" {
+            h2 { "Refused work" }
+            p class="quiet" {
+                @if stranded.iter().any(|entry| entry.claim.is_some()) {
+                    "The core refused these writes, and their devices have sent them here. Only the sender is verified: the rest \
+                     is their claim. If you apply one, it is your own write."
+                } @else if after.is_some() {
+                    "There is none on this page."
+                } @else {
+                    "No refused work waits for you."
+                }
+            }
+            @if after.is_some() { p { a href=(Page::Refused { cursor: after }) { "More work" } } }
+        }
+        @for entry in &stranded { @if let Some(claim) = &entry.claim { (work(entry, claim)) } }
+    })
+}
+
+/// Neither decision can be undone, so each takes two clicks.
+fn work(StrandedWithClaim { document: entry, .. }: &StrandedWithClaim, claim: &Claim) -> Markup {
+    let id = &entry.id;
+    html! {
+        section class="card" data-key=(id) {
+            h2 { "Claim of " (text(&claim.writer)) }
+            dl {
+                dt { "Device" } dd { (claim.replica) }
+                dt { "Written" } dd { (time(claim.time)) }
+                dt { "Why it waits" } dd { (text(&entry.detail)) }
+            }
+            @for write in claim.writes.iter().take(LISTED_MAX) { (change(write)) }
+            @if claim.writes.len() > LISTED_MAX {
+                p { code { "skerry stranded show " (id) } " shows all " (claim.writes.len()) " writes of the transaction." }
+            }
+            details {
+                summary { "Apply" }
+                (button(&Action::ApplyWork { id: id.clone() }, "Merge it with the documents as they are now", &[]))
+            }
+            details {
+                summary { "Discard" }
+                (button(&Action::DiscardWork { id: id.clone() }, "Delete this work for good, also on its device", &[]))
+            }
+        }
+    }
+}
+
+fn change(ClaimedWrite { collection, key, base, value, wanted }: &ClaimedWrite) -> Markup {
+    let [base, value] = [base, value].map(|document| document.clone().map(Value::Object));
+    html! {
+        h3 { (document_link(&Address { collection: collection.clone(), key: key.clone() })) }
+        @match wanted {
+            Wanted::Put(_) | Wanted::Patch(_) => (values::differences(base.as_ref(), value.as_ref())),
+            Wanted::Operation(operation) | Wanted::Settle(operation) => p { "Apply " (values::inline(operation)) },
+            Wanted::Delete => p { "Delete the document." },
+        }
+    }
+}
+
+pub(super) fn apply(api: &Api, id: &str) -> Result<Markup, Problem> {
+    api.send(Method::POST, &format!("{PATH}/{}/apply", encoded(id)), Bytes::new())?;
+    Ok(done(html! { p { "The work is applied." } }))
+}
+
+pub(super) fn discard(api: &Api, id: &str) -> Result<Markup, Problem> {
+    api.send(Method::DELETE, &format!("{PATH}/{}", encoded(id)), Bytes::new())?;
+    Ok(done(html! { p { "The work is discarded." } }))
+}

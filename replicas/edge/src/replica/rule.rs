@@ -1,0 +1,46 @@
+//! Asks the write rule of a collection before a local write is stored, so that the writer hears its sentence at once. The core
+//! asks again, and only its verdict counts. So a rule that cannot run here lets the write pass.
+
+use std::sync::Arc;
+
+use skerry_channel::envelope::Rules;
+use skerry_model::document::View;
+use skerry_model::problem::ProblemKind;
+use skerry_model::rule::RuleCheck;
+use skerry_model::{CatalogVersion, CollectionName, DocumentKey};
+
+use super::{Answer, Replica};
+use crate::keys::catalog::RULES;
+
+impl Replica {
+    /// Stores the rules that have come with this version of the catalog, unless the edge has a newer one.
+    #[doc(hidden)]
+    pub fn take_rules(&mut self, catalog: CatalogVersion, rules: Option<Rules>) {
+        if catalog < self.known.catalog || self.known.rules.as_deref() == rules.as_ref() {
+            return;
+        }
+        match &rules {
+            Some(rules) => self.table.put(RULES.key(()), RULES.encode(rules)),
+            None => self.table.delete(RULES.key(())),
+        }
+        Arc::make_mut(&mut self.known).rules = rules.map(Arc::new);
+        self.delete_unused_components();
+    }
+
+    pub(super) fn judge(
+        &self,
+        (collection, key): (&CollectionName, &DocumentKey),
+        before: Option<&View>,
+        after: Option<&View>,
+    ) -> Answer<()> {
+        let Some((rules, rule)) = self.known.rules.as_ref().zip(self.known.rule(collection)) else { return Ok(()) };
+        let component = || self.stored_component(&rule.digest).ok().flatten();
+        let plugin = self.resolvers.under(&rule.profile).resolver(rule.digest, &component).ok();
+        let Some(rule) = plugin.as_ref().and_then(|plugin| plugin.rule()) else { return Ok(()) };
+        let (writer, roles) = (rules.writer.as_str(), rules.writer.roles().unwrap_or_default());
+        match (RuleCheck { rule, key: key.as_str(), writer, roles }).check(before, after) {
+            Err(problem) if problem.kind == ProblemKind::Unavailable => Ok(()),
+            verdict => verdict,
+        }
+    }
+}

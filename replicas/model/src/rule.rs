@@ -1,0 +1,129 @@
+//! Write rules: plugins that say which writes to a collection are allowed.
+//!
+//! A write to the present version needs one call. Changes to a past version need two kinds:
+//!
+//! 1. **Each change**, as its writer saw it. Otherwise a backdated change would lose the merge unnoticed, and wait as a
+//!    candidate.
+//! 2. **The merge**: the present view and the merged one. Otherwise an edit of an order that was still open could reopen it.
+//!
+//! The caller computes all views itself. A hostile writer can choose an old base, but not its content.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::document::View;
+use crate::engine::Delta;
+use crate::engine::json::{JsonDocument, Transition};
+use crate::limits::RULE_INPUT_BYTES_MAX;
+use crate::policy::{Chooser, PluginError};
+use crate::problem::{Outcome, Problem, ProblemKind};
+
+/// Begins the refusal of a write on which the rule has trapped or passed a limit.
+pub const RULE_FAILED: &str = "the write rule has failed";
+
+/// What a component can be used for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Exports {
+    /// Whether it has a resolver or a merge policy.
+    pub policy: bool,
+    /// Whether it has a write rule.
+    pub rule: bool,
+}
+
+/// The argument of a rule, as in `plugins/wit/write-rule.wit`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JudgedWrite {
+    pub key: String,
+    pub before: Option<View>,
+    pub after: Option<View>,
+    pub writer: String,
+    pub roles: Vec<String>,
+    pub is_merge: bool,
+}
+
+/// It must be deterministic.
+pub trait WriteRule: Send + Sync {
+    /// # Errors
+    /// [`PluginError::Refused`] with the rule's sentence, or why there is no verdict.
+    fn check(&self, write: &JudgedWrite) -> Result<(), PluginError>;
+}
+
+/// A rule, for the writes of one writer to one document.
+pub struct RuleCheck<'a> {
+    pub rule: &'a dyn WriteRule,
+    pub key: &'a str,
+    pub writer: &'a str,
+    pub roles: Vec<String>,
+}
+
+impl RuleCheck<'_> {
+    /// Checks a write whose writer saw `before`.
+    ///
+    /// # Errors
+    /// A problem of the kind `refused`, also if the rule fails. One of the kind `unavailable` if it cannot run here now.
+    pub fn check(&self, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
+        self.ask(before, after, false)
+    }
+
+    /// Checks that a merge may turn the view `present` into `merged`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn check_merge(&self, present: Option<&View>, merged: Option<&View>) -> Result<(), Problem> {
+        self.ask(present, merged, true)
+    }
+
+    /// Checks changes that `document` has merged, and that have turned its view from `present` into `merged`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn check_merged(
+        &self,
+        document: &JsonDocument,
+        deltas: &[Delta],
+        chooser: Chooser<'_>,
+        (present, merged): (Option<&View>, Option<&View>),
+    ) -> Result<(), Problem> {
+        // The view to which the changes lead from the present one, as long as each builds on the last.
+        let (mut reached, mut bytes) = (Some(present.cloned()), 0);
+        document.for_each_transition(deltas, chooser, &mut |Transition { before, after, is_claimed }| {
+            bytes += before.iter().chain(&after).map(|view| view.bytes().len()).sum::<usize>();
+            if bytes > RULE_INPUT_BYTES_MAX {
+                let detail =
+                    format!("the write rule would get more than {RULE_INPUT_BYTES_MAX} bytes: send fewer changes");
+                return Err(Problem::new(ProblemKind::TooLarge, detail));
+            }
+            self.check(before.as_ref(), after.as_ref())?;
+            // The values of a second creation compete with those of the document, even if they lose now.
+            if let (None, Some(created), Some(present)) = (&before, &after, present) {
+                let mut both = present.object()?;
+                both.extend(created.object()?);
+                self.check_merge(Some(present), Some(&View::of(&both)?))?;
+            }
+            if !is_claimed {
+                reached = reached.take().filter(|reached| *reached == before).map(|_| after);
+            }
+            Ok(())
+        })?;
+        if reached.is_some_and(|reached| reached.as_ref() == merged) {
+            Ok(())
+        } else {
+            self.check_merge(present, merged)
+        }
+    }
+
+    fn ask(&self, before: Option<&View>, after: Option<&View>, is_merge: bool) -> Result<(), Problem> {
+        if before == after {
+            return Ok(());
+        }
+        let (key, writer, roles) = (self.key.to_owned(), self.writer.to_owned(), self.roles.clone());
+        let write = JudgedWrite { key, before: before.cloned(), after: after.cloned(), writer, roles, is_merge };
+        self.rule.check(&write).map_err(|error| match error {
+            PluginError::Refused { reason } => Problem::new(ProblemKind::Refused, reason),
+            PluginError::Plugin { reason, .. } => {
+                Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: {reason}"))
+            }
+            PluginError::Host { .. } => Problem::unavailable(Outcome::NotProposed, error.to_string()),
+        })
+    }
+}

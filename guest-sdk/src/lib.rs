@@ -185,7 +185,12 @@ pub mod document_bindings {
 #[doc(hidden)]
 #[allow(unsafe_code, reason = "wit-bindgen's conversions are unsafe; nothing else is in this module")]
 #[allow(missing_docs, unreachable_pub, unused_qualifications, reason = "generated")]
-#[allow(clippy::allow_attributes_without_reason, clippy::missing_errors_doc, reason = "generated")]
+#[allow(
+    clippy::allow_attributes_without_reason,
+    clippy::missing_errors_doc,
+    clippy::too_many_arguments,
+    reason = "generated"
+)]
 pub mod rule_bindings {
     wit_bindgen::generate!({
         path: "wit",

@@ -3,6 +3,7 @@
 mod claims;
 mod first_release;
 mod issuer;
+mod refused;
 mod shops;
 mod till;
 
@@ -136,6 +137,7 @@ fn make_folders() {
     till::make(binaries, &format);
     issuer::make(binaries, &format);
     claims::make(binaries, &format);
+    refused::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

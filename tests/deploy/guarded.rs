@@ -229,3 +229,48 @@ impl RawRequest {
         heard
     }
 }
+
+/// The WebSocket of automerge-repo (RFC 6455, section 5.2).
+impl RawRequest {
+    pub(crate) fn automerge(url: &str, token: &str) -> Self {
+        let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+                       Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
+        let mut socket = Self::begin(url, "GET /v1/sync/automerge", token, upgrade);
+        socket.hear("\r\n\r\n");
+        socket.send_automerge(
+            &json!({ "type": "join", "senderId": "a", "supportedProtocolVersions": ["1"] }),
+            Vec::new(),
+        );
+        socket.next_automerge();
+        socket
+    }
+
+    /// Sends one binary frame with a mask of zeros.
+    pub(crate) fn send_automerge(&mut self, message: &Value, data: Vec<u8>) {
+        let (mut message, mut frame) = (ciborium::Value::serialized(message).unwrap(), Vec::new());
+        message.as_map_mut().unwrap().push(("data".into(), data.into()));
+        ciborium::into_writer(&message, &mut frame).unwrap();
+        let length = match u16::try_from(frame.len()).unwrap().to_be_bytes() {
+            [0, short @ ..126] => vec![0x80 | short],
+            [high, low] => vec![0x80 | 126, high, low],
+        };
+        self.0.write_all(&[&[0x82][..], &length, &[0; 4], &frame].concat()).unwrap();
+    }
+
+    /// Reads the next binary frame.
+    pub(crate) fn next_automerge(&mut self) -> ciborium::Value {
+        loop {
+            let mut read = |length: usize| {
+                let mut bytes = vec![0; length];
+                self.0.read_exact(&mut bytes).unwrap();
+                bytes
+            };
+            let head = read(2);
+            let length = if head[1] == 126 { u16::from_be_bytes(read(2).try_into().unwrap()) } else { head[1].into() };
+            let frame = read(length.into());
+            if head[0] == 0x82 {
+                return ciborium::from_reader(&*frame).unwrap();
+            }
+        }
+    }
+}

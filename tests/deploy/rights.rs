@@ -11,7 +11,7 @@ use skerry_tests::processes::{Edge, Process, free_port, http_client, run, until}
 use super::guarded::{BINARIES, Guarded, GuardedEdge};
 
 /// The routes of both core nodes and edges, each with the right that it needs. `-` needs no token, `any` a token with
-/// any rights, and `some` the right to read any document.
+/// any rights, `some` the right to read any document, and `writes` the right to write one.
 const SHARED_ROUTES: &str = "
 GET    /healthz                                         -
 GET    /readyz                                          -
@@ -73,6 +73,10 @@ DELETE /v1/collections/none                             admin
 PUT    /v1/collections/items/schema                     admin
 DELETE /v1/collections/items/schema                     admin
 POST   /v1/collections/items/schema/dry-run             admin
+GET    /v1/collections/items/rule                       read:items
+PUT    /v1/collections/items/rule                       admin
+DELETE /v1/collections/items/rule                       admin
+POST   /v1/collections/items/rule/dry-run               admin
 GET    /v1/restores                                     any
 GET    /v1/collections/items/restore                    any
 PUT    /v1/collections/items/restore                    write:items
@@ -105,9 +109,10 @@ POST   /v1/replicas/none/pause                          admin
 POST   /v1/replicas/none/resume                         admin
 POST   /v1/replicas/none/recopy                         admin
 POST   /v1/replicas/none/retire                         admin
-GET    /v1/stranded-documents                           admin
-GET    /v1/stranded-documents/none                      admin
-DELETE /v1/stranded-documents/none                      admin
+GET    /v1/stranded-documents                           writes
+GET    /v1/stranded-documents/none                      writes
+DELETE /v1/stranded-documents/none                      writes
+POST   /v1/stranded-documents/none/apply                writes
 POST   /v1/link                                         peer
 GET    /v1/link/frames/none                             peer
 PUT    /v1/link/frames/none                             peer
@@ -154,10 +159,12 @@ fn routes(own: &'static str) -> impl Iterator<Item = (&'static str, &'static str
 }
 
 fn may(rights: &str, needed: &str) -> bool {
+    let writes = rights.contains("write") || rights == "admin";
     let rights: Vec<Right> = rights.split(' ').map(|right| right.parse().unwrap()).collect();
     let rights = Rights::try_from(rights).unwrap();
     match needed {
         "-" | "any" => true,
+        "writes" => writes,
         "some" => rights.concern(None),
         // A collection can be read by whoever may read a part of it.
         needed => rights.include(&needed.parse().unwrap()),
@@ -170,7 +177,7 @@ fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &st
         let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
         let takes_parts = matches!(
             (method, path),
-            ("GET", "/v1/collections/items" | "/v1/collections/items/schema")
+            ("GET", "/v1/collections/items" | "/v1/collections/items/schema" | "/v1/collections/items/rule")
                 | ("POST", "/v1/collections/items/documents")
         );
         let is_part = takes_parts && (rights.contains(needed) || rights.contains("write:items"));

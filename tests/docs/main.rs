@@ -17,8 +17,12 @@ use self::reader::Reader;
 const BOOK: &str = "docs";
 
 /// The pages whose commands install npm packages. They are ignored if npm is missing or reaches no registry.
-const NPM_PAGES: [&str; 3] =
-    ["docs/develop/automerge.md", "docs/develop/plugins.md", "docs/reference/sync-protocol.md"];
+const NPM_PAGES: [&str; 4] = [
+    "docs/develop/automerge.md",
+    "docs/develop/plugins.md",
+    "docs/develop/write-rules.md",
+    "docs/reference/sync-protocol.md",
+];
 
 /// Held by a page that installs packages: it uses the network of this machine, where `skerry dev` can run only once.
 static NETWORK: Mutex<()> = Mutex::new(());

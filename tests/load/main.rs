@@ -49,6 +49,8 @@ mod processor;
 #[cfg(test)]
 mod restore;
 #[cfg(test)]
+mod rights;
+#[cfg(test)]
 mod speed;
 #[cfg(test)]
 mod sync;

@@ -6,6 +6,9 @@ mod archive;
 #[cfg(test)]
 mod batches;
 #[cfg(test)]
+#[cfg(debug_assertions)]
+mod crews;
+#[cfg(test)]
 mod disks;
 #[cfg(test)]
 mod divergence;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use skerry_host::telemetry::logs;
 use skerry_tests::simulation::faults::Counts;
-use skerry_tests::simulation::{Failure, Report, Setup, cities, run};
+use skerry_tests::simulation::{Company, Failure, Report, Setup, cities, run};
 
 /// The number of seeds in an ordinary test run, and its longest duration. The output says how many of them were run.
 const SEEDS: u64 = 6;
@@ -39,15 +39,16 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 }
 
 /// Runs the world of a seed. One in three has linked clusters, or all with SKERRY_LINKED. With SKERRY_ARCHIVED each has one
-/// cluster with an archive.
+/// cluster with an archive. One in five has technicians, or all with SKERRY_CREWS.
 fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let is_set = |variable| std::env::var_os(variable).is_some();
+    let company = (is_set("SKERRY_CREWS") || seed.is_multiple_of(5)).then(Company::default);
     if is_set("SKERRY_ARCHIVED") {
-        run(&Setup::archived(seed))
+        run(&Setup { company, ..Setup::archived(seed) })
     } else if is_set("SKERRY_LINKED") || seed % 3 == 1 {
-        cities::run(seed)
+        cities::run_with(seed, company)
     } else {
-        run(&Setup::of(seed))
+        run(&Setup { company, ..Setup::of(seed) })
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) enum Issuer {
         /// A claim that each token must have. Of several values for one claim, one is enough
         #[arg(long, value_name = "CLAIM=VALUE")]
         require: Vec<Requirement>,
-        /// A right of each user. Its prefix and its selector can contain claims in braces. Repeat the option for more
+        /// A right of each user. Its prefix, its selector and the name after role: can contain claims in braces. Repeat the
+        /// option for more
         #[arg(long, required = true, value_name = "RIGHT")]
         may: Vec<AnyRight>,
     },

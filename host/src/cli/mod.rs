@@ -111,7 +111,7 @@ enum Command {
     /// List all nodes, edges and linked clusters; link, pause, compare and remove them; block the key of an edge
     #[command(subcommand, after_help = "Example:\n  skerry replica list")]
     Replica(replica::Replica),
-    /// List, show and discard documents that linked clusters could not merge. An edge has `skerry-edge stranded`
+    /// Apply or discard the refused work of edges, and what linked clusters could not merge. An edge has `skerry-edge stranded`
     #[command(subcommand, after_help = "Example:\n  skerry stranded list")]
     Stranded(stranded::Stranded),
     /// Create, list and revoke tokens, with which people and programs use guarded nodes

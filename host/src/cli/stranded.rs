@@ -5,11 +5,13 @@ use serde_json::json;
 use skerry_api::bodies::{StrandedDocument, Wanted};
 use skerry_api::claims::{ClaimedWrite, StrandedWithClaim};
 use skerry_api::cli::{Error, Output, Table, patiently, plain, utc};
-use skerry_api::client::Client;
+use skerry_api::client::{self, Client};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, Consistency};
 
 use crate::api::limits::STRANDED_LIMIT_MAX;
 
-/// Stranded documents. Each linked cluster has its own list
+/// Refused work and stranded documents. Each linked cluster has its own list
 #[derive(Debug, Clone, Subcommand)]
 pub(super) enum Stranded {
     /// List the stranded documents of this cluster. With --json, each is one line that includes its content
@@ -41,7 +43,11 @@ impl Stranded {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::List => list(client, output).await?,
-            Self::Show { id } => output.show(&patiently("reading", client.stranded_with_claim(id)).await?, show)?,
+            Self::Show { id } => {
+                let entry = patiently("reading", client.stranded_with_claim(id)).await?;
+                let overlaps = patiently("reading", overlaps(client, &entry)).await?;
+                output.show(&entry, |entry| show(entry) + &overlaps)?;
+            }
             Self::Apply { ids } => {
                 for id in ids {
                     patiently("applying", client.apply_stranded_document(id)).await?;
@@ -57,6 +63,26 @@ impl Stranded {
         }
         Ok(())
     }
+}
+
+/// A line for each document of an entry in which applying may replace newer values.
+async fn overlaps(client: &Client, entry: &StrandedWithClaim) -> Result<String, client::Error> {
+    let mut lines = String::new();
+    for write in entry.claim.iter().flat_map(|claim| &claim.writes) {
+        let at = Address { collection: write.collection.clone(), key: write.key.clone() };
+        let is_gone =
+            |problem: &Problem| matches!(problem.kind, ProblemKind::DocumentNotFound | ProblemKind::CollectionNotFound);
+        let line = match client.get(&at, Consistency::Linearizable).await {
+            Err(error) if error.problem().is_some_and(is_gone) => {
+                write.base.as_ref().map(|_| format!("{at} does not exist now"))
+            }
+            read => Some(write.overlaps(&read?.view.object().unwrap_or_default()))
+                .filter(|fields| !fields.is_empty())
+                .map(|fields| format!("others have written to {at} since: {}", json!(fields))),
+        };
+        lines.extend(line.map(|line| format!("\n{}", plain(&line))));
+    }
+    Ok(lines)
 }
 
 async fn list(client: &Client, output: Output) -> Result<(), Error> {

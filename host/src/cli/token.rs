@@ -27,7 +27,8 @@ pub(super) enum Token {
         #[arg(required_unless_present = "enrol")]
         name: Option<TokenName>,
         /// What its owner may do: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or
-        /// admin. COLLECTION:FIELD=VALUE selects by content, also after assign:. Repeat the option for more rights
+        /// admin. COLLECTION:FIELD=VALUE selects by content, also after assign:. role:NAME is for write rules. Repeat
+        /// the option for more rights
         #[arg(long, required = true, value_name = "RIGHT")]
         may: Vec<AnyRight>,
         /// Number of days after which the token expires [default: it does not expire]

@@ -62,3 +62,17 @@ pub struct AllStranded {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
+
+impl ClaimedWrite {
+    /// The `present` values of the fields that the write changes, as far as others have changed them too. Applying may replace them.
+    #[must_use]
+    pub fn overlaps(&self, present: &Map<String, Value>) -> Map<String, Value> {
+        let of = |document: &Option<Map<String, Value>>, name: &str| document.as_ref()?.get(name).cloned();
+        let overlaps = |(name, now): &(&String, &Value)| {
+            let (base, wanted) = (of(&self.base, name), of(&self.value, name));
+            (base != wanted || self.wanted == Wanted::Delete)
+                && ![base, wanted].iter().any(|it| it.as_ref() == Some(now))
+        };
+        present.iter().filter(overlaps).map(|(name, now)| (name.clone(), now.clone())).collect()
+    }
+}

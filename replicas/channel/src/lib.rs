@@ -21,6 +21,8 @@ pub mod frame;
 mod golden;
 pub mod limits;
 pub mod message;
+#[doc(hidden)]
+pub mod mistake;
 pub mod pace;
 pub mod patch;
 pub mod pull;

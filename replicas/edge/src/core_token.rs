@@ -5,11 +5,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
-use skerry_channel::user::UserJwt;
+
 use tokio::task::spawn_blocking;
 
 use crate::account::Account;
@@ -22,20 +21,8 @@ const USER_FILE: &str = "user.json";
 #[derive(Debug)]
 pub(crate) struct Token {
     pub(crate) header: HeaderValue,
-    /// Only a user's token has these two.
+    /// Only a user's token has one.
     account: Option<Account>,
-    expires_ms: Option<u64>,
-    is_refused: AtomicBool,
-}
-
-impl Token {
-    pub(crate) fn note_refusal(&self) {
-        self.is_refused.store(true, Ordering::Relaxed);
-    }
-
-    fn is_stale(&self, now_ms: u64) -> bool {
-        self.is_refused.load(Ordering::Relaxed) || self.expires_ms.is_some_and(|expires| expires <= now_ms)
-    }
 }
 
 #[derive(Debug, Default)]
@@ -57,17 +44,15 @@ impl CoreToken {
     }
 
     pub(crate) fn set(&self, text: &str) -> Result<(), Error> {
-        let (header, account) = (bearer(text).map_err(|_| Error::Token)?, Account::of(text));
-        let expires_ms = UserJwt::decode(text.trim()).and_then(|jwt| jwt.time_ms("exp"));
-        let token = Token { header, account, expires_ms, is_refused: AtomicBool::new(false) };
+        let token = Token { header: bearer(text).map_err(|_| Error::Token)?, account: Account::of(text) };
         check(self.owner.lock().as_ref(), &token)?;
         *self.current.lock() = Some(Arc::new(token));
         Ok(())
     }
 
-    /// The token for the next request.
-    pub(crate) async fn get(self: &Arc<Self>, now_ms: u64) -> Result<Option<Arc<Token>>, Error> {
-        if self.token_file.is_some() && self.current.lock().as_ref().is_none_or(|token| token.is_stale(now_ms)) {
+    /// The token for the next request. Its file is read each time, because a new token can bring other rights.
+    pub(crate) async fn get(self: &Arc<Self>) -> Result<Option<Arc<Token>>, Error> {
+        if self.token_file.is_some() {
             let this = Arc::clone(self);
             spawn_blocking(move || this.read_file()).await.map_err(|_| Error::Stopping)??;
         }

@@ -93,6 +93,11 @@ impl RuleCheck<'_> {
                     format!("the write rule would get more than {RULE_INPUT_BYTES_MAX} bytes: send fewer changes");
                 return Err(Problem::new(ProblemKind::TooLarge, detail));
             }
+            // A merge that brings a document back also names the deletes of others, which it has overruled.
+            if present.is_none() && merged.is_some() && after.is_none() && !is_claimed {
+                reached = None;
+                return Ok(());
+            }
             self.check(before.as_ref(), after.as_ref())?;
             // The values of a second creation compete with those of the document, even if they lose now.
             if let (None, Some(created), Some(present)) = (&before, &after, present) {

@@ -2,6 +2,8 @@
 
 mod edges;
 pub(crate) mod provider;
+mod refused;
+pub(crate) mod rules;
 mod selected_edges;
 mod selectors;
 

@@ -10,37 +10,37 @@ use skerry_channel::frame;
 use skerry_channel::message::{Answer, Hello, Request};
 use skerry_edge::{Address, Edge, Find, ProblemKind, Selection, Write, blocking};
 use skerry_model::{Incarnation, Nonce};
-use skerry_tests::processes::until;
+use skerry_tests::processes::{self, until};
 
 use super::edges::options;
 use super::selectors::{MARKER, RIGHTS, put};
-use super::{Guarded, contains, start};
+use super::{BINARIES, Guarded, contains, start};
 
-fn open(core: &Guarded, name: &str, token: &str) -> blocking::Edge {
+pub(super) fn open(core: &Guarded, name: &str, token: &str) -> blocking::Edge {
     let edge = blocking::Edge::open(options(core, (name, name), token)).unwrap();
     sync(&edge);
     edge
 }
 
-fn sync(edge: &blocking::Edge) {
+pub(super) fn sync(edge: &blocking::Edge) {
     edge.inner().set_online(true);
     until("the sync", || edge.sync_now().ok().filter(|status| status.copied && status.unsent == 0));
 }
 
-fn held(edge: &blocking::Edge) -> BTreeMap<String, Value> {
+pub(super) fn held(edge: &blocking::Edge) -> BTreeMap<String, Value> {
     let page = edge.find("orders".parse().unwrap(), Find::all().limit(1_000)).unwrap();
     page.documents.iter().map(|found| (found.key.to_string(), found.parse().unwrap())).collect()
 }
 
-fn await_keys(edge: &blocking::Edge, keys: &[&str]) {
+pub(super) fn await_keys(edge: &blocking::Edge, keys: &[&str]) {
     until(format!("the documents {keys:?}"), || held(edge).keys().eq(keys).then_some(()));
 }
 
-fn patch(edge: &blocking::Edge, key: &str, patch: Value) -> Result<(), ProblemKind> {
+pub(super) fn patch(edge: &blocking::Edge, key: &str, patch: Value) -> Result<(), ProblemKind> {
     edge.write(Address::new("orders", key).unwrap(), Write::Patch(patch)).map(drop).map_err(|problem| problem.kind)
 }
 
-fn reassign(core: &Guarded, key: &str, to: &str) {
+pub(super) fn reassign(core: &Guarded, key: &str, to: &str) {
     let mut order: Value = core.operator(&["get", "orders", key]).unwrap().parse().unwrap();
     order["to"] = to.into();
     put(core, "orders", key, &order);
@@ -184,6 +184,24 @@ fn an_edge_follows_the_claims_of_its_user() {
     await_keys(&edge, &[]);
     edge.set_token(&provider.token(json!({ "viewer": "blue" }))).unwrap();
     await_keys(&edge, &["blue"]);
+}
+
+#[test]
+fn a_running_edge_takes_new_claims_from_its_token_file() {
+    let (core, provider) = start(1, &["--may", "read:orders:team={team}"]);
+    ["red", "blue"].into_iter().for_each(|team| drop(put(&core, "orders", team, &json!({ "team": team }))));
+    let file = core.cluster.folder().join("token");
+    let join = |team: &str| std::fs::write(&file, provider.token(json!({ "team": team }))).unwrap();
+    join("red");
+    let edge = processes::Edge::start_with(&core.cluster, "van", &["--token", &format!("@{}", file.display())]);
+    for (team, other) in [("red", "blue"), ("blue", "red")] {
+        join(team);
+        let ask = |arguments: &[&str]| processes::run(BINARIES.edge, &edge.url(), arguments).is_ok();
+        assert_eq!(
+            [ask(&["sync"]), ask(&["get", "orders", team]), ask(&["get", "orders", other])],
+            [true, true, false]
+        );
+    }
 }
 
 /// An older edge would take a welcome without rights for one with all rights.

@@ -1,7 +1,5 @@
 //! Rights with selectors, on the routes of a core node.
 
-use std::io::Write as _;
-
 use serde_json::{Value, json};
 use skerry_tests::processes::until;
 
@@ -86,25 +84,13 @@ fn streams_tell_when_a_document_leaves() {
     let mut live = RawRequest::begin(&url, &format!("GET {ORDERS}/query"), &ann, "Accept: text/event-stream\r\n");
     let mut heard = feed.hear(r#""key":"own""#) + &live.hear(r#""keys":["own"]"#);
 
-    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-                   Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
-    let mut socket = RawRequest::begin(&url, "GET /v1/sync/automerge", &ann, upgrade);
-    socket.hear("101 Switching Protocols");
-    let mut exchange = |message: Value, expected: &str| {
-        let mut message = ciborium::Value::serialized(&message).unwrap();
-        // The first sync message of an empty document.
-        message.as_map_mut().unwrap().push(("data".into(), vec![0x42_u8, 0, 0, 1, 0, 0, 0].into()));
-        let mut frame = Vec::new();
-        ciborium::into_writer(&message, &mut frame).unwrap();
-        // One binary frame with a mask of zeros (RFC 6455, section 5.2).
-        let head = [0x82, 0x80 | u8::try_from(frame.len()).ok().filter(|length| *length < 126).unwrap(), 0, 0, 0, 0];
-        socket.0.write_all(&[&head[..], &frame].concat()).unwrap();
-        socket.hear(expected);
-    };
-    exchange(json!({ "type": "join", "senderId": "a", "supportedProtocolVersions": ["1"] }), "peer");
+    let mut socket = RawRequest::automerge(&url, &ann);
     for (written, expected) in [(foreign, "doc-unavailable"), (own, "sync")] {
         let id = written["automerge_url"].as_str().unwrap().trim_start_matches("automerge:");
-        exchange(json!({ "type": "request", "senderId": "a", "targetId": "b", "documentId": id }), expected);
+        // The first sync message of an empty document.
+        let empty = vec![0x42, 0, 0, 1, 0, 0, 0];
+        socket.send_automerge(&json!({ "type": "request", "senderId": "a", "targetId": "b", "documentId": id }), empty);
+        socket.hear(expected);
     }
 
     put(&core, "orders", MARKER, &json!({ "to": "cy" }));

@@ -19,3 +19,6 @@ pub mod simulation;
 pub mod tills;
 pub mod waits;
 pub mod watching;
+
+/// The component of the write rule in `tests/rule`.
+pub const RULE: &[u8] = include_bytes!("../../rule/test-rule.wasm");

@@ -124,7 +124,10 @@ async fn discard(
     Named(EntryId(id)): Named<EntryId>,
 ) -> Result<StatusCode, ProblemResponse> {
     match documents.find_work(Arc::clone(&sender.rights), id).await? {
-        Some((shard, _)) => documents.discard_work(shard, id).await?,
+        Some((shard, ListedWork { writer, .. })) => {
+            documents.discard_work(shard, id).await?;
+            tracing::info!(%id, writer, by = %sender, "refused work was discarded");
+        }
         None if sender.rights.are_all() && links.discard_stranded(id).await? => {}
         None => return Err(not_listed(id).into()),
     }

@@ -104,7 +104,9 @@ impl<'a> CutReader<'a> {
             }
             for (shard, (version, entry)) in entries {
                 let is_held = self.feeds[shard].concerns(&self.pull.subscription, version, &entry)?;
-                let document = is_held.then_some((entry.collection, entry.key)).filter(|id| seen.insert(id.clone()));
+                let counts = is_held || FurtherMistake::SeenTooEarly.is_made();
+                let document =
+                    counts.then_some((entry.collection, entry.key)).filter(|id| seen.insert(id.clone()) && is_held);
                 let is_piece = is_held && entry.tie == Some(Tie::Piece);
                 backlog.entries.push(BacklogEntry { shard, version, document, is_piece });
             }

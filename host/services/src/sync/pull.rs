@@ -34,6 +34,8 @@ use crate::node::limits::CUT_PAUSE;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::keys::fold::Fold;
+use crate::shard::mistake::FurtherMistake;
+use crate::shard::read;
 
 /// The answer to a pull.
 struct Delivery {
@@ -358,7 +360,17 @@ impl SyncService {
             let manifest = pull.manifests.iter().find(|manifest| manifest.shard == cursor.shard);
             let (feed, shard) = (&*feed, &*self.node.shards()[at]);
             let add = |after: Option<&DocumentId>, heads| feed.add_selected((shard, cursor.timeline), after, heads);
-            let batch = feed.batch_with(cursor, &pull.subscription, manifest, add)?;
+            let mut batch = feed.batch_with(cursor, &pull.subscription, manifest, add)?;
+            if FurtherMistake::SameVersionStays.is_made()
+                && let Some((batch, manifest)) = batch.as_mut().zip(manifest)
+            {
+                let version =
+                    |(id, key): &DocumentId| Some((*id, key.clone(), read::head(feed.rows, *id, key).ok()??.version));
+                batch
+                    .gone
+                    .iter_mut()
+                    .for_each(|gone| gone.retain(|id| version(id).is_none_or(|it| !manifest.held.contains(&it))));
+            }
             bytes += message::content_bytes(&batch);
             batches.extend(batch);
             if bytes >= pull.bytes_target() {

@@ -15,7 +15,8 @@ use super::TransactionService;
 use super::plan::Plan;
 use crate::documents::refused::not_listed;
 use crate::documents::write_path::panicked;
-use crate::evaluate::refused::restate;
+use crate::evaluate::refused::{deleted_content, restate};
+use crate::evaluate::storage_problem;
 use crate::node::limits::EVALUATIONS_MAX;
 use crate::shard::keys::refused::ListedWork;
 
@@ -54,7 +55,8 @@ impl TransactionService {
             Err(problem) if problem.kind == ProblemKind::DocumentNotFound => None,
             read => Some(read?),
         };
-        let context = documents.context(self.0.node.shard_of(&at.collection, &at.key));
+        let shard = self.0.node.shard_of(&at.collection, &at.key);
+        let (context, rows) = (documents.context(shard), shard.state.store());
         let gone = || Problem::new(ProblemKind::CollectionNotFound, "the collection of the work was deleted");
         let collection = listed.collection(&context.catalog, &at.collection).ok_or_else(gone)?.clone();
         let conditions = match &present {
@@ -71,7 +73,11 @@ impl TransactionService {
             (present.map(|read| read.view), context.catalog.digest(&collection.policy).into_iter().collect());
         let weight = listed.work.bytes() + view.as_ref().map_or(0, |view| view.bytes().len());
         let (write, replica) = (write.clone(), listed.replica.clone());
-        let job = move || restate(&context, &collection, (&write, &replica), view.as_ref());
+        let job = move || {
+            let deleted =
+                deleted_content(&rows, collection.id, &write.at.key).map_err(|error| storage_problem(&error))?;
+            restate(&context, &collection, (&write, &replica), (view.as_ref(), deleted.as_ref()))
+        };
         let action = match documents.evaluator().run(plugins, weight, job).await.ok_or_else(panicked)?? {
             Some(write) => Action::Write(WriteRequest { conditions, ..write.into() }),
             None => Action::Check(conditions),

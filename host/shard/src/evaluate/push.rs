@@ -483,6 +483,10 @@ impl DocumentPush<'_> {
                 let detail = format!("the core does not have the document any more, or never had it: {error}");
                 Err(MergeFailure::Refused(refusal(ProblemKind::DocumentNotFound, detail)))
             }
+            Ok(Err(error @ engine::Error::MissingDependency { .. })) => {
+                let detail = format!("it follows an edit of the document that the core has refused or lost: {error}");
+                Err(MergeFailure::Refused(refusal(Problem::from(error).kind, detail)))
+            }
             Ok(Err(error)) => {
                 let problem = Problem::from(error);
                 Err(match problem.kind {

@@ -12,7 +12,7 @@ use skerry_model::engine::rebase::{self, LateWrite};
 use skerry_model::engine::{Engine, Write};
 use skerry_model::policy::{Chooser, EngineKind};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{CollectionName, Origin};
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin};
 use skerry_store::OrderedStore;
 
 use super::rights::to_document;
@@ -59,7 +59,21 @@ pub fn may_decide(
     Ok(view.is_some_and(covers))
 }
 
-/// The write that merges a refused one with the `present` document. `None` if there is nothing left to delete.
+/// What a deleted document contained last.
+///
+/// # Errors
+/// If rows cannot be read.
+pub fn deleted_content(
+    rows: &dyn OrderedStore,
+    id: CollectionId,
+    key: &DocumentKey,
+) -> Result<Option<View>, read::Error> {
+    let deletion = read::newest(rows, id, key)?.filter(|(_, newest)| newest.view.is_none());
+    Ok(deletion.and_then(|(_, deletion)| last_content(rows, id, key, &deletion)))
+}
+
+/// The write that merges a refused one with the `present` document. `None` if there is nothing left to delete. An edit brings a
+/// document back with its `deleted` content.
 ///
 /// A resolver decides where both have written. Without one the refused write wins, because a person has chosen it.
 ///
@@ -69,7 +83,7 @@ pub fn restate(
     context: &Context,
     collection: &Collection,
     (refused, replica): (&RefusedWrite, &Origin),
-    present: Option<&View>,
+    (present, deleted): (Option<&View>, Option<&View>),
 ) -> Result<Option<Write>, Problem> {
     let (base, present) = (refused.base.view().map(View::object).transpose()?, present.map(View::object).transpose()?);
     let write = match &refused.edit {
@@ -90,20 +104,22 @@ pub fn restate(
     };
     let engine = context.engine(collection)?.filter(|_| context.catalog.engine(&collection.policy) == EngineKind::Json);
     let Some(engine) = engine.filter(|_| base != present) else { return Ok(Some(write)) };
-    let seen = match (&refused.base, &write, base, &present) {
+    let deleted = deleted.filter(|_| base.is_some() && present.is_none()).map(View::object).transpose()?;
+    let seen = match (&refused.base, &write, base, present.as_ref().or(deleted.as_ref())) {
         (Base::Named(_), Write::Patch(Value::Object(patch)), Some(named), Some(present)) => {
             rebase::with_named_fields(patch, &named, present.clone())
         }
-        (Base::Named(_), ..) => return Err(cannot_apply("it changes a document that was deleted")),
+        (Base::Named(_), ..) => return Err(cannot_apply("it changes a document that does not exist")),
         (Base::None, Write::Delete, ..) => return Ok(Some(write)),
         (.., base, _) => base.unwrap_or_default(),
     };
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(refused.at.key.as_str());
     let late = LateWrite { write: &write, seen: &seen, writer: &replica.clone().into(), time_ms: context.time_ms() };
-    Ok(match merged(late, present.as_ref(), &*engine, chooser)? {
-        Some(document) => Some(Write::Put(document)),
-        None => present.map(|_| Write::Delete),
+    Ok(match (merged(late, present.as_ref(), &*engine, chooser)?, deleted) {
+        (Some(_), Some(deleted)) => merged(late, Some(&deleted), &*engine, chooser)?.map(Write::Put),
+        (Some(document), None) => Some(Write::Put(document)),
+        (None, _) => present.map(|_| Write::Delete),
     })
 }
 

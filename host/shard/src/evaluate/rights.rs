@@ -12,6 +12,7 @@ use skerry_store::OrderedStore;
 
 use super::{Context, WorkingDocument, schema};
 use crate::shard::catalog::{Catalog, Collection};
+use crate::shard::mistake::FurtherMistake;
 use crate::shard::read;
 
 /// Whether rights cover a view of a document. Nobody may read a deleted collection.
@@ -74,6 +75,10 @@ pub(super) struct WriteRights<'a> {
 impl WriteRights<'_> {
     /// Checks a merge document before a write. This comes before all other checks, whose answers reveal something.
     pub(super) fn check_present(self, working: &WorkingDocument) -> Result<(), Problem> {
+        let mistake = if working.exists { FurtherMistake::RightByBase } else { FurtherMistake::DeletedIsFree };
+        if mistake.is_made() {
+            return Ok(());
+        }
         // A new creation inherits the history of a deleted document.
         let is_deleted = !working.exists && (working.head().is_some() || !working.versions.is_empty());
         let forgotten = View::from_canonical("{}".into());
@@ -87,6 +92,9 @@ impl WriteRights<'_> {
     }
 
     pub(super) fn check_result(self, key: &DocumentKey, view: Option<&View>) -> Result<(), Problem> {
+        if FurtherMistake::ResultUnchecked.is_made() {
+            return Ok(());
+        }
         self.check(key, |rights| rights.check_result(view))
     }
 

@@ -4,11 +4,16 @@ use skerry_channel::user::User;
 use skerry_model::DocumentKey;
 use skerry_model::document::View;
 use skerry_model::engine::Delta;
+use skerry_model::engine::json::Transition;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::rule::{RULE_FAILED, RuleCheck};
 
 use super::rights::WriteRights;
 use super::{WorkingDocument, chooser, not_now};
+use crate::shard::mistake::FurtherMistake;
+
+const MISTAKES: [FurtherMistake; 3] =
+    [FurtherMistake::RuleBaseOnly, FurtherMistake::RuleMergedOnly, FurtherMistake::RulePerRun];
 
 impl WriteRights<'_> {
     pub(super) fn has_rule(self) -> bool {
@@ -37,6 +42,14 @@ impl WriteRights<'_> {
             let document = document.expect("the state engine has no rules");
             let resolver = self.context.resolver(policy)?;
             let chooser = chooser(policy, resolver.as_ref()).for_key(rule.key);
+            if let Some(mistake) = MISTAKES.into_iter().find(|mistake| mistake.is_made()) {
+                let mut changes = Vec::new();
+                document.for_each_transition(deltas, chooser, &mut |change| {
+                    changes.push(change);
+                    Ok::<_, Problem>(())
+                })?;
+                return judge_wrongly(rule, mistake, &changes, (working.view.as_ref(), merged));
+            }
             rule.check_merged(document, deltas, chooser, (working.view.as_ref(), merged))
         })
     }
@@ -52,4 +65,19 @@ impl WriteRights<'_> {
         let missing = || Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: version {digest} exports no rule"));
         ask(&RuleCheck { rule: plugin.rule().ok_or_else(missing)?, key: key.as_str(), writer, roles })
     }
+}
+
+fn judge_wrongly(
+    rule: &RuleCheck<'_>,
+    mistake: FurtherMistake,
+    changes: &[Transition],
+    (present, merged): (Option<&View>, Option<&View>),
+) -> Result<(), Problem> {
+    let check = |(first, last): (&Transition, &Transition)| rule.check(first.before.as_ref(), last.after.as_ref());
+    match mistake {
+        FurtherMistake::RuleBaseOnly => return changes.iter().zip(changes).try_for_each(check),
+        FurtherMistake::RulePerRun => changes.first().zip(changes.last()).map_or(Ok(()), check)?,
+        _ => {}
+    }
+    rule.check_merge(present, merged)
 }

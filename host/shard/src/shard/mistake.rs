@@ -6,6 +6,9 @@
 
 use std::cell::Cell;
 
+#[doc(hidden)]
+pub use skerry_channel::mistake::FurtherMistake;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mistake {
     /// Only the leader looks for intents, `apply` does not.
@@ -66,20 +69,9 @@ pub enum Mistake {
     DeletesUnreported,
 }
 
-/// The further switches. [`Mistake`] is released, so it cannot grow.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum FurtherMistake {
-    /// Edges get the newest version of each document, and not that of one cut.
-    EdgesGetHeads,
-    /// Refused work can be applied although its id is consumed.
-    WorkCountsTwice,
-}
-
 thread_local! {
     static MADE: Cell<Option<Mistake>> = const { Cell::new(None) };
-    static FURTHER: Cell<Option<FurtherMistake>> = const { Cell::new(None) };
+
 }
 
 impl Mistake {
@@ -91,16 +83,5 @@ impl Mistake {
     #[inline]
     pub fn is_made(self) -> bool {
         cfg!(debug_assertions) && MADE.get() == Some(self)
-    }
-}
-
-impl FurtherMistake {
-    pub fn make_on_this_thread(mistake: Option<Self>) {
-        FURTHER.set(mistake);
-    }
-
-    #[inline]
-    pub fn is_made(self) -> bool {
-        cfg!(debug_assertions) && FURTHER.get() == Some(self)
     }
 }

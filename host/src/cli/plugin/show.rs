@@ -1,5 +1,6 @@
 //! Plugins, deployments and dry runs as text.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use skerry_api::bodies::{Deployed, RolledBack};
@@ -48,7 +49,8 @@ pub(super) fn dry_run(DeploymentTrial { views: run, exports, writes }: &Deployme
     table.row([&"plugin", &run.name]);
     table.row([&"would become", &short(&run.digest)]);
     table.row([&"kind", &kind(run.world, *exports)]);
-    table.row([&"collections", &listed(&run.collections)]);
+    let collections: BTreeSet<_> = run.collections.iter().chain(writes.keys()).collect();
+    table.row([&"collections", &listed(&Vec::from_iter(collections))]);
     laws(&mut table, &run.laws);
     let all = if run.complete { "all" } else { "the first" };
     table.row([&"documents", &format!("{all} {} were checked", run.documents)]);

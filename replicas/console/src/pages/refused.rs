@@ -6,10 +6,10 @@ use maud::{Markup, html};
 use serde_json::Value;
 use skerry_api::bodies::Wanted;
 use skerry_api::claims::{AllStranded, Claim, ClaimedWrite, StrandedWithClaim};
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
-use crate::api::{Api, encoded, parameter};
+use crate::api::{Api, document_path, encoded, if_found, parameter};
 use crate::html::{button, document_link, done, text, time};
 use crate::limits::{LISTED_MAX, WORK_SHOWN_MAX};
 use crate::links::{Action, Page};
@@ -39,14 +39,18 @@ pub(super) fn section(api: &Api, cursor: Option<String>) -> Result<Markup, Probl
             }
             @if after.is_some() { p { a href=(Page::Refused { cursor: after }) { "More work" } } }
         }
-        @for entry in &stranded { @if let Some(claim) = &entry.claim { (work(entry, claim)) } }
+        @for entry in &stranded { @if let Some(claim) = &entry.claim { (work(api, entry, claim)?) } }
     })
 }
 
 /// Neither decision can be undone, so each takes two clicks.
-fn work(StrandedWithClaim { document: entry, .. }: &StrandedWithClaim, claim: &Claim) -> Markup {
+fn work(
+    api: &Api,
+    StrandedWithClaim { document: entry, .. }: &StrandedWithClaim,
+    claim: &Claim,
+) -> Result<Markup, Problem> {
     let id = &entry.id;
-    html! {
+    Ok(html! {
         section class="card" data-key=(id) {
             h2 { "Claim of " (text(&claim.writer)) }
             dl {
@@ -54,7 +58,7 @@ fn work(StrandedWithClaim { document: entry, .. }: &StrandedWithClaim, claim: &C
                 dt { "Written" } dd { (time(claim.time)) }
                 dt { "Why it waits" } dd { (text(&entry.detail)) }
             }
-            @for write in claim.writes.iter().take(LISTED_MAX) { (change(write)) }
+            @for write in claim.writes.iter().take(LISTED_MAX) { (change(api, write)?) }
             @if claim.writes.len() > LISTED_MAX {
                 p { code { "skerry stranded show " (id) } " shows all " (claim.writes.len()) " writes of the transaction." }
             }
@@ -67,19 +71,33 @@ fn work(StrandedWithClaim { document: entry, .. }: &StrandedWithClaim, claim: &C
                 (button(&Action::DiscardWork { id: id.clone() }, "Delete this work for good, also on its device", &[]))
             }
         }
-    }
+    })
 }
 
-fn change(ClaimedWrite { collection, key, base, value, wanted }: &ClaimedWrite) -> Markup {
+fn change(
+    api: &Api,
+    write @ ClaimedWrite { collection, key, base, value, wanted }: &ClaimedWrite,
+) -> Result<Markup, Problem> {
+    let at = Address { collection: collection.clone(), key: key.clone() };
+    let present = match api.get(&document_path(&at)) {
+        Err(problem) if problem.kind == ProblemKind::CollectionNotFound => None,
+        found => if_found(found)?,
+    };
+    let overlaps = present.as_ref().map(|present| write.overlaps(present)).filter(|fields| !fields.is_empty());
     let [base, value] = [base, value].map(|document| document.clone().map(Value::Object));
-    html! {
-        h3 { (document_link(&Address { collection: collection.clone(), key: key.clone() })) }
+    Ok(html! {
+        h3 { (document_link(&at)) }
         @match wanted {
             Wanted::Put(_) | Wanted::Patch(_) => (values::differences(base.as_ref(), value.as_ref())),
             Wanted::Operation(operation) | Wanted::Settle(operation) => p { "Apply " (values::inline(operation)) },
             Wanted::Delete => p { "Delete the document." },
         }
-    }
+        @if let Some(fields) = overlaps {
+            p { strong { "Others have written these values since: " } (values::inline(&Value::Object(fields))) }
+        } @else if present.is_none() && base.is_some() {
+            p { strong { "The document does not exist now." } }
+        }
+    })
 }
 
 pub(super) fn apply(api: &Api, id: &str) -> Result<Markup, Problem> {

@@ -8,6 +8,7 @@ use skerry_channel::clock::ClockOffset;
 use skerry_channel::envelope::Wholeness;
 use skerry_channel::limits::MANIFEST_ENTRIES_MAX;
 use skerry_channel::message::{Batch, Catalog, Collection, Document, Manifest, MergeState, Pull, Welcome};
+use skerry_channel::mistake::FurtherMistake;
 use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
@@ -627,6 +628,7 @@ impl Replica {
     fn continues_dropped(&self, place: &DocumentId, before: Option<&Head>, document: &Document) -> bool {
         let (Some(state), Some(engine)) = (&document.merge, self.engines.get(&place.collection)) else { return false };
         before.is_none()
+            && !FurtherMistake::TrustsBase.is_made()
             && self.is_selected_by_content(place)
             && state.saved.is_none()
             && state.seen.is_some()
@@ -844,6 +846,9 @@ impl Replica {
     /// Pending changes of this edge are kept, on an
     /// empty document, until the core judges them.
     fn drop_published(&mut self, place: &DocumentId) -> Result<(), Error> {
+        if FurtherMistake::GoneDropsUnsent.is_made() {
+            self.drop_unsent(place)?;
+        }
         let mut stored = self.stored(place)?;
         if self.is_selected_by_content(place) {
             if stored.head.is_none() {

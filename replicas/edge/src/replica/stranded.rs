@@ -268,6 +268,14 @@ impl Replica {
         Ok(())
     }
 
+    /// Only for a deliberate mistake.
+    pub(super) fn drop_unsent(&mut self, place: &DocumentId) -> Result<(), Error> {
+        let (unsent, reason) = (self.outbox.of(place), Refusal { kind: String::new(), detail: String::new() });
+        self.strand_unsent(|other| other == place, &reason)?;
+        unsent.into_iter().for_each(|pending| drop(self.discard_stranded(pending.slot.into())));
+        self.rebuild(place)
+    }
+
     pub(super) fn set_in_core(&mut self, slot: OutboxSlot, in_core: Option<bool>) -> Result<(), Error> {
         if let Some(stranded) = self.stranded_row(slot.into())? {
             self.table

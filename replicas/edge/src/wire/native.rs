@@ -84,12 +84,10 @@ impl NativeClient {
     /// Sends a request with the credential of the edge, and waits for the headers of the answer. An answer without success
     /// becomes an error.
     async fn answer(&self, url: &str, request: RequestBuilder, silence: Duration) -> Result<HttpResponse, Error> {
-        if let Some(token) = self.token.get(self.time.now_ms()).await? {
+        if let Some(token) = self.token.get().await? {
             let answered = self.ask(url, request.header(AUTHORIZATION, &token.header), silence).await;
             if answered.is_ok() {
                 self.token.note_acceptance(token).await?;
-            } else if matches!(answered, Err(Error::Status { status: 401, .. })) {
-                token.note_refusal();
             }
             return answered;
         }

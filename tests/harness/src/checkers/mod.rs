@@ -20,6 +20,7 @@ mod edge_convergence;
 pub(crate) mod edge_writes_kept;
 mod election_safety;
 pub(crate) mod index_rows;
+pub(crate) mod jobs;
 mod leader_completeness;
 pub mod ledger;
 mod log_matching;

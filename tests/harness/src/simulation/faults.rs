@@ -92,10 +92,14 @@ pub enum FaultKind {
     CollectionDeleted,
     /// A shared document was in a later epoch at the end of its world.
     SharedEpoch,
+    /// A technician joined another team.
+    ClaimChanged,
+    /// The office applied refused work.
+    WorkApplied,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 49] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -143,6 +147,8 @@ impl FaultKind {
         Self::HomeMoved,
         Self::CollectionDeleted,
         Self::SharedEpoch,
+        Self::ClaimChanged,
+        Self::WorkApplied,
     ];
 }
 

@@ -5,7 +5,7 @@
 //! **What the seed decides.** [`Setup::of`] draws the world from the seed: 1 to 7 nodes, up to 2 spare machines, 1 to 4
 //! shards, up to 3 edges, when logs are purged, how long faults happen, and whether the core is lost and restored.
 //! In half of the worlds clients run transactions ([`transactions`]). [`cities`] links several clusters in one world.
-//! Edges write transactions too (`edges/tills.rs`).
+//! Edges write transactions too (`edges/tills.rs`). In some worlds, users with their own rights work under a rule (`edges/crews`).
 //! Every random choice of the run follows from the seed too: those of network, disks, faults, clients and edges, and of
 //! the nodes themselves. So one seed gives the same run each time, as long as the code is the same.
 //!
@@ -85,6 +85,7 @@ use skerry_store::{Direction, KeyRange, Limit};
 
 use self::cities::City;
 use self::clients::Clients;
+pub use self::edges::crews::Company;
 use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, STRICT, TEXT, shown_by_node};
 use self::faults::{Counts, FaultKind};
 use self::machine::{Machine, Plan};
@@ -292,6 +293,7 @@ impl World {
         self.heal()?;
         self.hear_all()?;
         self.rest()?;
+        self.check_crews(true)?;
         self.check_histories()
     }
 
@@ -386,6 +388,9 @@ impl World {
         // Linked clusters get the articles from the first one.
         if !self.edges.is_empty() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.stock_up()?;
+        }
+        if self.edges.crew.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
+            self.found_company()?;
         }
         if self.is_archived {
             self.ask_until_done("beginning the archive", |services| async move {
@@ -593,6 +598,9 @@ impl World {
         if !self.edges.is_empty() {
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| self.edges.tills.look(&node))?;
             self.check_edge_moments()?;
+        }
+        if let Some(crew) = &mut self.edges.crew {
+            self.machines.iter().filter_map(Machine::node).try_for_each(|node| crew.look(&node))?;
         }
         self.count_snapshots();
         // A node may stop because its disk is full or broken, or because it was removed and then restarted. Anything

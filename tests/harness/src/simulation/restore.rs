@@ -59,7 +59,8 @@ impl World {
         storm.end(self);
         self.edges.calm();
         self.heal()?;
-        self.rest()
+        self.rest()?;
+        self.check_crews(false)
     }
 
     /// Lets faults happen until the core is lost, and restores it.

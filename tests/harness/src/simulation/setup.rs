@@ -10,6 +10,7 @@ use skerry_host::evaluate::RenewalRule;
 use skerry_host::node::Reads;
 
 use super::cities::City;
+use super::edges::crews::Company;
 use super::faults::Flaw;
 use super::restore::Restored;
 
@@ -40,6 +41,8 @@ pub struct Setup {
     pub flaw: Flaw,
     /// Set if the cluster is one of several linked ones.
     pub city: Option<City>,
+    /// Set if technicians with their own rights work there.
+    pub company: Option<Company>,
 }
 
 impl Setup {
@@ -73,6 +76,7 @@ impl Setup {
             transactions,
             flaw,
             city: None,
+            company: None,
         }
     }
 
@@ -80,6 +84,12 @@ impl Setup {
     #[must_use]
     pub fn archived(seed: u64) -> Self {
         Self { archived: Some(Archived::draw(&mut StdRng::seed_from_u64(!seed))), ..Self::of(seed) }
+    }
+
+    /// The same world with technicians.
+    #[must_use]
+    pub fn with_crew(self) -> Self {
+        Self { company: Some(Company::default()), ..self }
     }
 
     /// A world for one scenario: one shard, no edges and no spare machines.
@@ -103,6 +113,7 @@ impl Setup {
             transactions,
             flaw,
             city: None,
+            company: None,
         }
     }
 }

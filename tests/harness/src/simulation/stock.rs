@@ -29,11 +29,14 @@ pub(super) const SHELVES: [(&str, &str, bool); 4] = [
 ];
 const COMPONENTS: [(&str, &[u8]); 2] = [("stock", standard::STOCK.component), ("released-stock", RELEASED_STOCK)];
 
+pub(super) const RULE: (&str, &[u8]) = ("rule", crate::RULE);
+
 pub(super) static PLUGINS: LazyLock<Arc<Plugins>> =
     LazyLock::new(|| Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest()).expect("the runtime starts"))));
 
 pub(super) fn component(digest: &PluginDigest) -> Option<Bytes> {
-    COMPONENTS.into_iter().map(|(_, bytes)| Bytes::from_static(bytes)).find(|bytes| PluginDigest::of(bytes) == *digest)
+    let mut all = COMPONENTS.into_iter().chain([RULE]).map(|(_, bytes)| Bytes::from_static(bytes));
+    all.find(|bytes| PluginDigest::of(bytes) == *digest)
 }
 
 /// The plugins of an edge.
@@ -57,22 +60,25 @@ impl Resolvers for EdgePlugins {
 }
 
 impl World {
-    /// Stores the components without a law check, which takes longer than a world lives. Then creates the articles.
+    /// Stores a component without a law check, which takes longer than a world lives.
+    pub(super) fn deploy(&mut self, (name, component): (&'static str, &'static [u8])) -> Result<(), String> {
+        let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
+        // The first world must find the same cache as later ones.
+        EdgePlugins::Stock.resolver(digest, &|| None)?;
+        self.ask_until_done("deploying a plugin", move |services| async move {
+            let chunk = Effect::PluginChunk { digest, chunk: 0, chunks: 1, bytes: Bytes::from_static(component) };
+            let record = Record::new(Format::OLDEST, Scn::ZERO, chunk).encode();
+            let version = PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false };
+            let name = name.parse().expect("it is a valid name");
+            let step = CatalogStep::ActivatePlugin { name, world: policy::World::Resolver, version };
+            services.node.shards()[0].raft.client_write(record).await.is_ok()
+                && services.node.change_catalog(step).await.is_ok()
+        })
+    }
+
+    /// Creates the articles.
     pub(super) fn stock_up(&mut self) -> Result<(), String> {
-        for (name, component) in COMPONENTS {
-            let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
-            // The first world must find the same cache as later ones.
-            EdgePlugins::Stock.resolver(digest, &|| None)?;
-            self.ask_until_done("deploying a plugin", move |services| async move {
-                let chunk = Effect::PluginChunk { digest, chunk: 0, chunks: 1, bytes: Bytes::from_static(component) };
-                let record = Record::new(Format::OLDEST, Scn::ZERO, chunk).encode();
-                let version = PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false };
-                let name = name.parse().expect("it is a valid name");
-                let step = CatalogStep::ActivatePlugin { name, world: policy::World::Resolver, version };
-                services.node.shards()[0].raft.client_write(record).await.is_ok()
-                    && services.node.change_catalog(step).await.is_ok()
-            })?;
-        }
+        COMPONENTS.into_iter().try_for_each(|plugin| self.deploy(plugin))?;
         for (shelf, plugin, settle) in SHELVES {
             self.ask_until_done("stocking up", move |services| async move {
                 let (at, text) = (address(shelf, 0), Vec::new());

@@ -54,7 +54,8 @@ pub(in crate::cli) enum Error {
     Invalid { name: CollectionName, documents: String, first: String },
     #[error(
         "{reason}. The restore may be done in part, and keep transactions out: run this command again, or keep the \
-         documents as they are with skerry restore --collection {names} --abandon"
+         documents as they are with skerry restore --collection {names} --abandon. If a write rule has refused a document, first \
+         run skerry collection remove-rule"
     )]
     Unfinished { names: String, reason: Box<Error> },
     #[error("cannot write the output: {0}")]

@@ -295,7 +295,7 @@ async fn others_write_while_a_transaction_waits_for_its_plugins() {
     let transaction = Transaction::new(writes.map(|(at, write)| (at, Action::Write(write.into()))).collect()).unwrap();
     let slow =
         async { tokio::join!(biased; shop.edge.transact(transaction, None), shop.append("lists/7", 100)).0.unwrap() };
-    shop.write_beside(&[&shop.lists.calls], slow).await;
+    Box::pin(shop.write_beside(&[&shop.lists.calls], slow)).await;
     assert_eq!(shop.view("items/rope").await, json!({"n": 320, "z": 1}));
     let [first, second]: [[u64; 3]; 2] = serde_json::from_value(shop.view("lists/7").await["list"].take()).unwrap();
     assert!((first[0], second[0]) == (7, 100) && first[1] < second[1], "{first:?} {second:?}");

@@ -60,7 +60,7 @@ impl JsonDocument {
         for chunk in chunks {
             let change = chunk::read(&chunk)?;
             let mark = ChangeMark::of(change.actor_id(), change.message());
-            let operations = has_claims(&Delta(chunk.into())).then(|| change.decode().operations).unwrap_or_default();
+            let operations = if has_claims(&Delta(chunk.into())) { change.decode().operations } else { Vec::new() };
             let (annotation, others) = Annotation::split(&operations);
             let before = if mark == ChangeMark::Begins { None } else { view(change.deps(), &last)? };
             let deletes = annotation.as_ref().is_some_and(|annotation| annotation.deletes);

@@ -36,10 +36,11 @@ pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
 use self::operator::Command;
 use super::edges::CHANGING;
+use super::edges::crews::JOBS;
 use super::lines::Lines;
 use super::machine::Machine;
 use super::storm::Storm;
-use super::{COMPARE_EVERY, Failure, HEAL_US_MAX, Report, Setup, World};
+use super::{COMPARE_EVERY, Company, Failure, HEAL_US_MAX, Report, Setup, World};
 use crate::checkers::ledger::ListingCause;
 use crate::cities::CITIES;
 
@@ -82,6 +83,14 @@ impl City {
 /// # Errors
 /// The first check that failed.
 pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
+    run_with(seed, None)
+}
+
+/// The same, with the technicians of a company in each cluster.
+///
+/// # Errors
+/// The first check that failed.
+pub fn run_with(seed: u64, company: Option<Company>) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
     let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
     let has_short_feeds = random.random_ratio(1, 3);
@@ -98,7 +107,7 @@ pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
         }
         // If the only node is replaced while a line is cut, an operator must tell the other cluster the new URL.
         let spares = u64::from(nodes > 1 && commands.contains(&Command::ReplaceNode));
-        Setup { nodes, spares, edges, ..alone }
+        Setup { nodes, spares, edges, company: company.clone(), ..alone }
     };
     let setups = (0..count).map(&mut draw).collect();
     Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses, &commands))
@@ -162,6 +171,7 @@ impl Cities {
         // These documents are deleted while others edit them. Such an edit has no place in a later epoch.
         if self.world.cities().any(World::begins_epochs) {
             self.allow(ListingCause::NotMerged, CHANGING);
+            self.allow(ListingCause::NotMerged, JOBS);
         }
         Ok(())
     }
@@ -193,6 +203,7 @@ impl Cities {
         self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;
         self.await_answers()?;
         self.await_current_links(has_gap)?;
+        self.world.check_crews(!has_losses)?;
         self.world.await_same_ledger()?;
         self.world.rest()?;
         self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;

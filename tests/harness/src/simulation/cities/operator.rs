@@ -180,7 +180,7 @@ impl Cities {
         self.world.perhaps_cut_off(&mut self.random);
         self.note("reverted");
         self.world.revert(copies)?;
-        if self.world.edges.is_empty() {
+        if !self.world.edges.has_devices() {
             return Ok(());
         }
         // Edges that know a later state of their core stop, and tell the operator to run `skerry recover`.

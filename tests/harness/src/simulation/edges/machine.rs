@@ -12,14 +12,16 @@ use rand::{Rng, SeedableRng};
 use skerry_channel::subscription::{Entry, Subscription};
 use skerry_edge::replica::Options;
 use skerry_edge::{Edge, Parts, RunsOn};
+use skerry_host::api::Services;
 use skerry_model::Origin;
+use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_store::disk::DiskMonitor;
 use skerry_store::simulated::{Disk, SimulatedLog};
 use skerry_store::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row};
 use tokio::runtime::Runtime;
 
-use super::super::machine::{SimulatedClock, SimulatedRandom};
+use super::super::machine::{Machine, SimulatedClock, SimulatedRandom};
 use super::super::stock::EdgePlugins;
 use super::super::transactions::lists;
 use super::wire::EdgeWire;
@@ -80,6 +82,30 @@ impl EdgeMachine {
             subscription: if number.is_multiple_of(2) { only_checked() } else { Subscription::All },
             seed,
             process: None,
+        }
+    }
+
+    /// The same with a name, for all documents.
+    pub(crate) fn named(name: &str, plugins: EdgePlugins, seed: u64, cores: Vec<String>) -> Self {
+        Self { replica: name.parse().expect("it is a valid name"), plugins, ..Self::new(1, seed, cores) }
+    }
+
+    /// Passes the requests that have arrived to the nodes with these URLs.
+    pub(crate) fn deliver<F>(
+        &self,
+        now_us: u64,
+        (nodes, cores): (&[Machine], &[String]),
+        answer: impl Fn(Services, Bytes) -> F,
+    ) where
+        F: Future<Output = Result<Bytes, Problem>> + Send + 'static,
+    {
+        for letter in self.wire.advance_to(now_us) {
+            let at = cores.iter().position(|core| *core == letter.url);
+            // No node listens at this URL. Dropping the request resets the connection.
+            let Some((at, services)) = at.and_then(|at| Some((at, nodes[at].services()?))) else { continue };
+            let (number, answer, wire) = (letter.number, answer(services, letter.request.clone()), self.wire.clone());
+            wire.taken(letter);
+            nodes[at].spawn(async move { wire.answered(number, answer.await) });
         }
     }
 

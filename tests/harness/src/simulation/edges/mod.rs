@@ -1,6 +1,7 @@
 //! The edges of a world: real edges with their sync loop, over simulated storage. A simulated wire replaces HTTP and
 //! passes their requests to the code that answers `POST /v1/sync` on a node.
 
+pub(super) mod crews;
 mod machine;
 mod moments;
 mod storm;
@@ -29,6 +30,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, WriteRequest};
 use skerry_model::{Origin, ShardId};
 
+use self::crews::Crew;
 use self::machine::EdgeMachine;
 use self::storm::EdgeStorm;
 pub(super) use self::tills::DOCUMENTS as ORDER_DOCUMENTS;
@@ -48,6 +50,7 @@ pub(super) struct Edges {
     machines: Vec<EdgeMachine>,
     writers: Writers,
     pub(super) tills: Tills,
+    pub(super) crew: Option<Crew>,
     storm: EdgeStorm,
     /// The URL of each node, in the order of the machines.
     cores: Vec<String>,
@@ -67,6 +70,7 @@ impl Edges {
             writers: Writers::new(seed ^ 0x3217, city.map(|city| u32::try_from(city).expect("there are few clusters"))),
             tills: Tills::new(seed ^ 0x7111, city),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
+            crew: setup.company.clone().map(|company| Crew::new(company, seed ^ 0xc4e3, city, &cores)),
             runs: vec![0; cores.len()],
             cores,
             stranded: Arc::default(),
@@ -75,6 +79,15 @@ impl Edges {
 
     pub(super) fn is_empty(&self) -> bool {
         self.machines.is_empty()
+    }
+
+    pub(super) fn has_devices(&self) -> bool {
+        self.all().next().is_some()
+    }
+
+    /// With the devices of the crew.
+    fn all(&self) -> impl Iterator<Item = &EdgeMachine> {
+        self.machines.iter().chain(self.crew.iter().flat_map(Crew::devices))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -90,6 +103,7 @@ impl Edges {
 
     pub(super) fn start_all(&mut self) {
         self.machines.iter_mut().filter(|machine| machine.edge().is_none()).for_each(EdgeMachine::start);
+        self.crew.iter_mut().for_each(Crew::start_all);
     }
 
     /// Lets faults happen to edges, and starts new writes.
@@ -100,21 +114,25 @@ impl Edges {
         self.writers.ask(&self.machines, nodes);
         self.tills.ask(&self.machines);
         self.writers.try_again(&self.machines);
+        self.crew.iter_mut().for_each(|crew| crew.live(now_us, nodes, counts));
     }
 
     /// Undoes all faults of edges.
     pub(super) fn calm(&mut self) {
         self.storm.end(&mut self.machines);
+        self.crew.iter_mut().for_each(Crew::calm);
     }
 
     /// The core is lost: edges reach no node from now on.
     pub(super) fn lose_core(&mut self) {
         self.tills.lose_core();
         self.machines.iter().for_each(|edge| edge.wire.set_lost(true));
+        self.crew.iter_mut().for_each(|crew| crew.set_lost(true));
     }
 
     /// A restored core runs.
-    pub(super) fn find_core(&self) {
+    pub(super) fn find_core(&mut self) {
+        self.crew.iter_mut().for_each(|crew| crew.set_lost(false));
         self.machines.iter().for_each(|edge| edge.wire.set_lost(false));
     }
 
@@ -160,10 +178,12 @@ impl Edges {
         self.machines.last().into_iter().for_each(|edge| edge.wire.set_cut(true));
     }
 
-    /// Restarts the last edge with the URLs of another cluster. Returns `false` if there is none.
+    /// Restarts the last edge and the last device with the URLs of another cluster. Returns `false` if there is none.
     pub(super) fn move_one(&mut self, to: &mut Self) -> bool {
         self.storm.forget(self.machines.len().saturating_sub(1), &mut self.machines);
-        let Some(mut edge) = self.machines.pop() else { return false };
+        let has_moved =
+            self.crew.as_mut().zip(to.crew.as_mut()).is_some_and(|(from, crew)| from.move_one(crew, &to.cores));
+        let Some(mut edge) = self.machines.pop() else { return has_moved };
         edge.wire.set_cut(false);
         edge.point_at(to.cores.clone());
         to.machines.push(edge);
@@ -174,21 +194,17 @@ impl Edges {
     pub(super) fn tick(&mut self, now_us: u64, tick: Duration, nodes: &[Machine], runs: &[u64]) {
         for (at, node) in nodes.iter().enumerate() {
             if self.runs[at] != runs[at] || !node.is_up() {
-                self.machines.iter().for_each(|edge| edge.wire.reset(&self.cores[at]));
+                self.all().for_each(|edge| edge.wire.reset(&self.cores[at]));
             }
         }
         self.runs.copy_from_slice(runs);
         for edge in &mut self.machines {
-            for letter in edge.wire.advance_to(now_us) {
-                let at = self.cores.iter().position(|core| *core == letter.url);
-                // No node listens at this URL. Dropping the request resets the connection.
-                let Some((at, services)) = at.and_then(|at| Some((at, nodes[at].services()?))) else { continue };
-                let (number, request, wire) = (letter.number, letter.request.clone(), edge.wire.clone());
-                wire.taken(letter);
-                nodes[at].spawn(async move { wire.answered(number, answer(&services.sync, &request).await) });
-            }
+            edge.deliver(now_us, (nodes, &self.cores), |services, request| async move {
+                answer(&services.sync, &request).await
+            });
             edge.tick(now_us, tick);
         }
+        self.crew.iter_mut().for_each(|crew| crew.tick(now_us, tick, (nodes, &self.cores)));
     }
 
     pub(super) fn take_pushes(&self) -> Vec<Push> {
@@ -196,13 +212,13 @@ impl Edges {
     }
 
     pub(super) fn counts(&self) -> Counts {
-        let mut counts = Counts::default();
-        self.machines.iter().for_each(|edge| counts.merge(&edge.wire.counts()));
+        let mut counts = self.crew.as_ref().map(Crew::take_counts).unwrap_or_default();
+        self.all().for_each(|edge| counts.merge(&edge.wire.counts()));
         counts
     }
 
     pub(super) fn trace(&self, hasher: &mut blake3::Hasher) {
-        for edge in &self.machines {
+        for edge in self.all() {
             hasher.update(edge.wire.trace().as_bytes());
         }
     }

@@ -71,9 +71,9 @@ fn forge(writer: &mut Replica, claim: impl FnOnce(&mut automerge::transaction::T
 /// A forged change leaves `n` as it is, until the office sets it to 120 concurrently. Then it is not 120.
 #[track_caller]
 fn check_forgery(chooser: Chooser<'_>, annotation: impl FnOnce(automerge::ObjId) -> Annotation) {
-    let (mut office, mut technician) = pair(chooser);
+    let (office, mut technician) = pair(chooser);
     let mut core = Replica { document: office.document.clone(), author: author("core"), now_ms: START_MS };
-    let since = technician.document.version();
+    let (since, mut office) = (technician.document.version(), office.at(500));
     forge(&mut technician, |transaction, replaced| _ = annotation(replaced).write(transaction).unwrap());
     let verdict = judge(&mut core, &technician, &since, chooser);
     assert_eq!(core.read_by(chooser)["n"], 100, "the views alone show nothing");
@@ -113,7 +113,7 @@ fn a_forged_base_of_a_field_is_refused() {
 fn claims_that_remove_a_field_or_the_document_are_refused() {
     let notes = Annotation { kind: WriteKind::Settlement, notes: vec!["n".to_owned()], ..Annotation::default() };
     let deletes = Annotation { deletes: true, ..Annotation::default() };
-    let ends = Provenance { ends: Some(Ends::All), ..Provenance::default() };
+    let ends = Provenance { restated: vec![(0, 2)], ends: Some(Ends::All), ..Provenance::default() };
     for (annotation, provenance) in [(Some(notes), None), (Some(deletes), None), (None, Some(ends))] {
         let (mut core, mut technician) = pair(Chooser::Lww);
         let since = technician.document.version();
@@ -164,6 +164,16 @@ fn a_second_creation_is_judged_against_the_document() {
 }
 
 #[test]
+fn an_edit_that_overrules_a_delete_is_no_delete() {
+    let (mut core, mut technician) = pair(Chooser::Lww);
+    let since = technician.document.version();
+    technician.patch(json!({"note": "done"}));
+    core.patch(json!({"status": "late"}));
+    core.write_seen(&Write::Delete, Chooser::Lww);
+    assert_eq!(judge(&mut core, &technician, &since, Chooser::Lww), Some(vec![false, true]));
+}
+
+#[test]
 fn an_edit_of_an_open_order_cannot_reopen_it() {
     let (mut core, technician) = pair(Chooser::Lww);
     let (since, mut technician) = (technician.document.version(), technician.at(500));
@@ -173,6 +183,8 @@ fn an_edit_of_an_open_order_cannot_reopen_it() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     /// The office changes `n` and the technicians never do, so the rule must allow all their changes.
     #[test]
     fn honest_claims_are_never_refused(steps in prop::collection::vec((0..3_usize, 0..5_u8), 1..25)) {

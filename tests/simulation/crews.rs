@@ -1,0 +1,73 @@
+//! The model of selectors and write rules goes wrong when one of its rules is left out. The simulation must go wrong then too.
+
+use std::io::Write as _;
+use std::panic::catch_unwind;
+
+use skerry_host::shard::mistake::FurtherMistake::{self, *};
+use skerry_host::telemetry::logs;
+use skerry_tests::simulation::faults::FaultKind;
+use skerry_tests::simulation::{Failure, Report, Setup, run};
+
+use crate::seeds::number;
+
+const SEEDS: u64 = 60;
+
+/// A world in which only the crew writes, which is faster.
+fn live(seed: u64) -> Result<Report, Box<Failure>> {
+    let drawn = Setup::of(seed);
+    run(&Setup { nodes: drawn.nodes.min(3), spares: 0, edges: 0, transactions: false, ..drawn }.with_crew())
+}
+
+/// Each mistake must fail a seed that passes without it. The product's own assertions count too.
+fn find(mistakes: &[FurtherMistake]) {
+    let mut missed = Vec::new();
+    for &mistake in mistakes {
+        FurtherMistake::make_on_this_thread(Some(mistake));
+        let fails =
+            |seed| catch_unwind(|| live(seed).err().map(|it| it.what)).unwrap_or(Some("an assertion".to_owned()));
+        let found = (1..=SEEDS).find_map(|seed| Some((seed, fails(seed)?)));
+        FurtherMistake::make_on_this_thread(None);
+        let Some((seed, what)) = found else {
+            missed.push(mistake);
+            continue;
+        };
+        writeln!(std::io::stderr(), "{mistake:?} is found by seed {seed}: {what:.200}").unwrap();
+        live(seed).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
+    }
+    assert_eq!(missed, [], "{SEEDS} seeds do not find these");
+}
+
+/// With SKERRY_SEED, runs that seed instead, with logs.
+#[test]
+fn technicians_get_and_write_only_what_they_may() {
+    let seed = number("SKERRY_SEED").inspect(|_| logs::begin("info", false)).unwrap_or(2);
+    let report = live(seed).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
+    assert!(report.faults.of(FaultKind::ClaimChanged) > 0 && report.faults.of(FaultKind::WorkApplied) > 0);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_feed_with_selectors_needs_all_its_rules() {
+    find(&[
+        NoGone,
+        GoneForAll,
+        EntryDecides,
+        HeadUnchecked,
+        SeenTooEarly,
+        NeverEnters,
+        IgnoresHorizon,
+        SameVersionStays,
+    ]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn an_edge_with_selectors_needs_all_its_rules() {
+    find(&[KeepsCursor, TrustsBase, GoneDropsUnsent, ReappliesToNothing]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_write_needs_all_its_checks() {
+    find(&[RightByBase, DeletedIsFree, ResultUnchecked, RuleBaseOnly, RuleMergedOnly, RulePerRun, WorkCountsTwice]);
+}

@@ -4,7 +4,7 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 export default defineConfig(
-  { ignores: ["**/dist/", "src/wasm/", "test/released/", "wasm/"] },
+  { ignores: ["**/dist/", "**/.skerry/", "src/wasm/", "test/released/", "wasm/"] },
   js.configs.recommended,
   typescript.configs.strict,
   // A test runs in Node, and sends some of its functions to a page.

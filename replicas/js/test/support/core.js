@@ -18,7 +18,7 @@ export const SKERRY = resolve(process.env.SKERRY_BINARY ?? join(REPOSITORY, "tar
 export const SKERRY_EDGE = join(dirname(SKERRY), "skerry-edge");
 
 /** A core node also listens on the port that is this much above its HTTP port. */
-const NODE_PORT_OFFSET = 1000;
+export const NODE_PORT_OFFSET = 1000;
 const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("SKERRY")));
 
 /** `origins` are the web pages that may call the core. With `tokens` it asks for them; `adminToken` has all rights. */
@@ -66,7 +66,8 @@ async function startServer(owner, program, folder, options, adminToken) {
   return server;
 }
 
-class Server {
+/** A process of `skerry serve` or `skerry-edge serve`. */
+export class Server {
   #program;
   #command;
   #process;

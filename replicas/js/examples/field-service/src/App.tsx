@@ -1,0 +1,71 @@
+// The layout of the page, with the vans and the state of the connection.
+
+import { useLive } from "@skerry/edge/react";
+import { edge, setOnline, signOut, user } from "./device";
+import { Form } from "./Form";
+import { NewOrder, OrderCard } from "./Orders";
+import { OwnRefusedWork, RefusedWork } from "./RefusedWork";
+import { counted, nameOf } from "./words";
+import { useWork, type Work } from "./work";
+
+export function App() {
+  const { work, error } = useWork();
+  const ownStock = work.stock.filter(({ technician }) => technician === user.sub);
+  return (
+    <>
+      <header>
+        <h1>{user.name}</h1>
+        <Status />
+      </header>
+      {error && <p role="alert">{error.message}</p>}
+      <main>
+        <div id="orders">
+          {work.orders.length === 0 && <section>You have no orders.</section>}
+          {work.orders.map(({ key, order }) => <OrderCard key={key} id={key} order={order} van={ownStock} />)}
+        </div>
+        <div>
+          <OwnRefusedWork />
+          {user.role === "dispatcher" && <RefusedWork orders={work.orders} />}
+          <Vans stock={work.stock} />
+          {user.role === "dispatcher" && <NewOrder />}
+        </div>
+      </main>
+    </>
+  );
+}
+
+function Vans({ stock }: { stock: Work["stock"] }) {
+  const technicians = [...new Set(stock.map(({ technician }) => technician))];
+  return (
+    <section id="vans">
+      <h2>{user.role === "dispatcher" ? "In the vans" : "In your van"}</h2>
+      {technicians.map((sub) => (
+        <p className="row" key={sub}>
+          {sub !== user.sub && `${nameOf(sub)}: `}
+          {counted(stock.filter(({ technician }) => technician === sub).map(({ part, count }) => [part, count]))}
+        </p>
+      ))}
+    </section>
+  );
+}
+
+function Status() {
+  const status = useLive(edge.status);
+  if (!status) return null;
+  const { online, connected, unsent, error } = status;
+  return (
+    <div id="status">
+      <span className={unsent > 0 ? "badge warning" : "badge good"}>{unsent > 0 ? "work to send" : "all sent"}</span>
+      <span className={online && connected ? "badge good" : "badge warning"} title={error ?? undefined}>
+        {online && connected ? "connected" : "no connection"}
+      </span>
+      <label>
+        <input type="checkbox" role="switch" checked={!online} onChange={() => setOnline(!online)} />
+        Offline
+      </label>
+      <Form run={signOut}>
+        <button>Sign out</button>
+      </Form>
+    </div>
+  );
+}

@@ -1,0 +1,51 @@
+// The user, and the database on this device.
+
+import { open } from "@skerry/edge";
+import { PEOPLE } from "../people.js";
+
+/** An order belongs to a technician, to a team, or to nobody yet. The price is in cents. */
+export type Order = {
+  company: string;
+  title: string;
+  price: number;
+  assignee?: string;
+  team?: string;
+  status: "open" | "started" | "closed";
+  /** How many of each part were used. */
+  parts: Record<string, number>;
+  /** By random ids, so that the notes of two people never collide. */
+  notes: Record<string, string>;
+};
+
+const person = PEOPLE.find(({ sub }) => sub === new URLSearchParams(location.search).get("user"));
+if (!person) throw new Error("There is no such user.");
+export const user = person;
+export const core = import.meta.env.VITE_CORE as string;
+
+/** A real application asks the library of its identity provider. */
+export async function token(): Promise<string> {
+  const response = await fetch(`/login/token/${user.sub}`, { method: "POST" });
+  if (!response.ok) throw new Error("You are not signed in.");
+  return response.text();
+}
+
+// Each user has a database of their own. It needs no subscription: the rights in the token select its documents.
+const name = `field-service-${user.sub}`;
+export const edge = await open({ name, cores: [core], token, online: localStorage.getItem(name) !== "offline" });
+
+export const orders = edge.collection<Order>("orders");
+/** A counter for each part in each van, with the key `COMPANY/TECHNICIAN/PART`. */
+export const stock = edge.collection<{ value: number }>("stock");
+
+/** The edge does not store this switch, so the app keeps it for the next start. */
+export function setOnline(online: boolean): void {
+  localStorage.setItem(name, online ? "online" : "offline");
+  edge.setOnline(online);
+}
+
+/** Deletes the orders from this device. Fails while the device has work that the office lacks or has not decided. */
+export async function signOut(): Promise<void> {
+  await edge.destroy();
+  localStorage.removeItem(name);
+  location.assign("/");
+}

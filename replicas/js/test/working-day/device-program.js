@@ -1,0 +1,50 @@
+// The process of a `PackageDevice`: it runs the calls that its parent sends.
+
+import { open } from "@skerry/edge";
+
+let edge;
+let token;
+
+/** The value that a new subscriber gets first. */
+async function present(live) {
+  let stop;
+  const value = await new Promise((resolve, reject) => (stop = live.subscribe(resolve, reject)));
+  stop();
+  return value;
+}
+
+const METHODS = {
+  async open(options) {
+    token = options.token;
+    edge = await open({ ...options, token: () => token });
+    await edge.ready();
+  },
+  setToken(given) {
+    token = given;
+  },
+  reconnect() {
+    for (const online of [false, true]) edge.setOnline(online);
+  },
+  write(writes, idempotencyKey) {
+    const [{ patch, value, ifMatch }] = writes;
+    if (writes.length > 1 || !patch) return edge.batch(writes, { idempotencyKey });
+    const [collection, key] = patch.split("/");
+    return edge.collection(collection).patch(key, value, { ifMatch, idempotencyKey });
+  },
+  find: async (collection) => (await edge.collection(collection).find({ limit: 1000 })).documents,
+  read: (names) => edge.batch([], { read: names }),
+  sync: () => edge.sync(),
+  status: () => present(edge.status),
+  stranded: () => present(edge.stranded),
+  retry: (id) => edge.retry(id),
+  discard: (id) => edge.discard(id),
+};
+
+process.on("message", async ({ id, method, values }) => {
+  try {
+    process.send({ id, value: await METHODS[method](...values) });
+  } catch ({ type, message }) {
+    process.send({ id, error: { type, message } });
+  }
+});
+process.on("disconnect", () => process.exit());

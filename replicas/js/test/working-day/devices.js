@@ -1,0 +1,181 @@
+// A device is a process with an edge: `skerry-edge`, or a program with the npm package. Both have the same methods.
+// A write has the form of a batch in the package. A refusal is an error with `type` and `message`.
+// `issue(seconds)` gives a token with the user's present claims.
+
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { defer, documentPath, freePort, Server, SKERRY_EDGE, temporaryFolder } from "../support/index.js";
+
+/** `skerry-edge` reads its token file again only when its token expires. So its tokens are short, and a timer renews them. */
+const NATIVE_TOKEN_SECONDS = 4;
+const RENEWAL_MS = 1000;
+const PACKAGE_TOKEN_SECONDS = 3600;
+
+export class NativeDevice {
+  #server;
+  #tokenFile;
+  #issue;
+  #renewal;
+  #oldClaimsExpireAt = 0;
+
+  static async create(owner, name, cores, issue) {
+    const device = new NativeDevice();
+    const home = await temporaryFolder(owner);
+    device.folder = join(home, "data");
+    device.#tokenFile = join(home, "token");
+    device.#issue = issue;
+    device.renewToken();
+    defer(owner, () => device.expireToken());
+    const address = `127.0.0.1:${await freePort()}`;
+    const sync = ["--replica", name, "--token", `@${device.#tokenFile}`, ...cores.flatMap((url) => ["--core", url])];
+    device.#server = new Server(SKERRY_EDGE, ["serve", "--data", device.folder, "--http", address, ...sync], `http://${address}`);
+    defer(owner, () => device.kill());
+    return device;
+  }
+
+  get log() {
+    return this.#server.log;
+  }
+
+  start() {
+    return this.#server.start();
+  }
+
+  kill() {
+    return this.#server.stop();
+  }
+
+  expireToken() {
+    clearInterval(this.#renewal);
+  }
+
+  renewToken() {
+    const write = () => {
+      writeFileSync(`${this.#tokenFile}.new`, this.#issue(NATIVE_TOKEN_SECONDS), { mode: 0o600 });
+      renameSync(`${this.#tokenFile}.new`, this.#tokenFile);
+    };
+    write();
+    clearInterval(this.#renewal);
+    this.#renewal = setInterval(write, RENEWAL_MS);
+  }
+
+  takeNewClaims() {
+    this.renewToken();
+    // `exp` is rounded up to a whole second.
+    this.#oldClaimsExpireAt = Date.now() + (NATIVE_TOKEN_SECONDS + 1) * 1000;
+  }
+
+  /** Resolves when the edge can use no token with earlier claims. */
+  forgetOldClaims() {
+    return sleep(Math.max(0, this.#oldClaimsExpireAt - Date.now()));
+  }
+
+  /** Ends the pause that follows a failed connection. */
+  async reconnect() {
+    for (const state of ["offline", "online"]) await this.#call("POST", `/v1/sync/${state}`);
+  }
+
+  sync() {
+    return this.#call("POST", "/v1/sync");
+  }
+
+  status() {
+    return this.#call("GET", "/v1/sync/status");
+  }
+
+  async find(collection) {
+    return (await this.#call("POST", `/v1/collections/${collection}/query`, { limit: 1000 })).documents;
+  }
+
+  write(writes, idempotencyKey) {
+    const headers = { "idempotency-key": idempotencyKey };
+    const [{ patch, value, ifMatch }] = writes;
+    if (writes.length === 1 && patch) {
+      return this.#call("PATCH", documentPath(...patch.split("/")), value, { ...headers, "if-match": `"${ifMatch}"` });
+    }
+    const write = writes.map(({ ifMatch, ...rest }) => ({ ...rest, if_match: ifMatch }));
+    return this.#call("POST", "/v1/transactions", { write }, headers);
+  }
+
+  async stranded() {
+    return (await this.#call("GET", "/v1/stranded?limit=1000")).stranded;
+  }
+
+  retry(id) {
+    return this.#call("POST", "/v1/stranded", { retry: id });
+  }
+
+  discard(id) {
+    return this.#call("POST", "/v1/stranded", { discard: id });
+  }
+
+  async #call(...request) {
+    const { status, body } = await this.#server.call(...request);
+    if (status < 300) return body;
+    throw Object.assign(new Error(body.detail), { type: body.type.replace("urn:skerry:problem:", "") });
+  }
+}
+
+export class PackageDevice {
+  log = "";
+  #options;
+  #issue;
+  #process;
+  #waiting = new Map();
+  #lastCall = 0;
+
+  static async create(owner, name, cores, issue) {
+    const device = new PackageDevice();
+    device.folder = await temporaryFolder(owner);
+    device.#options = { name: device.folder, cores, token: issue(PACKAGE_TOKEN_SECONDS) };
+    device.#issue = issue;
+    defer(owner, () => device.kill());
+    return device;
+  }
+
+  async start() {
+    this.#process = fork(new URL("device-program.js", import.meta.url), { execArgv: [], silent: true });
+    for (const stream of [this.#process.stdout, this.#process.stderr]) stream.on("data", (text) => (this.log += text));
+    this.#process.on("message", ({ id, ...answer }) => this.#waiting.get(id)(answer));
+    this.#process.on("exit", () => this.#waiting.forEach((answer) => answer({ error: { message: "the device has ended" } })));
+    await this.#call("open", this.#options);
+  }
+
+  async kill() {
+    if (this.#process?.kill("SIGKILL")) await once(this.#process, "exit");
+  }
+
+  expireToken = () => this.#setToken(1).then(this.reconnect);
+  renewToken = () => this.#setToken(PACKAGE_TOKEN_SECONDS);
+  takeNewClaims = () => this.renewToken().then(this.reconnect);
+  forgetOldClaims = () => undefined;
+  reconnect = () => this.#call("reconnect");
+  sync = () => this.#call("sync");
+  status = () => this.#call("status");
+  find = (collection) => this.#call("find", collection);
+  read = (names) => this.#call("read", names);
+  write = (writes, idempotencyKey) => this.#call("write", writes, idempotencyKey);
+  stranded = () => this.#call("stranded");
+  retry = (id) => this.#call("retry", id);
+  discard = (id) => this.#call("discard", id);
+
+  /** The edge asks for this token when its present one is refused, and at `reconnect`. */
+  #setToken(seconds) {
+    this.#options.token = this.#issue(seconds);
+    return this.#call("setToken", this.#options.token);
+  }
+
+  async #call(method, ...values) {
+    const id = ++this.#lastCall;
+    const { value, error } = await new Promise((answer) => {
+      this.#waiting.set(id, answer);
+      this.#process.send({ id, method, values }, (error) => error && answer({ error }));
+    });
+    this.#waiting.delete(id);
+    if (error) throw Object.assign(new Error(error.message), { type: error.type });
+    return value;
+  }
+}

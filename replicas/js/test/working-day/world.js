@@ -1,0 +1,143 @@
+// The processes and people of one day, set up with the script of the example.
+
+import assert from "node:assert/strict";
+import { setUp } from "../../examples/field-service/scripts/set-up.js";
+import { until } from "../support/index.js";
+import { startProvider } from "../support/issuer.js";
+import { Cluster } from "./cluster.js";
+import { NativeDevice, PackageDevice } from "./devices.js";
+import { Ledger, PARTS, STOCK_AT_DAWN } from "./ledger.js";
+import { Line } from "./line.js";
+import { Random } from "./random.js";
+
+export const COMPANIES = ["harbour", "summit"];
+/** Both companies have teams with these names. */
+export const TEAMS = ["north", "south", "east"];
+const TECHNICIANS = { harbour: ["ann", "bo", "cy"], summit: ["eli", "gus", "hal"] };
+const DISPATCHERS = { harbour: "dee", summit: "fay" };
+const TOKEN_SECONDS = 3600;
+
+export class World {
+  ledger = new Ledger();
+  /** Each user has `{ sub, company, device, line, received }`. `received` has the keys in responses. */
+  technicians = [];
+  /** A dispatcher who only reads, on a device with all orders and vans of one company. */
+  observer;
+  /** What has happened, in sentences, for the report of a failure. */
+  journal = [];
+  /** How often each thing has happened. */
+  counts = {};
+  /** The ids of the actions that were written before a restore which strands the changes that it loses. */
+  exposedToRestore = new Set();
+  /** The histories that a restore has ended, as `[key, versions]`. */
+  earlierHistories = [];
+  #provider;
+  #lastId = 0;
+
+  constructor(seed) {
+    this.random = new Random(seed);
+  }
+
+  async start(owner, plugin) {
+    this.cluster = await Cluster.start(owner);
+    this.#provider = await startProvider(owner, "field-service");
+    await setUp(this.cluster.node, plugin, this.#provider.issuer);
+
+    for (const company of COMPANIES) {
+      this.ledger.addPerson({ sub: DISPATCHERS[company], company, role: "dispatcher" });
+      TECHNICIANS[company].forEach((sub, index) => {
+        this.ledger.addPerson({ sub, company, role: "technician", team: TEAMS[index >> 1] });
+      });
+    }
+    await this.awaitKeys();
+    for (const company of COMPANIES) {
+      const keys = TECHNICIANS[company].flatMap((sub) => PARTS.map((part) => this.ledger.stockKey(sub, part)));
+      const write = keys.map((key) => ({ operate: `stock/${key}`, value: { inc: STOCK_AT_DAWN } }));
+      await this.officeMust(company, "POST", "/v1/transactions", { write });
+    }
+
+    const technicians = Object.values(TECHNICIANS).flat();
+    for (const [index, sub] of technicians.entries()) {
+      this.technicians.push(await this.#createUser(owner, sub, index % 2 === 0 ? NativeDevice : PackageDevice));
+    }
+    this.observer = await this.#createUser(owner, DISPATCHERS.harbour, PackageDevice);
+    await Promise.all(this.users.map(({ device }) => device.start()));
+  }
+
+  get users() {
+    return [...this.technicians, this.observer];
+  }
+
+  /** Waits until each node has the keys of the provider. */
+  async awaitKeys() {
+    const headers = { authorization: `Bearer ${this.token(DISPATCHERS.harbour)}` };
+    for (const node of this.cluster.nodes) {
+      await until(async () => (await node.call("POST", "/v1/collections/orders/query", {}, headers)).status, 200);
+    }
+  }
+
+  token(sub, seconds = TOKEN_SECONDS) {
+    const { company, role, team } = this.ledger.people.get(sub);
+    const claims = role === "dispatcher" ? { dispatches: company } : { teams: [team] };
+    return this.#provider.tokenWith({ sub, company, role, ...claims }, seconds);
+  }
+
+  newId(kind) {
+    return `${kind}-${++this.#lastId}`;
+  }
+
+  note(what, details = "") {
+    this.counts[what] = (this.counts[what] ?? 0) + 1;
+    this.journal.push(`${new Date().toISOString().slice(11, 23)} ${what} ${details}`);
+  }
+
+  /** A request of a company's dispatcher to the core. */
+  office(company, method, path, body, headers) {
+    return this.cluster.callAs(this.token(DISPATCHERS[company]), method, path, body, headers);
+  }
+
+  /** Demands success, and returns the body. A write counts once, also if it must be repeated. */
+  async officeMust(company, method, path, body) {
+    const headers = method === "GET" ? {} : { "idempotency-key": this.newId("office") };
+    const response = await this.office(company, method, path, body, headers);
+    assert.ok(response.status < 300, `${method} ${path}: ${response.status} ${JSON.stringify(response.body)}`);
+    return response.body;
+  }
+
+  /** The refused work that the core lists for a company's dispatcher, the oldest first. */
+  async refusedAtCore(company) {
+    const entries = [];
+    let after;
+    do {
+      const page = await this.officeMust(company, "GET", `/v1/stranded-documents${after ? `?after=${after}` : ""}`);
+      entries.push(...page.stranded);
+      after = page.after;
+    } while (after);
+    return entries;
+  }
+
+  /** The versions of each order as `[key, versions]`, the oldest first. */
+  async histories() {
+    const histories = [];
+    for (const { key, fields } of this.ledger.orders.values()) {
+      const versions = [];
+      let cursor;
+      do {
+        const path = `/v1/collections/orders/documents/${key}/history?values=true${cursor ? `&cursor=${cursor}` : ""}`;
+        const page = await this.officeMust(fields.company, "GET", path);
+        versions.push(...page.versions);
+        cursor = page.cursor;
+      } while (cursor);
+      histories.push([key, versions.reverse()]);
+    }
+    return histories;
+  }
+
+  async #createUser(owner, sub, Device) {
+    const user = { sub, company: this.ledger.people.get(sub).company, received: new Set() };
+    const inspect = (text) => this.ledger.inspect(sub, "a response", text).forEach((key) => user.received.add(key));
+    user.line = await Line.open(owner, this.cluster.nodes.map(({ url }) => url), inspect);
+    user.device = await Device.create(owner, sub, this.random.shuffled(user.line.urls), (seconds) => this.token(sub, seconds));
+    return user;
+  }
+}

@@ -12,10 +12,10 @@ use crate::seeds::number;
 
 const SEEDS: u64 = 60;
 
-/// A world in which only the crew writes, which is faster.
+/// A world of one node in which only the crew writes, which is faster.
 fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let drawn = Setup::of(seed);
-    run(&Setup { nodes: drawn.nodes.min(3), spares: 0, edges: 0, transactions: false, ..drawn }.with_crew())
+    run(&Setup { nodes: 1, shards: drawn.shards.max(2), spares: 0, edges: 0, transactions: false, ..drawn }.with_crew())
 }
 
 /// Each mistake must fail a seed that passes without it. The product's own assertions count too.
@@ -46,8 +46,8 @@ fn technicians_get_and_write_only_what_they_may() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_feed_with_selectors_needs_all_its_rules() {
+#[ignore = "it runs up to 60 seeds for each mistake"]
+fn random_faults_find_the_mistakes_of_feeds() {
     find(&[
         NoGone,
         GoneForAll,
@@ -61,13 +61,13 @@ fn a_feed_with_selectors_needs_all_its_rules() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_edge_with_selectors_needs_all_its_rules() {
+#[ignore = "it runs up to 60 seeds for each mistake"]
+fn random_faults_find_the_mistakes_of_edges() {
     find(&[KeepsCursor, TrustsBase, GoneDropsUnsent, ReappliesToNothing]);
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_write_needs_all_its_checks() {
+#[ignore = "it runs up to 60 seeds for each mistake"]
+fn random_faults_find_the_missing_checks_of_writes() {
     find(&[RightByBase, DeletedIsFree, ResultUnchecked, RuleBaseOnly, RuleMergedOnly, RulePerRun, WorkCountsTwice]);
 }

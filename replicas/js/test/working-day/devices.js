@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defer, documentPath, freePort, Server, SKERRY_EDGE, temporaryFolder } from "../support/index.js";
 
-/** `skerry-edge` reads its token file again only when its token expires. So its tokens are short, and a timer renews them. */
+/** The tokens of `skerry-edge` are short, and a timer renews them in its file. So they also expire during requests. */
 const NATIVE_TOKEN_SECONDS = 4;
 const RENEWAL_MS = 1000;
 const PACKAGE_TOKEN_SECONDS = 3600;

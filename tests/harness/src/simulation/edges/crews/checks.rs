@@ -24,8 +24,8 @@ use super::super::super::transactions::versions_after;
 use super::super::super::{HEAL_US_MAX, World};
 use super::super::all_stranded;
 use super::super::machine::EdgeMachine;
-use super::work::{decide_in_office, marks_in, marks_of};
-use super::{Company, Crew, HOURS, JOBS, TECHNICIANS, address, all_jobs, principal_of};
+use super::work::{decide_in_office, is_of_crew, marks_in, marks_of};
+use super::{Company, Crew, HOURS, TECHNICIANS, address, all_jobs, principal_of};
 use crate::checkers::jobs::{JobVersions, SECRET, Technician, check_marks, marks};
 
 /// How long the devices and the office get for each round at the end.
@@ -74,18 +74,18 @@ pub(super) async fn answer(
         request.with.rights = Some(real.rights.digest());
     }
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
-    let before = all_jobs().filter_map(|at| Some((at.key.clone(), newest(&node, &at)?))).collect::<BTreeMap<_, _>>();
-    let (answer, _) = sync.sync_envelope(request, &sender).await?;
+    // A simulated node reads and answers without a pause, unless it stores a fold.
+    let (answer, _) = tokio::task::unconstrained(sync.sync_envelope(request, &sender)).await?;
     let mut wrong = format!("{answer:?}").contains(SECRET).then(|| "heard of a secret job".to_owned());
     if let Answer::Pulled(pulled) = &answer.message {
-        let documents = pulled.batches.iter().flat_map(|batch| &batch.documents);
-        for document in documents.filter(|document| before.contains_key(&document.key)) {
-            let (key, sent) = (&document.key, json_in(document.view.as_ref()));
-            // A head that has changed during the request may have done so after the read.
-            let head = newest(&node, &address(JOBS, key.as_str())).filter(|head| *head == before[key]);
-            let hidden = [document.echo.is_none().then_some(sent), head.map(|(_, head)| head)];
-            let hidden = hidden.into_iter().flatten().find(|job| !technician.may_read(job));
-            wrong = wrong.or(hidden.map(|job| format!("got job {key}, which is {job}")));
+        let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);
+        let has_fold = documents().filter_map(|document| document.merge.as_ref()).any(|merge| merge.saved.is_some());
+        for document in documents() {
+            let Some(at) = all_jobs().find(|at| at.key == document.key) else { continue };
+            let sent = document.echo.is_none().then(|| json_in(document.view.as_ref()));
+            let hidden =
+                sent.into_iter().chain((!has_fold).then(|| content(&node, &at))).find(|job| !technician.may_read(job));
+            wrong = wrong.or(hidden.map(|job| format!("got {at}, which is {job}")));
         }
     }
     if let Some(wrong) = wrong {
@@ -210,7 +210,10 @@ impl World {
             let Some(node) = city.leader().and_then(|at| city.machines[at].node()) else {
                 return Some("nobody leads".to_owned());
             };
-            let listed = node.shards().iter().find_map(|shard| refused::next(&shard.state.store(), None).ok()?);
+            let listed = node.shards().iter().find_map(|shard| {
+                let next = |after| refused::next(&shard.state.store(), after).ok()?;
+                std::iter::successors(next(None), |listed| next(Some(listed.id))).find(is_of_crew)
+            });
             let has_stranded =
                 |device: &&EdgeMachine| is_exact && device.edge().is_some_and(|it| it.status().stranded > 0);
             let unrest = crew.devices.iter().find_map(|device| crew.difference(device, &node));

@@ -12,7 +12,7 @@ use skerry_host::shard::envelope::FurtherStep;
 use skerry_host::shard::keys::refused::ListedWork;
 use skerry_model::engine::Write;
 use skerry_model::policy::Policy;
-use skerry_model::request::{Address, Conditions, WriteRequest};
+use skerry_model::request::{Address, Conditions, Consistency, WriteRequest};
 use skerry_model::transaction::{Action, Transaction};
 
 use super::super::super::World;
@@ -89,10 +89,11 @@ impl Crew {
         let [to, other] = [(); 2].map(|()| Write::Patch(json!({ "to": self.pick(&TECHNICIANS) })));
         let writes = match self.random.random_range(0..20) {
             0..4 => return node.spawn(decide_in_office(services, company, Some(number))),
-            4..7 => vec![(job, to)],
+            4 | 5 => vec![(job, to)],
+            6 | 18 => return node.spawn(lend(services, address(JOBS, job), self.pick(&TECHNICIANS), number)),
             7 | 8 => vec![(job, to), (LASTING[(first + 1) % LASTING.len()], other)],
             9 | 10 => vec![(job, Write::Patch(json!({ "team": self.pick(&TEAMS) })))],
-            11..14 => vec![(job, Write::Patch(json!({ "status": self.pick(&["open", "open", "closed"]) })))],
+            11..14 => vec![(job, Write::Patch(json!({ "status": self.pick(&["open", "closed"]) })))],
             14..16 => vec![(job, Write::Patch(json!({ "price": number })))],
             16 => vec![(self.pick(&FLEETING), to)],
             17 => vec![(self.pick(&FLEETING), Write::Delete)],
@@ -128,7 +129,12 @@ pub(super) fn marks_of(operation: &Operation) -> Vec<String> {
     }
 }
 
-/// The same for listed work.
+/// Other edges offer their stranded work too.
+pub(super) fn is_of_crew(listed: &ListedWork) -> bool {
+    listed.writer.starts_with("app:")
+}
+
+/// The marks that listed work would add.
 pub(super) fn marks_in(listed: &ListedWork) -> Vec<String> {
     let marks = listed.work.writes.iter().flat_map(|write| match &write.edit {
         Edit::Patch(patch) => added(patch, None),
@@ -141,6 +147,20 @@ pub(super) fn marks_in(listed: &ListedWork) -> Vec<String> {
 fn added(after: &[u8], before: Option<&[u8]>) -> Vec<String> {
     let before = before.map_or(Value::Null, json_of);
     marks(&json_of(after)).filter(|mark| before.get(mark).is_none()).cloned().collect()
+}
+
+/// Changes a job, gives it away and takes that back, each at once. So pulls meet heads that are later than their cuts.
+async fn lend(Services { documents, .. }: Services, job: Address, to: &str, number: u32) {
+    let Ok(read) = documents.get(job.clone(), Consistency::Linearizable).await else { return };
+    let before = json_of(read.view.bytes());
+    let patches = [
+        json!({ "price": number }),
+        json!({ "to": to, "team": null }),
+        json!({ "to": before["to"], "team": before["team"] }),
+    ];
+    for patch in patches {
+        drop(documents.write(job.clone(), Write::Patch(patch).into()).await);
+    }
 }
 
 /// Retries or discards one of the stranded entries.
@@ -160,7 +180,8 @@ async fn decide_at_device(edge: Edge, company: Company, choice: u32, discards: b
 /// Decides about one listed entry, or about all. Only the forbidden ones and a few others are discarded.
 pub(super) async fn decide_in_office(services: Services, company: Company, choice: Option<u32>) {
     let (office, documents) = (office(), &services.documents);
-    let Ok(page) = documents.refused_work(office.rights.clone(), None, usize::MAX).await else { return };
+    let Ok(mut page) = documents.refused_work(office.rights.clone(), None, usize::MAX).await else { return };
+    page.entries.retain(is_of_crew);
     let count = page.entries.len();
     for (_, listed) in
         page.entries.iter().enumerate().filter(|(at, _)| choice.is_none_or(|it| it as usize % count == *at))

@@ -14,7 +14,7 @@ use super::chunk;
 use super::graph::Graph;
 use super::graph::registers::DOCUMENT;
 use super::marks::ChangeMark;
-use super::provenance::Provenance;
+use super::provenance::{Ends, Provenance};
 use super::replay::annotation::{Annotation, Difference, FieldBase};
 use super::replay::three_way::{into_fields, set};
 use crate::document::{self, View};
@@ -73,10 +73,14 @@ impl JsonDocument {
             if let Some(annotation) = annotation.filter(|annotation| *annotation != Annotation::default()) {
                 claims.extend(self.annotated(&change, &annotation, &real)?);
             }
+            let provenance = Provenance::split(others).0;
+            if provenance.ends == Some(Ends::All) {
+                claims.push((real.0.clone(), None));
+            }
             if matches!(mark, ChangeMark::Repairs | ChangeMark::Settles) {
                 // A replay passes such a change by, but the built-in order does not.
                 claims.push(self.in_tree(&change, &real, Chooser::Lww)?);
-            } else if !self.needs_tree() && Provenance::split(others).0 != Provenance::default() {
+            } else if !self.needs_tree() && provenance != Provenance::default() {
                 claims.push(self.in_tree(&change, &real, chooser)?);
             }
             claims.retain(|claim| *claim != real);

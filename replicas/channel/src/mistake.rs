@@ -29,8 +29,7 @@ pub enum FurtherMistake {
     SameVersionStays,
     /// A new selection continues at the old cursor.
     KeepsCursor,
-    /// An edge installs the continuation of a document that it lacks.
-    TrustsBase,
+
     /// A document that leaves takes its unsent changes with it.
     GoneDropsUnsent,
     /// An unsent edit is reapplied to a document that has left.

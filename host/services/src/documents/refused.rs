@@ -29,6 +29,7 @@ pub struct WorkPage {
 
 impl DocumentService {
     /// At most `limit` entries about which these rights may decide.
+    #[doc(hidden)]
     pub async fn refused_work(
         &self,
         rights: Arc<Rights>,
@@ -61,6 +62,7 @@ impl DocumentService {
     }
 
     /// An entry about which these rights may decide, and the shard that lists it.
+    #[doc(hidden)]
     pub async fn find_work(&self, rights: Arc<Rights>, id: Nonce) -> Result<Option<(ShardId, ListedWork)>, Problem> {
         self.read_everywhere(move |node| {
             for shard in node.shards() {
@@ -77,6 +79,7 @@ impl DocumentService {
     ///
     /// # Errors
     /// A problem of the kind `stranded-not-found` if somebody has applied it meanwhile.
+    #[doc(hidden)]
     pub async fn discard_work(&self, shard: ShardId, id: Nonce) -> Result<(), Problem> {
         let shard = self.node.shard(shard).expect("the shard has listed the work");
         self.node.log_further(shard, FurtherEffect::DiscardWork(vec![id])).await?;

@@ -628,7 +628,6 @@ impl Replica {
     fn continues_dropped(&self, place: &DocumentId, before: Option<&Head>, document: &Document) -> bool {
         let (Some(state), Some(engine)) = (&document.merge, self.engines.get(&place.collection)) else { return false };
         before.is_none()
-            && !FurtherMistake::TrustsBase.is_made()
             && self.is_selected_by_content(place)
             && state.saved.is_none()
             && state.seen.is_some()

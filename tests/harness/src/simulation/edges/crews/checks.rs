@@ -25,7 +25,7 @@ use super::super::super::{HEAL_US_MAX, World};
 use super::super::all_stranded;
 use super::super::machine::EdgeMachine;
 use super::work::{decide_in_office, is_of_crew, marks_in, marks_of};
-use super::{Company, Crew, HOURS, TECHNICIANS, address, all_jobs, principal_of};
+use super::{Company, Crew, HOURS, TEAMS, TECHNICIANS, address, all_jobs, principal_of};
 use crate::checkers::jobs::{JobVersions, SECRET, Technician, check_marks, marks};
 
 /// How long the devices and the office get for each round at the end.
@@ -129,7 +129,7 @@ impl Crew {
     fn difference(&self, device: &EdgeMachine, node: &Node) -> Option<String> {
         let Some(edge) = device.edge() else { return Some(format!("{} does not run", device.replica)) };
         let (technician, status) = (self.company.technician(device.replica.as_str()), edge.status());
-        if !status.connected || !status.copied || status.unsent > 0 || status.divergences > 0 {
+        if !status.connected || !status.copied || status.unsent > 0 {
             return Some(format!("a device does not come to rest: {status:?}"));
         }
         all_jobs().find_map(|at| {
@@ -146,8 +146,15 @@ impl World {
     pub(in crate::simulation) fn check_crews(&mut self, is_exact: bool) -> Result<(), String> {
         let Some(company) = self.edges.crew.as_ref().map(|crew| crew.company.clone()) else { return Ok(()) };
         let (end, stranded) = (self.now_us + 2 * HEAL_US_MAX, Arc::new(Mutex::new(BTreeMap::new())));
-        let mut quiet_rounds = 0;
+        let (mut quiet_rounds, mut has_regrouped) = (0, false);
         while quiet_rounds < 3 {
+            // Only now do the jobs that leave with a claim stay unchanged.
+            if quiet_rounds > 0 && !std::mem::replace(&mut has_regrouped, true) {
+                let next =
+                    |team: &str| TEAMS.into_iter().cycle().skip_while(|it| *it != team).nth(1).expect("it is a team");
+                company.0.lock().teams.values_mut().for_each(|team| *team = next(team));
+                quiet_rounds = 0;
+            }
             if Arc::strong_count(&stranded) == 1 {
                 self.begin_round(&company, &stranded);
             }

@@ -191,6 +191,11 @@ pub(super) async fn decide_in_office(services: Services, company: Company, choic
         tracing::info!(?marks, is_wanted, "the office decides");
         if is_wanted && services.transactions.apply_work(&office, listed.id).await.is_ok() {
             company.0.lock().counts.add(FaultKind::WorkApplied);
+            // Then its device can retry the work before it hears of this.
+            if let Some(write) = listed.work.writes.iter().find(|write| write.at.collection.as_str() == JOBS) {
+                let back = json!({ "to": listed.writer.trim_start_matches("app:"), "status": "open" });
+                drop(documents.write(write.at.clone(), Write::Patch(back).into()).await);
+            }
         } else if (!is_wanted || listed.work.writes.iter().any(|write| FLEETING.contains(&write.at.key.as_str())))
             && let Ok(Some((shard, _))) = documents.find_work(office.rights.clone(), listed.id).await
         {

@@ -192,6 +192,12 @@ impl OutboxEntry {
         Ok(Self { change, ..self })
     }
 
+    /// The same entry, with a ticket in its change.
+    pub(crate) fn with_ticket(self, ticket: Ticket) -> Result<Self, Error> {
+        let change = with_ticket(self.change, Some(ticket)).map_err(|error| change::ROWS.error(error.to_string()))?;
+        Ok(Self { change, ..self })
+    }
+
     /// The change in the form that the channel sends.
     pub(crate) fn waiting(&self) -> Result<UnsentChange, Error> {
         let Change { sequence, original, .. } = self.change()?;

@@ -12,11 +12,12 @@ use skerry_model::request::Address;
 use skerry_model::{ClusterId, Nonce};
 use skerry_store::{Direction, Limit};
 
+use super::outbox::EVERYTHING;
 use super::stranded::{IF_COPIED, RESTORED, StrandedRow};
 use super::{Error, Replica, RequestError, StrandedId, stored_value};
 use crate::keys::offer::{Offer, ROWS};
 use crate::keys::outbox::{Operation, OutboxEntry};
-use crate::keys::stranded::Stranded;
+use crate::keys::stranded::{self, Stranded};
 use crate::keys::transaction::Positions;
 
 /// Where the search for work to offer continues.
@@ -125,6 +126,20 @@ impl Replica {
             (None, _) => return Ok(None),
         };
         Ok(Some(stored_value(&self.table, &ROWS, ticket.id())?.map_or(ticket, |offer| offer.ticket)))
+    }
+
+    /// Writes the tickets of offered work into its changes. A move renames the changes, and the work would be offered again.
+    pub(super) fn pin_tickets(&mut self) -> Result<(), Error> {
+        for (_, row) in self.table.scan(&ROWS.all(), EVERYTHING)? {
+            let Offer { ticket, stranded: Some(positions) } = ROWS.decode(&row)? else { continue };
+            for (slot, mut member) in self.stranded_at(positions)? {
+                if Ticket::in_frame(&member.entry.change).is_none() {
+                    member.entry = member.entry.with_ticket(ticket)?;
+                    self.table.put(stranded::ROWS.key(slot), stranded::ROWS.encode(&member));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Notes that the core must no longer list the work.

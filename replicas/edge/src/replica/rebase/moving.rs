@@ -66,6 +66,7 @@ impl Replica {
     pub(super) fn translate_ids(&mut self, found: KnownCluster, catalog: &Catalog) -> Result<(), Error> {
         let ids = IdTranslation::new(&self.known, catalog, found.shards);
 
+        self.pin_tickets()?;
         self.translate_changes(&ids)?;
         self.translate_documents(&keys::document::ROWS.all(), &ids)?;
         self.translate_documents(&keys::unsettled::ROWS.all(), &ids)?;

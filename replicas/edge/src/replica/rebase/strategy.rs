@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use skerry_channel::change::Change;
 use skerry_channel::message::{Collection, Refusal};
-use skerry_channel::mistake::FurtherMistake;
 use skerry_channel::reissue::with_originals;
 use skerry_model::Epoch;
 use skerry_model::document::View;
@@ -109,9 +108,7 @@ impl Replica {
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some() };
         // The core may have the document, and then this would be a second creation.
-        let has_left =
-            !target.exists && head.is_none() && !saw_no_document(entry) && self.is_selected_by_content(place);
-        if has_left && !FurtherMistake::ReappliesToNothing.is_made() {
+        if !target.exists && head.is_none() && !saw_no_document(entry) && self.is_selected_by_content(place) {
             return Ok(ReapplyResult::Stranded(left_selection()));
         }
         // The document of a covered change may be its own. Then the core decides.

@@ -32,8 +32,7 @@ pub enum FurtherMistake {
 
     /// A document that leaves takes its unsent changes with it.
     GoneDropsUnsent,
-    /// An unsent edit is reapplied to a document that has left.
-    ReappliesToNothing,
+
     /// The core trusts that the writer's base was covered, and does not check its own document.
     RightByBase,
     /// Anybody may create a deleted document again.

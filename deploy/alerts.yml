@@ -54,6 +54,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The resolver of {{ $labels.collection }} did not decide, so writes may not count: run skerry conflicts list"
+      - alert: SkerryDocumentsWait
+        expr: sum by (collection) (skerry_documents_waiting) > 0
+        for: 1d
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} documents of {{ $labels.collection }} wait for a person: run skerry conflicts list"
       - alert: SkerryEdgeBehind
         expr: skerry_replica_behind_seconds > 3600 and skerry_replica_silent_seconds > 3600
         labels: { severity: ticket }

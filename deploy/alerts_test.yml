@@ -185,6 +185,19 @@ tests:
               summary: "2 refused changes wait for a decision at the edge shop-1"
   - interval: 1m
     input_series:
+      - series: 'skerry_documents_waiting{collection="orders", instance="core-1"}'
+        values: '2x1500'
+      - series: 'skerry_documents_waiting{collection="items", instance="core-1"}'
+        values: '0x1500'
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: SkerryDocumentsWait
+        exp_alerts:
+          - exp_labels: { severity: "ticket", collection: "orders" }
+            exp_annotations:
+              summary: "2 documents of orders wait for a person: run skerry conflicts list"
+  - interval: 1m
+    input_series:
       - series: 'skerry_raft_term{shard="0", instance="core-1"}'
         values: '1+1x11 12x50'
     alert_rule_test:

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use serde_json::json;
 use skerry_model::policy::{Candidate, Conflict, ConflictSet, MergePolicy};
-use skerry_runtime::{CompiledPlugin, CompiledPolicy, Error, Runtime, RuntimeProfile};
+use skerry_runtime::{CompiledPlugin, CompiledPolicy, EmbeddedExamples, Error, Runtime, RuntimeProfile};
 
 use crate::contract::{check_outcome, runtimes};
 
@@ -16,6 +16,8 @@ const FUEL: u64 = 1_000_000;
 /// ends.
 const TOO_DEEP: &str = "its calls nest deeper";
 
+const EMPTY_COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
+
 static RUNTIMES: LazyLock<[Runtime; 2]> =
     LazyLock::new(|| runtimes(&RuntimeProfile { fuel: FUEL, ..RuntimeProfile::newest() }));
 
@@ -24,6 +26,9 @@ static RUNTIMES: LazyLock<[Runtime; 2]> =
 /// # Panics
 /// If the back ends differ, or if a failure is reported as the host's fault.
 pub fn check(component: &[u8]) {
+    let (examples, mut copy) = (EmbeddedExamples::of(component), EMPTY_COMPONENT.to_vec());
+    examples.append_to(&mut copy);
+    drop(EmbeddedExamples::of(&copy));
     let [native, pulley] = RUNTIMES.each_ref().map(|runtime| runtime.compile(component));
     match (native, pulley) {
         (Ok(CompiledPlugin::Resolver(native)), Ok(CompiledPlugin::Resolver(pulley))) => {

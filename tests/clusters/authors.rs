@@ -54,6 +54,10 @@ fn first_ten_minutes(language: &str, kind: &str) -> tempfile::TempDir {
     if world == "resolver" {
         let tried = skerry(&mine, &["plugin", "try", "conflicts/oversold.json", "--plugin", "mine.wasm"]);
         assert!(tried.contains("\"oversold\": 1") && tried.contains("as expected"), "{tried}");
+        if kind == "document-resolver" {
+            let tried = skerry(&mine, &["plugin", "try", "conflicts/deleted.json", "--plugin", "mine.wasm"]);
+            assert!(tried.starts_with("asks about \"\": The article was deleted"), "{tried}");
+        }
     } else {
         let tried = skerry(&mine, &["plugin", "try", "conflicts/two-tills.json", "--plugin", "mine.wasm"]);
         assert!(tried.contains("till-1 alone") && tried.contains("as expected"), "{tried}");
@@ -84,6 +88,13 @@ fn a_document_resolver_in_rust() {
     let (deployed, said) = outputs(&mine.join("src"), &["plugin", "deploy", "stock", "--url", &cluster.url(0)], true);
     let digest = PluginDigest::of(&fs::read(mine.join("mine.wasm")).unwrap()).to_string();
     assert!(said.contains("using the plugin in") && deployed.contains(&digest[..8]), "{said}{deployed}");
+
+    // Only the author's examples lead to this bug, and no collection has a document.
+    let source = fs::read_to_string(mine.join("src/lib.rs")).unwrap();
+    let bug = r#"let oversold = article["oversold"].as_i64().ok_or("no")?; let _ = article"#;
+    fs::write(mine.join("src/lib.rs"), source.replace("let oversold = article", bug)).unwrap();
+    skerry(&mine, &["plugin", "build"]);
+    fails(&mine, &["plugin", "deploy", "new", "mine.wasm", "--url", &cluster.url(0)], &["breaks a law", "remaining"]);
 }
 
 #[test]
@@ -93,16 +104,16 @@ fn a_document_resolver_in_javascript() {
     a_bug_is_a_failure(folder.path(), "if (!current.value", r#""base":{"remaining":10}"#);
 
     let mine = folder.path().join("mine");
-    let source = "export function merge({ key, merged }) { return eval(key); }";
+    let source = "export function merge({ key, merged, ask }) { return eval(key); }";
     fs::write(mine.join("plugin.js"), source).unwrap();
     skerry(&mine, &["plugin", "build"]);
     let runtime = Runtime::new(RuntimeProfile::newest()).unwrap();
     let resolver = runtime.compile_resolver(&fs::read(mine.join("mine.wasm")).unwrap()).unwrap();
-    let call = |code: &str| {
+    let conflict = |code: &str| {
         let side = json!({ "value": {}, "origin": "till", "time": 1 });
-        let conflict = json!({ "key": code, "current": side, "incoming": side, "merged": { "n": 1 } });
-        resolver.merge(&serde_json::from_value(conflict).unwrap()).map(Value::from)
+        serde_json::from_value(json!({ "key": code, "current": side, "incoming": side, "merged": { "n": 1 } })).unwrap()
     };
+    let call = |code: &str| resolver.merge(&conflict(code)).map(Value::from);
     assert_eq!(call("console.log(1); console.table([]); merged"), Ok(json!({ "n": 1 })));
     assert_eq!(call("null"), Ok(Value::Null));
     for refusal in ["throw new Error('no')", "throw 'no'", "throw new (class Own extends Error {})('no')"] {
@@ -111,6 +122,7 @@ fn a_document_resolver_in_javascript() {
     let bugs = [
         ("undefined", "`merge` returned nothing"),
         ("[]", "`merge` returned a list"),
+        ("ask('/n')", "`ask` needs a path and a reason"),
         ("({ n: NaN })", "NaN is no JSON value"),
         ("Date.now()", "no clock"),
         ("null.n", "TypeError"),
@@ -123,6 +135,16 @@ fn a_document_resolver_in_javascript() {
         assert!(matches!(&result, Err(PluginError::Plugin { reason, .. }) if reason.contains(expected)), "{result:?}");
     }
     assert_eq!(resolver.calls().failed(), bugs.len() as u64);
+    let asks =
+        |code: &str| resolver.decide(&conflict(&format!("{code}; merged"))).map(|decision| json!(decision.questions));
+    assert_eq!(asks("ask('/n', 'Why?')"), Ok(json!([{ "path": "/n", "reason": "Why?" }])));
+    for (code, expected) in [
+        ("ask('n', 'Why?')", "needs a JSON Pointer"),
+        ("ask('/n', '')", "needs a reason"),
+        ("for (let n = 0; n < 33; n++) ask('', 'Why?')", "33 questions, the limit is 32"),
+    ] {
+        assert!(asks(code).unwrap_err().to_string().contains(expected), "{code}");
+    }
 }
 
 #[test]
@@ -186,10 +208,25 @@ fn a_component_is_simulated_without_its_sources() {
     let held = skerry(folder, &["plugin", "simulate", "--plugin", "shop.wasm", "--rounds", "4"]);
     assert!(held.contains("the invariants hold in 4 rounds"), "{held}");
 
+    fs::write(folder.join("idle.toml"), format!("{sales}idle = 'select(.price) | false'\n")).unwrap();
+    let idle = ["plugin", "simulate", "idle.toml", "--plugin", "shop.wasm", "--rounds", "4"];
+    fails(folder, &idle, &[r#"the invariant "idle" never applied"#]);
+
     // The resolver does not know this field.
     fs::write(folder.join("left.toml"), sales.replace("remaining", "left")).unwrap();
     let timeline = ["found 999, expected 998", "\n  3  edge-", r#"shows {"left":999}"#];
     fails(folder, &["plugin", "simulate", "left.toml", "--plugin", "stock"], &timeline);
     let (found, _) = outputs(folder, &["plugin", "simulate", "left.toml", "--plugin", "stock", "--json"], false);
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap()["timeline"][2]["shown"], json!({ "left": 999 }));
+}
+
+/// In the history of seed 73, a further delete follows the core's own.
+#[test]
+fn the_simulation_of_the_template_finds_no_sale_that_is_dropped_in_silence() {
+    let folder = tempfile::tempdir().unwrap();
+    let sales = include_str!("../../plugins/author/templates/rust-document-resolver/simulation.toml");
+    fs::write(folder.path().join("simulation.toml"), sales).unwrap();
+    fs::write(folder.path().join("shop.wasm"), skerry_tests::ASKING_RESOLVER).unwrap();
+    let held = skerry(folder.path(), &["plugin", "simulate", "--plugin", "shop.wasm"]);
+    assert!(held.contains("hold in 200 rounds") && held.contains("open after"), "{held}");
 }

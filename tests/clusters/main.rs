@@ -73,6 +73,8 @@ mod past;
 #[cfg(test)]
 mod plugins;
 #[cfg(test)]
+mod questions;
+#[cfg(test)]
 mod recover;
 #[cfg(test)]
 mod requests;

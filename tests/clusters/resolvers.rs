@@ -8,7 +8,7 @@ use super::guest::Guest;
 use super::plugins::deploy;
 use super::requests::{BINARIES, create, read, write};
 
-fn start(nodes: usize, component: &[u8]) -> (Cluster, String) {
+pub(super) fn start(nodes: usize, component: &[u8]) -> (Cluster, String) {
     let cluster = Cluster::start_with(BINARIES, nodes, 1, &["--audit-one-in=1"]);
     deploy(&cluster, component, &[]).unwrap();
     let url = cluster.url(0);
@@ -16,14 +16,14 @@ fn start(nodes: usize, component: &[u8]) -> (Cluster, String) {
     (cluster, url)
 }
 
-fn about(url: &str, key: &str, route: &str) -> Value {
+pub(super) fn about(url: &str, key: &str, route: &str) -> Value {
     let (status, answer) = http(&format!("{url}/v1/collections/items/documents/{key}/{route}"), "GET", None).unwrap();
     assert_eq!(status, 200, "{answer}");
     answer
 }
 
 /// Creates a document, and patches it concurrently: first at the core, then at the edge. Null deletes it.
-fn concurrently(core: &str, edge: &Edge, key: &str, first: &Value, patches: [Value; 2]) {
+pub(super) fn concurrently(core: &str, edge: &Edge, key: &str, first: &Value, patches: [Value; 2]) {
     let tell = |commands: [&str; 2]| commands.map(|command| run(BINARIES.edge, &edge.url(), &[command]).unwrap());
     assert_eq!(write(core, "PUT", "items", key, first), 201);
     tell(["sync", "offline"]);

@@ -95,7 +95,7 @@ pub(crate) fn the_page_reaches_no_other_origin(browser: &Browser) {
     let other = url.replace("127.0.0.1", "localhost");
     browser.open(&format!("{other}/healthz"));
     browser.evaluate(&format!("location = '{url}/?page=waiting'"));
-    browser.sees("No conflict is open.");
+    browser.sees("No conflict waits.");
     let sent = format!("fetch('{other}/', {{ mode: 'no-cors' }}).then(() => 'sent', () => 'refused')");
     assert_eq!(browser.evaluate(&sent), "refused");
     let injected = "(async () => document.body.innerHTML = '<b>')().catch(error => error.name)";

@@ -44,7 +44,7 @@ pub(crate) fn each_choice_leaves_exactly_that_document_everywhere(browser: &Brow
         servers.iter().for_each(|server| until_reads(server, key, &expected));
     }
     browser.open(&format!("{url}/?page=waiting"));
-    browser.sees("No conflict is open.");
+    browser.sees("No conflict waits.");
     browser.assert_unharmed();
 }
 
@@ -201,6 +201,6 @@ pub(crate) fn lists_come_in_pages(browser: &Browser) {
     send("DELETE", &document(&url, "k59"), None);
     browser.sees("Since items/k58");
     send("DELETE", &format!("{}/v1/collections/items", cluster.url(0)), None);
-    browser.sees("No conflict is open.");
+    browser.sees("No conflict waits.");
     browser.assert_unharmed();
 }

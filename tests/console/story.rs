@@ -30,11 +30,12 @@ pub(crate) fn a_newcomer_understands_and_settles_the_lantern(browser: &Browser) 
     browser.sees(r#"Added fields {"oversold":1}"#);
     browser.inspect("playground-documents");
     let pages = [
-        ("Overview", "Waiting for a person 1 document"),
+        ("Overview", "All is well."),
+        // The resolver has decided.
+        ("Waiting", "No conflict waits."),
         ("Edges", "shop-2"),
         ("Collections", "The plugin stock"),
         ("items", "lantern 2 conflicts"),
-        ("Waiting", "items/lantern 2"),
     ];
     for (link, text) in pages {
         browser.click(link);
@@ -49,7 +50,7 @@ pub(crate) fn a_newcomer_understands_and_settles_the_lantern(browser: &Browser) 
             browser.count(&format!("{selector}:focus")) == 1
         });
     };
-    tab_to("tbody a");
+    tab_to("tbody a[href*=lantern]");
     browser.press(ENTER);
     tab_to("[name=choice-1]");
     browser.press(DOWN);

@@ -16,6 +16,8 @@ mod echoes;
 #[cfg(test)]
 mod epochs;
 #[cfg(test)]
+mod questions;
+#[cfg(test)]
 mod rejoin;
 #[cfg(test)]
 mod replicas;

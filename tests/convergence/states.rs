@@ -145,7 +145,7 @@ proptest! {
         play(&mut world, "tags", events);
         check_equal(&mut world, "tags")?;
         for edge in &mut world.edges {
-            let expected = ["deleted and created again", "was refused", "which this replica does not have"];
+            let expected = ["deleted and created again", "was refused", "the stranded change", "which this replica does not have"];
             let is_expected = |detail: &&String| expected.iter().any(|expected| detail.contains(expected));
             let stranded = edge.stranded();
             prop_assert_eq!(stranded.iter().find(|detail| !is_expected(detail)), None);

@@ -86,6 +86,7 @@ GET    /v1/collections/items/documents/ab/last-merge    admin
 GET    /v1/plugins                                      read
 GET    /v1/plugins/none                                 some
 PUT    /v1/plugins/none                                 admin
+GET    /v1/plugins/none/affected                        admin
 POST   /v1/plugins/none/rollback                        admin
 POST   /v1/plugins/none/try                             admin
 GET    /v1/conflicts                                    read

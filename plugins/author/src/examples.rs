@@ -1,5 +1,6 @@
 //! Example files: documents, conflicts of fields, operations or writes, with the expected result.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -11,11 +12,11 @@ use skerry_model::Writer;
 use skerry_model::document::View;
 use skerry_model::engine::json::merged;
 use skerry_model::policy::{
-    self, ConflictSet, DocumentConflict, FieldWrite, MergePolicy as _, OperationContext, PluginError, Resolver as _,
-    Side,
+    self, ConflictSet, DocumentConflict, FieldWrite, MergePolicy as _, OperationContext, PluginError, Question,
+    Resolver as _, Side,
 };
 use skerry_model::rule::JudgedWrite;
-use skerry_runtime::{CompiledPlugin, CompiledPolicy, CompiledResolver, handed, model_conflicts};
+use skerry_runtime::{CompiledPlugin, CompiledPolicy, CompiledResolver, EmbeddedExamples, handed, model_conflicts};
 
 use crate::{Language, Project, javascript, project};
 
@@ -71,6 +72,8 @@ struct Example {
     /// Null expects that a document resolver deletes the document.
     #[serde(default, deserialize_with = "present")]
     expect: Option<Value>,
+    /// The paths of the expected questions. With `expect`, the default is none.
+    asks: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -124,6 +127,16 @@ pub struct ExampleResult {
 /// # Errors
 /// [`Error`].
 pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Error> {
+    Ok(try_with_questions(plugin, path)?.0)
+}
+
+/// The same, with the questions of a document resolver.
+///
+/// # Errors
+/// [`Error`].
+#[doc(hidden)]
+pub fn try_with_questions(plugin: &CompiledPlugin, path: &Path) -> Result<(ExampleResult, Vec<Question>), Error> {
+    let mut questions = Vec::new();
     let (example, document, write) = read(path)?;
     let form = |reason: String| Error::Form { path: path.to_owned(), reason };
     let (fuel_before, began) = (plugin.calls().fuel(), Instant::now());
@@ -145,7 +158,9 @@ pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Err
             return Err(form("the file has no `before` and `after` for the write rule to judge".to_owned()));
         }
         CompiledPlugin::Resolver(resolver) if let (Some(whole), Some(conflict)) = (resolver.documents(), &document) => {
-            (whole.merge(conflict).map_err(failed)?.into(), Map::new())
+            let decision = whole.decide(conflict).map_err(failed)?;
+            questions = decision.questions;
+            (decision.document.into(), Map::new())
         }
         CompiledPlugin::Resolver(resolver) if resolver.documents().is_some() && example.conflicts.is_empty() => {
             return Err(form("the file has no `current` and `incoming` for the document resolver to merge".to_owned()));
@@ -164,13 +179,13 @@ pub fn try_on(plugin: &CompiledPlugin, path: &Path) -> Result<ExampleResult, Err
         CompiledPlugin::MergePolicy(policy) => merge(policy, &example).map_err(failed)?,
     };
     let (fuel, time) = (plugin.calls().fuel() - fuel_before, began.elapsed());
-    match &example.expect {
-        Some(expected) if *expected != result => {
-            Err(Error::Unexpected { path: path.to_owned(), expected: expected.clone(), found: result })
-        }
-        expect => {
-            Ok(ExampleResult { result, apart, fuel, microseconds: microseconds(time), expected: expect.is_some() })
-        }
+    let unexpected = |expected, found| Err(Error::Unexpected { path: path.to_owned(), expected, found });
+    let asked: BTreeSet<_> = questions.iter().map(|question| question.path.clone()).collect();
+    let expected = example.expect.is_some() || example.asks.is_some();
+    match (example.expect, example.asks.unwrap_or_default()) {
+        (Some(expected), _) if expected != result => unexpected(expected, result),
+        (_, asks) if expected && asks != asked => unexpected(json!({ "asks": asks }), json!({ "asks": asked })),
+        _ => Ok((ExampleResult { result, apart, fuel, microseconds: microseconds(time), expected }, questions)),
     }
 }
 
@@ -192,13 +207,15 @@ pub fn documents(paths: &[PathBuf]) -> Result<Vec<DocumentConflict>, Error> {
     paths.iter().filter_map(|path| read(path).map(|(_, document, _)| document).transpose()).collect()
 }
 
-/// The writes of example files, for the law check.
-///
-/// # Errors
-/// [`Error`].
-#[doc(hidden)]
-pub fn writes(paths: &[PathBuf]) -> Result<Vec<JudgedWrite>, Error> {
-    paths.iter().filter_map(|path| read(path).map(|(.., write)| write).transpose()).collect()
+/// Leaves out the files that are no examples, which `skerry plugin test` reports.
+pub(crate) fn embedded(paths: &[PathBuf]) -> EmbeddedExamples {
+    let mut all = EmbeddedExamples::default();
+    for (Example { conflicts, .. }, document, write) in paths.iter().filter_map(|path| read(path).ok()) {
+        all.conflicts.push(ConflictSet { conflicts });
+        all.documents.extend(document);
+        all.writes.extend(write);
+    }
+    all
 }
 
 /// What a plugin in JavaScript writes to `console` for an example file. A component has no output, so Node runs the

@@ -33,7 +33,12 @@ pub(crate) fn build(folder: &Path, world: &str) -> Result<Vec<u8>, Error> {
         )?;
     }
     let adapter = &format!(".skerry/{world}.js");
-    let world = if world == "merge-policy" { "merge-policy-with-delta" } else { world };
+    let world = match world {
+        "merge-policy" => "merge-policy-with-delta",
+        "document-resolver" => "asking-resolver",
+        "document-resolver-with-rule" => "asking-resolver-with-rule",
+        other => other,
+    };
     let built = folder.join("node_modules/.skerry-plugin.wasm");
     let mut command = Command::new(&jco);
     command.current_dir(folder).args(["componentize", adapter, "--wit", ".skerry/plugins/wit", "--world-name", world]);

@@ -11,7 +11,7 @@ use skerry_model::PluginName;
 use skerry_toolchain::program::{self, execute};
 use skerry_toolchain::{Crate, cargo, toolchains};
 
-use crate::javascript;
+use crate::{examples, javascript};
 
 static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 // Links, which `cargo package` replaces by the files.
@@ -151,11 +151,17 @@ impl Project {
         self.language
     }
 
-    /// Builds the component.
+    /// Builds the component. It contains the inputs of the example files, for the law check of a deployment.
     ///
     /// # Errors
     /// [`Error`]. Compilers print their own errors to the terminal.
     pub fn build(&self) -> Result<Vec<u8>, Error> {
+        let mut component = self.compile()?;
+        examples::embedded(&self.example_files()?).append_to(&mut component);
+        Ok(component)
+    }
+
+    fn compile(&self) -> Result<Vec<u8>, Error> {
         self.write_sdk()?;
         match self.language {
             Language::JavaScript => javascript::build(&self.folder, &self.javascript_world()?),

@@ -23,6 +23,14 @@ mod generated_document {
     wasmtime::component::bindgen!({ path: "wit", world: "document-resolver" });
 }
 
+mod generated_questions {
+    wasmtime::component::bindgen!({
+        path: "wit",
+        world: "questions",
+        with: { "skerry:plugin/documents": super::generated_document::skerry::plugin::documents },
+    });
+}
+
 mod generated_rule {
     wasmtime::component::bindgen!({ path: "wit", world: "write-rule" });
 }
@@ -38,6 +46,8 @@ pub(crate) use generated_document::DocumentResolverPre;
 pub(crate) use generated_document::skerry::plugin::documents::{DocumentConflict, FieldWrite, Side};
 pub(crate) use generated_policy::skerry::plugin::merging::Context;
 pub(crate) use generated_policy::{MergePolicy, MergePolicyPre};
+pub(crate) use generated_questions::QuestionsPre;
+pub(crate) use generated_questions::skerry::plugin::asking::Question;
 pub(crate) use generated_rule::WriteRulePre;
 pub(crate) use generated_rule::skerry::plugin::writes::Write;
 pub(crate) use generated_shares::MergePolicyWithSharesPre;

@@ -17,6 +17,8 @@ use crate::resolver::CompiledResolver;
 pub(crate) const OF_A_RESOLVER: &str = "resolve";
 /// The function that only a document resolver exports.
 pub(crate) const OF_A_DOCUMENT_RESOLVER: &str = "resolve-document";
+/// The function of a document resolver that can ask a person.
+pub(crate) const OF_AN_ASKING_RESOLVER: &str = "decide-document";
 /// The function that only a write rule exports.
 pub(crate) const OF_A_RULE: &str = "check-write";
 /// The function that only a merge policy exports.

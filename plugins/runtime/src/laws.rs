@@ -25,6 +25,7 @@ use crate::calls::Calls;
 use crate::component::CompiledPlugin;
 use crate::engine::Runtime;
 use crate::error::Error;
+use crate::examples::EmbeddedExamples;
 use crate::limits::{LAW_FUEL_CALLS, LAW_FUEL_CASES, LAW_OVERTIME_MS_MAX};
 use crate::policy::CompiledPolicy;
 use crate::profile::RuntimeProfile;
@@ -79,6 +80,7 @@ pub struct Samples {
 pub struct Candidate {
     native: CompiledPlugin,
     pulley: CompiledPlugin,
+    examples: EmbeddedExamples,
 }
 
 impl Candidate {
@@ -114,7 +116,11 @@ impl LawChecker {
             let pulley = scope.spawn(|| self.pulley.compile(component));
             let native = self.native.compile(component)?;
             let panicked = |_| Error::Invalid { reason: "compiling it for Pulley panicked".to_owned() };
-            Ok(Candidate { native, pulley: pulley.join().map_err(panicked)?? })
+            Ok(Candidate {
+                native,
+                pulley: pulley.join().map_err(panicked)??,
+                examples: EmbeddedExamples::of(component),
+            })
         })
     }
 
@@ -126,26 +132,14 @@ impl LawChecker {
         self.try_on(self.compile(component)?, samples, effort)
     }
 
-    /// Runs the law check, which takes one or more seconds.
+    /// Runs the law check on the samples and on the examples inside the component. It takes one or more seconds.
     ///
     /// # Errors
     /// [`Refused`].
     pub fn try_on(&self, candidate: Candidate, samples: &Samples, effort: Effort) -> Result<CheckedPlugin, Refused> {
-        self.try_with_writes(candidate, (samples, &[]), effort)
-    }
-
-    /// The same, with examples for a write rule.
-    ///
-    /// # Errors
-    /// [`Refused`].
-    #[doc(hidden)]
-    pub fn try_with_writes(
-        &self,
-        candidate: Candidate,
-        (samples, writes): (&Samples, &[JudgedWrite]),
-        effort: Effort,
-    ) -> Result<CheckedPlugin, Refused> {
-        let Candidate { native, pulley } = candidate;
+        let Candidate { native, pulley, mut examples } = candidate;
+        examples.conflicts.extend(samples.conflicts.iter().cloned());
+        examples.documents.extend(samples.documents.iter().cloned());
         let began = Instant::now();
         let calls = LAW_FUEL_CALLS * u64::from(effort.cases.div_ceil(LAW_FUEL_CASES).max(1));
         let budget = Budget {
@@ -156,7 +150,7 @@ impl LawChecker {
         let (report, fuel_most) = match (native, pulley) {
             (CompiledPlugin::Resolver(native), CompiledPlugin::Resolver(pulley)) => {
                 let both = BothBackends::new(native, pulley, budget);
-                (both.check_worlds(samples, writes, effort), both.fuel_most.get())
+                (both.check_worlds(&examples, effort), both.fuel_most.get())
             }
             (CompiledPlugin::MergePolicy(native), CompiledPlugin::MergePolicy(pulley)) => {
                 let both = BothBackends::new(native, pulley, budget);
@@ -268,9 +262,9 @@ fn failed(error: PluginError) -> Failed {
 
 impl BothBackends<CompiledResolver> {
     /// Checks each world that the component exports. If it has a resolver, the report is about that.
-    fn check_worlds(&self, samples: &Samples, writes: &[JudgedWrite], mut effort: Effort) -> Result<Report, Stopped> {
+    fn check_worlds(&self, samples: &EmbeddedExamples, mut effort: Effort) -> Result<Report, Stopped> {
         if self.native.rule().is_some() {
-            let examples: Vec<_> = writes.iter().map(guest_write).collect();
+            let examples: Vec<_> = samples.writes.iter().map(guest_write).collect();
             if !self.native.resolves_fields() && self.native.documents().is_none() {
                 return check_write_rule(self, &examples, effort);
             }
@@ -282,7 +276,7 @@ impl BothBackends<CompiledResolver> {
     }
 
     /// The report is about the world that this release calls.
-    fn check_resolvers(&self, samples: &Samples, effort: Effort) -> Result<Report, Stopped> {
+    fn check_resolvers(&self, samples: &EmbeddedExamples, effort: Effort) -> Result<Report, Stopped> {
         let check_fields = |effort| {
             let examples: Vec<_> = samples.conflicts.iter().map(|set| handed(self.native.wants(), set)).collect();
             check_resolver(self, &examples, effort)
@@ -304,7 +298,7 @@ impl BothBackends<CompiledResolver> {
 impl DocumentSubject for BothBackends<CompiledResolver> {
     fn merge(&self, conflict: &guest::DocumentConflict) -> Result<Option<guest::Document>, Failed> {
         let conflict = model_document_conflict(conflict.clone());
-        self.ask(|resolver| resolver.merge(&conflict))
+        Ok(self.ask(|resolver| resolver.decide(&conflict))?.document)
     }
 }
 

@@ -27,6 +27,8 @@ mod compile;
 mod component;
 mod engine;
 mod error;
+#[cfg(not(target_family = "wasm"))]
+mod examples;
 mod instance;
 #[cfg(not(target_family = "wasm"))]
 mod laws;
@@ -52,6 +54,9 @@ pub use compile::exports;
 pub use component::CompiledPlugin;
 pub use engine::Runtime;
 pub use error::{Error, FAILURE_MARK};
+#[cfg(not(target_family = "wasm"))]
+#[doc(hidden)]
+pub use examples::EmbeddedExamples;
 #[cfg(not(target_family = "wasm"))]
 pub use laws::{
     Candidate, CheckedPlugin, LawChecker, Refused, Samples, guest_conflicts, guest_resolution, handed, model_conflicts,

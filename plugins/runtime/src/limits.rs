@@ -27,6 +27,8 @@ pub const FUNCTION_VALUES_MAX: usize = 2 << 20;
 pub const FUNCTION_VALUES_MIN: usize = 2_048;
 /// Examples that a merge policy may return.
 pub const EXAMPLES_MAX: usize = 256;
+/// The example files inside a component, in bytes of CBOR.
+pub const EMBEDDED_EXAMPLES_BYTES_MAX: usize = 256 << 10;
 /// The fuel of a law check for each [`LAW_FUEL_CASES`] cases, as a multiple of the fuel of one call.
 pub const LAW_FUEL_CALLS: u64 = 16;
 /// The cases that share one such amount of fuel.

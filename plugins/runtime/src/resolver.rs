@@ -18,7 +18,7 @@ use wasmtime::component::Component;
 pub use self::documents::DocumentOutcome;
 use crate::bindings;
 use crate::calls::Calls;
-use crate::component::{OF_A_DOCUMENT_RESOLVER, OF_A_RESOLVER, OF_A_RULE};
+use crate::component::{OF_A_DOCUMENT_RESOLVER, OF_A_RESOLVER, OF_A_RULE, OF_AN_ASKING_RESOLVER};
 use crate::engine::Runtime;
 use crate::error::{Error, Failure, beginning};
 use crate::instance::{Limiter, call, too_much};
@@ -32,6 +32,7 @@ pub struct CompiledResolver {
     runtime: Runtime,
     fields: Option<bindings::ResolverPre<Limiter>>,
     documents: Option<bindings::DocumentResolverPre<Limiter>>,
+    questions: Option<bindings::QuestionsPre<Limiter>>,
     rule: Option<bindings::WriteRulePre<Limiter>>,
     calls: Calls,
 }
@@ -51,13 +52,29 @@ impl Runtime {
         let exports = |name| compiled.component_type().get_export(compiled.engine(), name).is_some();
         let documents = exports(OF_A_DOCUMENT_RESOLVER).then(|| bindings::DocumentResolverPre::new(instance.clone()));
         let documents = documents.transpose().map_err(unlike)?;
+        let questions = exports(OF_AN_ASKING_RESOLVER).then(|| bindings::QuestionsPre::new(instance.clone()));
+        let questions = questions.transpose().map_err(unlike)?;
+        if questions.is_some() && documents.is_none() {
+            return Err(Error::World {
+                reason: format!("it exports `{OF_AN_ASKING_RESOLVER}` without `{OF_A_DOCUMENT_RESOLVER}`"),
+            });
+        }
         let rule = exports(OF_A_RULE).then(|| bindings::WriteRulePre::new(instance.clone()));
         let rule = rule.transpose().map_err(unlike)?;
         let needs_fields = documents.is_none() && rule.is_none();
         let fields = (needs_fields || exports(OF_A_RESOLVER)).then(|| bindings::ResolverPre::new(instance));
         let fields = fields.transpose().map_err(unlike)?;
         let wants = fields.as_ref().map(|instance| self.describe(instance)).transpose()?.unwrap_or_default();
-        Ok(CompiledResolver { digest, wants, runtime: self.clone(), fields, documents, rule, calls: Calls::default() })
+        Ok(CompiledResolver {
+            digest,
+            wants,
+            runtime: self.clone(),
+            fields,
+            documents,
+            questions,
+            rule,
+            calls: Calls::default(),
+        })
     }
 
     fn describe(&self, instance: &bindings::ResolverPre<Limiter>) -> Result<Wants, Error> {
@@ -183,15 +200,16 @@ fn checked_wants(wants: bindings::Wants) -> Result<Wants, Error> {
     if paths.len() > PATHS_MAX {
         return Err(Error::Paths { found: paths.len(), max: PATHS_MAX });
     }
-    // RFC 6901, section 3: every step begins with `/`, and `~` occurs only in `~0` and `~1`.
-    let is_pointer = |path: &str| {
-        let escaped = path.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
-        path.len() <= PATH_BYTES_MAX && escaped && (path.is_empty() || path.starts_with('/'))
-    };
     match paths.iter().find(|path| !is_pointer(path)) {
         Some(path) => Err(Error::Path { path: beginning(path, 80).to_owned(), max: PATH_BYTES_MAX }),
         None => Ok(Wants { ancestor, paths }),
     }
+}
+
+/// RFC 6901, section 3: every step begins with `/`, and `~` occurs only in `~0` and `~1`.
+fn is_pointer(path: &str) -> bool {
+    let escaped = path.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
+    path.len() <= PATH_BYTES_MAX && escaped && (path.is_empty() || path.starts_with('/'))
 }
 
 fn handed_conflict(conflict: &Conflict) -> Result<bindings::Conflict, Failure> {

@@ -35,7 +35,7 @@ pub(crate) fn check_supported(request: &Request) -> Result<(), Problem> {
     let Some(name) = [IF_MATCH, IF_NONE_MATCH].into_iter().find(is_sent) else { return Ok(()) };
     let advice = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
         ["v1", "collections", _]
-        | ["v1", "collections", _, "schema"]
+        | ["v1", "collections", _, "schema" | "rule"]
         | ["v1", "collections", _, "documents", _, ..] => return Ok(()),
         ["v1", "collections", _, "documents"] => "give if_match or if_none_match to each write",
         ["v1", "transactions", ..] => "give if_match or if_none_match to the writes of the transaction",

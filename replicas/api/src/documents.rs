@@ -2,9 +2,11 @@
 
 use std::future::Future;
 
+use futures::TryFutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt};
 use skerry_channel::user::User;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::ConflictReport;
 use skerry_model::{CollectionName, DocumentKey};
 // Programs for release 0.1.0 import these from here.
 #[doc(hidden)]
@@ -72,6 +74,15 @@ pub trait Documents: Send + Sync + 'static {
         at: Address,
         consistency: Consistency,
     ) -> impl Future<Output = Result<Conflicts, Problem>> + Send;
+
+    /// Like [`Self::conflicts`], with the resolver's questions and the users of the candidates.
+    fn conflict_report(
+        &self,
+        at: Address,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<ConflictReport, Problem>> + Send {
+        self.conflicts(at, consistency).map_ok(Into::into)
+    }
 }
 
 /// Concurrent writes share their log records (group commit).

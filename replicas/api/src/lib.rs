@@ -46,6 +46,8 @@ pub mod queries;
 pub mod reconnect;
 #[cfg(feature = "http")]
 mod refusals;
+#[doc(hidden)]
+pub mod resolvers;
 #[cfg(feature = "http")]
 pub mod respond;
 #[cfg(feature = "http")]

@@ -9,7 +9,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::Serialize;
 use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Conflicts, DocumentChange, ETag, Listed, Page, Read, Stamp, VersionState, Written};
+use skerry_model::request::{ConflictReport, DocumentChange, ETag, Listed, Page, Read, Stamp, VersionState, Written};
 
 use crate::bodies::push_json;
 use crate::cbor;
@@ -84,7 +84,7 @@ fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     response
 }
 
-pub(crate) fn conflicts(conflicts: &Conflicts, format: Format) -> Result<Response, ProblemResponse> {
+pub(crate) fn conflicts(conflicts: &ConflictReport, format: Format) -> Result<Response, ProblemResponse> {
     Ok((etag_headers(&conflicts.etag)?, plain(conflicts, format)).into_response())
 }
 

@@ -19,7 +19,7 @@ use skerry_model::engine::Write;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
-    Address, Conditions, Conflicts, Consistency, DocumentChange, Moment, Page, SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX,
+    Address, Conditions, ConflictReport, Consistency, DocumentChange, Moment, Page, SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX,
     Scan, WriteRequest, Written,
 };
 use skerry_model::transaction::{Action, Committed, Transaction};
@@ -214,7 +214,7 @@ pub fn describe_routes(api: &mut OpenApi) {
     conflicts.query::<ConflictParameters>().problems(OF_READS);
     // If the merge policy cannot read the document.
     conflicts.problems(&[ProblemKind::DocumentNotFound, ProblemKind::Refused, ProblemKind::HistoryFull]);
-    conflicts.answers::<Conflicts>(200).answers_as(200, media::CBOR);
+    conflicts.answers::<ConflictReport>(200).answers_as(200, media::CBOR);
     let mut settle = api.post(CONFLICTS, "Settles open conflicts of a document");
     settle.query::<WaitParameters>().takes::<Settle>().takes_as(media::CBOR);
     written(settle);
@@ -330,6 +330,8 @@ impl ReadParameters {
 struct ConflictParameters {
     #[serde(default)]
     consistency: Level,
+    /// The conflicts that the document had at a time, an SCN or an ETag. Only a core node knows them.
+    as_of: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -498,7 +500,8 @@ async fn conflicts<D: Documents>(
     headers: HeaderMap,
     sender: Sender,
 ) -> Result<Response, ProblemResponse> {
-    let conflicts = served.conflicts(&sender, at, parameters.consistency.into()).await?;
+    let consistency = parameters.as_of.map_or(parameters.consistency.into(), |at| Consistency::AsOf(Moment(at)));
+    let conflicts = served.conflicts(&sender, at, consistency).await?;
     respond::conflicts(&conflicts, Format::wanted(&headers, DOCUMENT_FORMATS))
 }
 
@@ -515,7 +518,7 @@ async fn settle<D: Documents>(
     let settle: Settle = serde_json::from_value(value).map_err(malformed)?;
     let conditions = conditions::parse(&headers)?;
     let open = served.conflicts(&sender, at.clone(), Consistency::Linearizable).await?;
-    let request = settle.into_write(open, &conditions)?;
+    let request = settle.into_write(open.into(), &conditions)?;
     let waiter = served.clusters.prepare(wait, [&at]).await?;
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,

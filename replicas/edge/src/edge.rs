@@ -15,6 +15,7 @@ use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::memory::{MemoryBudget, ServerKind};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::ConflictReport;
 use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_store::disk::DiskMonitor;
@@ -264,6 +265,14 @@ impl Edge {
     /// A [`Problem`].
     pub async fn conflicts(&self, at: Address) -> Answer<Conflicts> {
         self.exchange.scheduler.answer(at, |replica, at| replica.conflicts(at)).await
+    }
+
+    /// Like [`Self::conflicts`], with the resolver's questions. A deleted document is found while it has one.
+    ///
+    /// # Errors
+    /// A [`Problem`].
+    pub async fn conflict_report(&self, at: Address) -> Answer<ConflictReport> {
+        self.exchange.scheduler.answer(at, |replica, at| replica.conflict_report(at)).await
     }
 
     /// Lists the collections of the core, in the order of their names.
@@ -534,6 +543,11 @@ impl Documents for Edge {
 
     fn conflicts(&self, at: Address, _: Consistency) -> impl Future<Output = Answer<Conflicts>> + Send {
         Self::conflicts(self, at)
+    }
+
+    async fn conflict_report(&self, at: Address, consistency: Consistency) -> Answer<ConflictReport> {
+        check_is_newest(&consistency)?;
+        Self::conflict_report(self, at).await
     }
 }
 

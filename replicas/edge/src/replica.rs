@@ -98,6 +98,7 @@ use crate::keys::transaction::Positions;
 use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::table::Table;
 
+mod advance;
 mod audit;
 mod base;
 mod change_log;
@@ -379,6 +380,8 @@ pub struct Replica {
     oldest_tombstone_ms: Option<u64>,
     kept_bytes_max: u64,
     stranded: u64,
+    /// The document and the position of each stranded change.
+    stranded_places: Arc<BTreeSet<(DocumentId, u64)>>,
     unoffered: Unoffered,
     /// Transactions of which the present step has stranded a member.
     broken: BTreeSet<Positions>,
@@ -584,6 +587,7 @@ impl Replica {
             oldest_tombstone_ms: Some(0),
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
+            stranded_places: Arc::default(),
             unoffered: Unoffered::After(None),
             broken: BTreeSet::new(),
             view_incarnation: None,
@@ -615,12 +619,7 @@ impl Replica {
             self.load_shards(home)?;
         }
         self.outbox = Outbox::load(&self.table)?;
-        let mut stranded = 0;
-        self.table.for_each(keys::stranded::ROWS.all(), |_, row| {
-            stranded += u64::from(!keys::stranded::ROWS.decode(&row)?.is_unlisted);
-            Ok::<_, Error>(())
-        })?;
-        self.stranded = stranded;
+        self.load_stranded()?;
         let mut withheld = BTreeMap::new();
         self.table.for_each(keys::withheld::ROWS.all(), |key, value| {
             withheld.insert(keys::withheld::ROWS.decode_key(&key)?, keys::withheld::ROWS.decode(&value)?);

@@ -3,7 +3,7 @@
 //! A step of the replica cannot stop halfway to wait for a plugin. So a step that may call one runs twice:
 //!
 //! 1. The *dry run* works on a copy of the replica, on another thread. It compiles and calls the plugins, and only their
-//!    results are kept (`calls`).
+//!    results are kept (`calls`), with the merged documents and views that it has computed.
 //! 2. The owner runs the step on the replica, with these results. If one is missing, the owner calls the plugin itself.
 //!    So a dry run only saves time, and correctness never depends on it.
 //!
@@ -24,15 +24,16 @@ use std::sync::{Arc, LazyLock, Weak};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use skerry_model::CollectionName;
 use skerry_model::request::{Address, WriteRequest, Written};
-use skerry_model::{CollectionId, CollectionName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
 use self::calls::CallResults;
-pub(crate) use self::calls::Memoized;
+pub(crate) use self::calls::{Memoized, evaluate_once};
+use crate::keys::DocumentId;
 use crate::limits::{DRY_RUN_STEPS_MAX, DRY_RUNS_MAX, QUEUE_COMMANDS_MAX};
 use crate::owner::{self, HAS_THREADS, Owner, Stopped, Work};
 use crate::replica::{self, Answer, Reader, Replica, RequestError};
@@ -135,10 +136,11 @@ impl Scheduler {
         Ok(answers.map(|answer| answer.unwrap_or_else(|_| Err(self.0.owner.stopped_error().into()))).collect())
     }
 
-    /// Like [`Owner::run`], for a step of the sync. It may call the plugins of pending changes and of `collections`.
+    /// Like [`Owner::run`], for a step of the sync. It may call the plugins of pending changes and of `documents`.
+    /// `None` stands for any document.
     pub(crate) async fn sync<I: Clone + Send + 'static, T: Send + 'static>(
         &self,
-        collections: BTreeSet<CollectionId>,
+        documents: impl Into<Option<BTreeSet<DocumentId>>>,
         input: I,
         step: impl Fn(&mut Replica, I) -> Result<T, replica::Error> + Clone + Send + 'static,
     ) -> Result<T, Stopped> {
@@ -147,16 +149,18 @@ impl Scheduler {
         let (mut input, mut results, mut latches) = (input, CallResults::default(), Latches::new());
         // The documents that the last dry run has changed, and those that others have written since it began.
         let (mut changed, mut written) = (None::<Vec<Address>>, self.watch_writes());
-        let mut dry_runs = 0;
+        let (documents, mut dry_runs) = (Arc::new(documents.into()), 0);
         loop {
-            let (collections, real, others) = (collections.clone(), step.clone(), Arc::clone(&written));
+            let (documents, real, others) = (Arc::clone(&documents), step.clone(), Arc::clone(&written));
             // A batch that waits for one of these latches has named its documents already.
             changed.iter_mut().for_each(|changed| changed.retain(|at| !latches.contains_key(&at.collection)));
             let attempt = owner.stage(move |replica, finishes| {
                 let next = match changed {
                     _ if dry_runs == DRY_RUNS_MAX => None,
-                    None if !HAS_THREADS || !replica.may_call_plugins(&collections) => None,
-                    None => replica.copy().map(|copy| BeforeSync::DryRun(Box::new(copy))),
+                    None if !HAS_THREADS || !replica.may_call_plugins((*documents).as_ref()) => None,
+                    None => replica
+                        .copy((*documents).as_ref().unwrap_or(&BTreeSet::new()))
+                        .map(|copy| BeforeSync::DryRun(Box::new(copy))),
                     Some(changed) => {
                         let others = others.lock();
                         let both: BTreeSet<_> =
@@ -308,7 +312,7 @@ impl Scheduler {
         // The real run logs the same events. `Dispatch::none` could disable their call sites for all threads.
         static SILENT: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
         let running = self.0.owner.blocking(move || {
-            let outcome = tracing::dispatcher::with_default(&SILENT, || results.during(step));
+            let outcome = tracing::dispatcher::with_default(&SILENT, || results.during_dry_run(step));
             (results, outcome)
         });
         running.await.unwrap_or_default()

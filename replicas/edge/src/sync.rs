@@ -175,7 +175,7 @@ impl Exchange {
         let welcome = match message {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
-                self.scheduler.sync([].into(), name, |replica, name| replica.leave_name(&name)).await?;
+                self.scheduler.sync(BTreeSet::new(), name, |replica, name| replica.leave_name(&name)).await?;
                 return Err(Error::NameTaken);
             }
             Answer::Refused(Refusal { kind, detail }) if kind == MOVE_WAITS => {
@@ -220,9 +220,7 @@ impl Exchange {
                 Ok(take_rules(replica, welcomed))
             };
             // Kept changes of any collection may become pending again.
-            let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
-            let all = known.collections().map(|collection| collection.id).collect();
-            self.check_welcome(self.scheduler.sync(all, welcome, follow).await?)?;
+            self.check_welcome(self.scheduler.sync(None, welcome, follow).await?)?;
             // Only the next hello finds out whether the edge's name is free in the new cluster.
             return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }

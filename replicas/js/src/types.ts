@@ -74,6 +74,7 @@ export interface Collection<T = JsonObject> {
   /** Applies an operation of the collection's policy, such as `{ inc: 1 }` to a counter. */
   operate(key: string, operation: Json, options?: WriteOptions): Promise<Written>;
   delete(key: string, options?: WriteOptions): Promise<Written>;
+  /** A deleted document is found while it has an open question. */
   conflicts(key: string): Promise<Conflicts>;
   /** `choices` has the paths of conflicts as keys. Pass the `etag` from `conflicts` as `ifMatch`. */
   settle(key: string, choices: Record<string, Choice>, options?: { ifMatch?: string }): Promise<Written>;
@@ -207,6 +208,10 @@ export interface Conflict {
   shown?: Json;
   /** Whether the collection's plugin chose `shown`. */
   byPlugin: boolean;
+  /** Whether a person has to decide. The filter `{ $waiting: true }` finds such documents. */
+  waiting?: boolean;
+  /** Why the resolver asks a person. `settle` answers. */
+  question?: string;
 }
 
 export interface Candidate {

@@ -90,3 +90,8 @@ const _: () = assert!(CLIENT_DELTA_CHANGES <= DELTA_CHANGES_MAX);
 /// Bytes of all documents that a write rule gets for one merge.
 #[doc(hidden)]
 pub const RULE_INPUT_BYTES_MAX: usize = 256 << 20;
+
+/// Questions that a document resolver returns from one call.
+pub const QUESTIONS_MAX: usize = 32;
+/// Length of the reason of a question, in bytes.
+pub const QUESTION_BYTES_MAX: usize = 1 << 10;

@@ -108,6 +108,54 @@ impl From<Policy> for String {
     }
 }
 
+/// The number of a document's open conflicts, and whether one of them waits for a person. A plain number reads as conflicts
+/// that wait, so rows and messages of earlier releases keep their meaning.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ConflictCount(pub u32);
+
+impl ConflictCount {
+    /// Set if a resolver has decided all conflicts.
+    const DECIDED: u32 = 1 << 31;
+    /// No document has room for more conflicts. The bits between count the questions at paths without another conflict.
+    const OPEN_BITS: u32 = 20;
+    const OPEN: u32 = (1 << Self::OPEN_BITS) - 1;
+
+    #[must_use]
+    pub fn new(open: u32, waits: bool) -> Self {
+        Self(open.min(Self::OPEN) | if open > 0 && !waits { Self::DECIDED } else { 0 })
+    }
+
+    /// Says that so many of the open conflicts are only questions.
+    #[must_use]
+    pub fn with_questions(self, questions: u32) -> Self {
+        Self(self.0 | questions.min((Self::DECIDED - 1) >> Self::OPEN_BITS) << Self::OPEN_BITS)
+    }
+
+    #[must_use]
+    pub const fn open(self) -> u32 {
+        self.0 & Self::OPEN
+    }
+
+    #[must_use]
+    pub const fn waits(self) -> bool {
+        self.0 > 0 && self.0 < Self::DECIDED
+    }
+
+    /// The number that an earlier release computes. Its edges raise an alarm if the core sends another one.
+    #[must_use]
+    pub const fn without_questions(self) -> u32 {
+        self.open().saturating_sub((self.0 & !Self::DECIDED) >> Self::OPEN_BITS)
+    }
+
+    /// All that it says beside the number of open conflicts.
+    #[must_use]
+    pub const fn marks(self) -> u32 {
+        self.0 & !Self::OPEN
+    }
+}
+
 /// One of the concurrent values in a conflict.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
@@ -288,6 +336,41 @@ pub struct DocumentConflict {
     pub merged: Option<Map<String, Value>>,
 }
 
+/// A decision that a document resolver leaves to a person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Question {
+    /// The JSON Pointer of the field; empty for the whole document.
+    pub path: String,
+    /// One sentence for the person.
+    pub reason: String,
+}
+
+impl Question {
+    /// A question about the field at `path`.
+    pub fn new(path: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { path: path.into(), reason: reason.into() }
+    }
+}
+
+/// The result of one step of a replay.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DocumentDecision {
+    /// What readers see, also while questions are open. `None` deletes the document.
+    pub document: Option<Map<String, Value>>,
+    /// They stay open until a person answers them.
+    pub questions: Vec<Question>,
+}
+
+impl DocumentDecision {
+    /// A document with its questions.
+    #[must_use]
+    pub const fn new(document: Option<Map<String, Value>>, questions: Vec<Question>) -> Self {
+        Self { document, questions }
+    }
+}
+
 /// A plugin that merges concurrent writes as whole documents. It must be deterministic.
 pub trait DocumentResolver: Send + Sync {
     /// The plugin's version.
@@ -298,6 +381,19 @@ pub trait DocumentResolver: Send + Sync {
     /// # Errors
     /// [`PluginError`] when the plugin refuses the conflict, fails or cannot run.
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError>;
+
+    /// Whether [`Self::decide`] can return questions.
+    fn asks(&self) -> bool {
+        false
+    }
+
+    /// The result of [`Self::merge`], with the decisions that the resolver leaves to a person.
+    ///
+    /// # Errors
+    /// The same as [`Self::merge`].
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
+        Ok(DocumentDecision::new(self.merge(conflict)?, Vec::new()))
+    }
 }
 
 /// The engine that stores and merges the documents of a collection. It is fixed when the collection is created.
@@ -465,6 +561,15 @@ pub enum Chooser<'a> {
 }
 
 impl<'a> Chooser<'a> {
+    /// The version of the resolver.
+    pub(crate) fn version(self) -> Option<PluginDigest> {
+        match self {
+            Self::Lww | Self::Json => None,
+            Self::Resolver(resolver) => Some(resolver.digest()),
+            Self::Document(resolver, _) => Some(resolver.version()),
+        }
+    }
+
     /// The chooser for the document with this key: a resolver that can merge whole documents does so.
     #[must_use]
     pub fn for_key(self, key: &'a str) -> Self {

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::automerge_id::AutomergeId;
 use crate::document::View;
-use crate::engine::{Open, Write};
-use crate::policy::{Conflict, present};
+use crate::engine::{AssessedConflicts, Open, OpenConflicts, Write};
+use crate::policy::{Candidate, Conflict, present};
 use crate::problem::{Problem, ProblemKind};
 use crate::{CollectionName, DocumentKey, ids};
 
@@ -301,6 +301,109 @@ pub struct OpenConflict {
     /// Whether the policy's plugin decided this conflict. Otherwise the built-in order did.
     #[serde(default)]
     pub by_plugin: bool,
+}
+
+/// Like [`Conflicts`], with the resolver's questions and the users who wrote the candidates.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Conflicts")]
+#[non_exhaustive]
+pub struct ConflictReport {
+    /// The collection's policy, with the digest of its plugin.
+    pub policy: String,
+    /// Why the policy's plugin did not decide the conflicts; see [`Read::fallback`].
+    pub fallback: Option<String>,
+    /// The version of the document.
+    pub etag: ETag,
+    /// The open conflicts and questions.
+    pub conflicts: Vec<ReportedConflict>,
+    /// The fields that the resolver adds to the view, such as `oversold`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, serde_json::Value>,
+    /// Whether the next write keeps the notes, as it does under a document resolver.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub notes_are_fields: bool,
+}
+
+/// One open conflict or question.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "OpenConflict")]
+#[non_exhaustive]
+pub struct ReportedConflict {
+    /// The JSON Pointer of the field or item; empty for the whole document.
+    pub path: String,
+    /// The value before the concurrent writes, if there is exactly one.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub ancestor: Option<serde_json::Value>,
+    /// The concurrent values.
+    pub candidates: Vec<ReportedCandidate>,
+    /// The value that the view shows at this path; `None` when the view leaves it out.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub shown: Option<serde_json::Value>,
+    /// Whether the policy's plugin decided this conflict.
+    #[serde(default)]
+    pub by_plugin: bool,
+    /// Whether it waits for a person.
+    #[serde(default)]
+    pub waiting: bool,
+    /// Why the resolver asks a person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question: Option<String>,
+}
+
+/// One of the concurrent values, with its user.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ReportedCandidate {
+    /// The value, its replica and its time.
+    #[serde(flatten)]
+    pub candidate: Candidate,
+    /// `ISSUER:SUBJECT`, if a signed-in user wrote the value and the core's history still says so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+}
+
+impl ConflictReport {
+    /// The report about the version `etag`, without users.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(policy: String, fallback: Option<String>, etag: ETag, assessed: AssessedConflicts) -> Self {
+        let AssessedConflicts { open, mut questions, waiting, notes_are_fields } = assessed;
+        let reported =
+            |Open { conflict: Conflict { path, ancestor, candidates }, shown, by_plugin }| ReportedConflict {
+                candidates: candidates
+                    .into_iter()
+                    .map(|candidate| ReportedCandidate { candidate, user: None })
+                    .collect(),
+                waiting: waiting.contains(&path),
+                question: questions.remove(&path),
+                path,
+                ancestor,
+                shown,
+                by_plugin,
+            };
+        let notes_are_fields = notes_are_fields && !open.notes.is_empty();
+        let conflicts = open.conflicts.into_iter().map(reported).collect();
+        Self { policy, fallback, etag, conflicts, notes: open.notes, notes_are_fields }
+    }
+}
+
+impl From<Conflicts> for ConflictReport {
+    fn from(Conflicts { policy, fallback, etag, conflicts, notes }: Conflicts) -> Self {
+        let waiting = conflicts.iter().filter(|open| !open.by_plugin).map(|open| open.conflict.path.clone()).collect();
+        let open = |OpenConflict { conflict, shown, by_plugin }| Open { conflict, shown, by_plugin };
+        let open = OpenConflicts { conflicts: conflicts.into_iter().map(open).collect(), notes };
+        Self::new(policy, fallback, etag, AssessedConflicts { open, waiting, ..AssessedConflicts::default() })
+    }
+}
+
+impl From<ConflictReport> for Conflicts {
+    fn from(ConflictReport { policy, fallback, etag, conflicts, notes, .. }: ConflictReport) -> Self {
+        let open = |ReportedConflict { path, ancestor, candidates, shown, by_plugin, .. }| {
+            let candidates = candidates.into_iter().map(|reported| reported.candidate).collect();
+            OpenConflict { conflict: Conflict { path, ancestor, candidates }, shown, by_plugin }
+        };
+        Self { policy, fallback, etag, conflicts: conflicts.into_iter().map(open).collect(), notes }
+    }
 }
 
 impl From<Open> for OpenConflict {

@@ -9,6 +9,7 @@ mod merge;
 use std::collections::{BTreeSet, VecDeque};
 
 use siphasher::sip128::SipHasher24;
+use skerry_model::policy::ConflictCount;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use self::merge::{Merge, Row};
@@ -237,7 +238,7 @@ impl Execution {
             let bytes = found.as_ref().map_or(0, |found| found.view.bytes().len());
             *work += ROW_WORK + bytes;
             // No index can make a count without a filter cheaper, so it has no budget.
-            if let (Matches::Count(count), true) = (&mut self.matches, self.query.0.filter.is_empty()) {
+            if let (Matches::Count(count), true) = (&mut self.matches, self.query.0.has_no_filter()) {
                 *count += 1;
                 continue;
             }
@@ -286,7 +287,13 @@ impl Execution {
         if key.as_str().starts_with(&query.prefix) { source.document(shard, &key) } else { Ok(None) }
     }
 
-    fn add(&mut self, found: Found) {
+    /// A source says in the number of conflicts whether they wait.
+    fn add(&mut self, mut found: Found) {
+        let conflicts = ConflictCount(found.conflicts);
+        if self.query.0.waiting.is_some_and(|wanted| wanted != conflicts.waits()) {
+            return;
+        }
+        found.conflicts = conflicts.open();
         match &mut self.matches {
             Matches::Page(page) => page.add(&self.query.0, found),
             Matches::Count(count) => *count += 1,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde_json::Value;
 use siphasher::sip::SipHasher24;
 use skerry_model::document::View;
 use skerry_model::limits::KEY_BYTES_MAX;
@@ -37,6 +38,8 @@ pub(crate) struct Compiled {
     pub(crate) fingerprint: u64,
     pub(crate) counts: bool,
     pub(crate) explains: bool,
+    /// From `$waiting`: whether a conflict of the document must wait for a person, or must not.
+    pub(crate) waiting: Option<bool>,
     /// The documents that the sender may read. `None` for all. It is also a part of `filter`.
     readable: Option<Filter>,
     /// Queries whose answers together are the answer of this one. Each can use another index.
@@ -62,7 +65,7 @@ impl Query {
         limits::check("the filter", identity.len(), limits::FILTER_BYTES_MAX, "bytes")?;
         json::push(&mut identity, "", &(collection.as_str(), &find.prefix, &find.sort));
         let fingerprint = SipHasher24::new().hash(&identity);
-        let filter = Filter::parse(&find.filter).map_err(|problem| problem.about("where"))?;
+        let (filter, waiting) = parse_filter(&find.filter).map_err(|problem| problem.about("where"))?;
         let order = parse_order(&find.sort).map_err(|problem| problem.about("sort"))?;
         let projection = find.fields.as_deref().map(Projection::parse).transpose();
         Ok(Self(Arc::new(Compiled {
@@ -77,6 +80,7 @@ impl Query {
             fingerprint,
             counts: find.count,
             explains: find.explain,
+            waiting,
             readable: None,
             branches: Vec::new(),
         })))
@@ -156,7 +160,7 @@ impl Query {
     /// Whether the answer is the number of all documents in the collection.
     #[must_use]
     pub fn counts_all(&self) -> bool {
-        self.0.counts && !self.0.explains && self.0.filter.is_empty() && self.0.prefix.is_empty()
+        self.0.counts && !self.0.explains && self.0.has_no_filter() && self.0.prefix.is_empty()
     }
 
     /// Checks that this can be a live query.
@@ -188,6 +192,10 @@ impl Compiled {
         }))
     }
 
+    pub(crate) fn has_no_filter(&self) -> bool {
+        self.filter.is_empty() && self.waiting.is_none()
+    }
+
     /// `None` once the budget of the matcher is spent.
     pub(crate) fn matches(&self, matcher: &mut Matcher, key: &DocumentKey, view: &View) -> Option<bool> {
         Some(key.as_str().starts_with(&self.prefix) && matcher.matches(&self.filter, key, Json(view.bytes()))?)
@@ -196,6 +204,15 @@ impl Compiled {
     pub(crate) fn position(&self, key: &DocumentKey, view: &View) -> Vec<u8> {
         order::position(&self.order, key, Json(view.bytes()))
     }
+}
+
+/// `$waiting` is about a version and not about its content, so it stands only at the top of a filter.
+fn parse_filter(filter: &Value) -> Result<(Filter, Option<bool>), Problem> {
+    let Some(waiting) = filter.get("$waiting") else { return Ok((Filter::parse(filter)?, None)) };
+    let waiting = waiting.as_bool().ok_or_else(|| malformed("$waiting must be true or false"))?;
+    let mut others = filter.as_object().cloned().unwrap_or_default();
+    others.remove("$waiting");
+    Ok((Filter::parse(&others.into())?, Some(waiting)))
 }
 
 fn parse_order(sort: &[String]) -> Result<Vec<SortField>, Problem> {

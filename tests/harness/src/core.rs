@@ -2,6 +2,7 @@
 //! simulated disk, with one log per shard.
 
 mod links;
+mod resolvers;
 
 use std::sync::Arc;
 
@@ -242,7 +243,7 @@ impl Core {
         let (index, catalog, effects) = (shard.index, shard.catalog.version, shard.header.effects);
         let scn = if is_cut { self.scn() } else { shard.header.scn };
         let progress = Progress { index, scn, resolved: scn, content: scn, catalog, effects };
-        let mut feed = Feed::new(&*shard.rows, &shard.catalog, progress).for_pull(pull);
+        let mut feed = Feed::new(&*shard.rows, &shard.catalog, progress).for_pull(pull).telling_waiting(is_cut);
         feed.takes_saved = false;
         feed
     }

@@ -12,7 +12,7 @@ use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::env::Clock as _;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, WriteRequest};
+use skerry_model::request::{Address, ConflictReport, WriteRequest};
 use skerry_model::testing::{CountingRandom, ManualClock};
 use skerry_model::{CollectionName, ShardId};
 use skerry_store::simulated::Disk;
@@ -263,6 +263,11 @@ impl Edge {
     /// The open conflicts of a document.
     pub fn conflicts(&mut self, at: &Address) -> skerry_model::request::Conflicts {
         self.replica().conflicts(at).expect("the document exists")
+    }
+
+    /// The same with the questions. `None` if the document is deleted and has none.
+    pub fn conflict_report(&mut self, at: &Address) -> Option<ConflictReport> {
+        self.replica().conflict_report(at).ok()
     }
 
     /// Why the core refused changes, one text for each stranded change.

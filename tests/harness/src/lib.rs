@@ -20,5 +20,7 @@ pub mod tills;
 pub mod waits;
 pub mod watching;
 
+/// The component of the resolver in `tests/resolver`, which asks a person.
+pub const ASKING_RESOLVER: &[u8] = include_bytes!("../../resolver/test-resolver.wasm");
 /// The component of the write rule in `tests/rule`.
 pub const RULE: &[u8] = include_bytes!("../../rule/test-rule.wasm");

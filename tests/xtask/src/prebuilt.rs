@@ -12,10 +12,18 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use skerry_toolchain::{Crate, Toolchain, Versions, toolchains};
 
-/// The bundled plugins, and the rule of the tests. The package of plugin NAME is `skerry-NAME`.
-const NAMES: [&str; 7] =
-    ["bounded-counter", "calendar-booking", "max-register", "multi-value", "ordered-list", "stock", TEST_RULE];
-const TEST_RULE: &str = "test-rule";
+/// The bundled plugins, and those of the tests. The package of plugin NAME is `skerry-NAME`.
+const NAMES: [&str; 8] = [
+    "bounded-counter",
+    "calendar-booking",
+    "max-register",
+    "multi-value",
+    "ordered-list",
+    "stock",
+    "test-resolver",
+    "test-rule",
+];
+
 /// Copies of plugins/wit. A published crate has only its own folder, and links would fail on Windows.
 const CONTRACT_COPIES: [&str; 2] = ["guest-sdk/wit", "plugins/runtime/wit"];
 const DIGESTS: &str = "plugins/prebuilt/digests.toml";
@@ -136,9 +144,9 @@ fn build(root: &Path, name: &'static str, toolchain: &Toolchain) -> Result<Vec<u
 
 /// The folder of a plugin's package, and the file of its component.
 fn paths(root: &Path, name: &str) -> (PathBuf, PathBuf) {
-    let (package, folder) = match name {
-        TEST_RULE => (root.join("tests/rule"), root.join("tests/rule")),
-        _ => (root.join("plugins/standard").join(name), root.join("plugins/prebuilt")),
+    let (package, folder) = match name.strip_prefix("test-") {
+        Some(kind) => (root.join("tests").join(kind), root.join("tests").join(kind)),
+        None => (root.join("plugins/standard").join(name), root.join("plugins/prebuilt")),
     };
     (package, folder.join(format!("{name}.wasm")))
 }

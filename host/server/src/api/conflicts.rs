@@ -36,12 +36,14 @@ struct ListParameters {
     #[schemars(range(min = 1, max = SCAN_LIMIT_MAX))]
     limit: Option<u32>,
     cursor: Option<String>,
+    /// Only the documents that wait for a person, or only those whose conflicts a resolver has decided.
+    waiting: Option<bool>,
 }
 
 async fn list(
     State(documents): State<DocumentService>,
     Extension(sender): Extension<Principal>,
-    Parameters(ListParameters { collection, prefix, limit, cursor }): Parameters<ListParameters>,
+    Parameters(ListParameters { collection, prefix, limit, cursor, waiting }): Parameters<ListParameters>,
 ) -> Result<Json<ConflictPage>, ProblemResponse> {
     let limit = limit.unwrap_or(SCAN_LIMIT_DEFAULT);
     if !(1..=SCAN_LIMIT_MAX).contains(&limit) {
@@ -49,5 +51,5 @@ async fn list(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let (rights, filter) = (sender.selectors_in(collection.as_ref(), &prefix), Filter { collection, prefix });
-    Ok(Json(documents.conflicted_within(rights, &filter, cursor.as_deref(), limit as usize).await?))
+    Ok(Json(documents.conflicted_within(rights, (&filter, waiting), cursor.as_deref(), limit as usize).await?))
 }

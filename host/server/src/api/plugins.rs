@@ -10,13 +10,13 @@ use axum::routing::{get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use skerry_api::bodies::{
-    Deployed, DocumentTrial, DocumentTrialResult, LastMerge, Plugin, PluginVersion, Rollback, RolledBack, Trial,
-    TrialResult,
+    Deployed, DocumentTrial, LastMerge, Plugin, PluginVersion, Rollback, RolledBack, Trial, TrialResult,
 };
 use skerry_api::extract::{AtDocument, Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::{JsonBody, OptionalJsonBody, RawBody};
 use skerry_api::problem::ProblemResponse;
+use skerry_api::resolvers::{AffectedPage, TrialWithQuestions};
 use skerry_api::respond::Json;
 use skerry_api::rules::{AllPlugins, DeploymentTrial, PluginWithExports, Verdict, WriteTrial};
 use skerry_model::limits::PLUGIN_BYTES_MAX;
@@ -34,6 +34,7 @@ use crate::shard::catalog::{self, Catalog};
 use crate::shard::read;
 
 const WASM: &str = "application/wasm";
+const AFFECTED: &str = "/v1/plugins/{name}/affected";
 const LAST_MERGE: &str = "/v1/collections/{collection}/documents/{key}/last-merge";
 
 pub(super) fn routes(node: Node, plugins: PluginService) -> Router {
@@ -48,7 +49,11 @@ pub(super) fn routes(node: Node, plugins: PluginService) -> Router {
 /// The routes that try a resolver. They change nothing, so requests are not logged.
 pub(super) fn trials(plugins: PluginService) -> Router {
     let route = post(try_resolver).layer(DefaultBodyLimit::max(TRIAL_BYTES_MAX));
-    Router::new().route("/v1/plugins/{name}/try", route).route(LAST_MERGE, get(last_merge)).with_state(plugins)
+    Router::new()
+        .route("/v1/plugins/{name}/try", route)
+        .route(LAST_MERGE, get(last_merge))
+        .route(AFFECTED, get(affected))
+        .with_state(plugins)
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
@@ -64,6 +69,9 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     trial.takes::<AnyTrial>().answers::<AnyTrialResult>(200).problems(NOT_FOUND);
     let mut last_merge = api.get(LAST_MERGE, "The last input that a document resolver gets for the view of a document");
     last_merge.answers::<LastMerge>(200).problems(&[ProblemKind::CollectionNotFound]);
+    let mut affected = api.get(AFFECTED, "Lists the documents in which something has built on a decision of a version");
+    affected.query::<AffectedParameters>().answers::<AffectedPage>(200).problems(NOT_FOUND);
+    affected.problems(&[ProblemKind::Refused]);
     let mut roll_back = api.post("/v1/plugins/{name}/rollback", "Returns to an earlier version");
     roll_back.takes::<Rollback>().without_body().answers::<RolledBack>(200).problems(NOT_FOUND);
     roll_back.problems(&[ProblemKind::NotWritableHere]);
@@ -177,7 +185,7 @@ struct AnyTrial {
 #[serde(untagged)]
 enum AnyTrialResult {
     Fields(TrialResult),
-    Document(DocumentTrialResult),
+    Document(TrialWithQuestions),
     Write(Verdict),
 }
 
@@ -191,10 +199,9 @@ async fn try_resolver(
         (Some(conflicts), None, None) => {
             plugins.try_resolver(name, Trial { conflicts, component }).await.map(AnyTrialResult::Fields)
         }
-        (None, Some(document), None) => plugins
-            .try_document_resolver(name, DocumentTrial { document, component })
-            .await
-            .map(AnyTrialResult::Document),
+        (None, Some(document), None) => {
+            plugins.try_asking_resolver(name, DocumentTrial { document, component }).await.map(AnyTrialResult::Document)
+        }
         _ => Err(Problem::new(ProblemKind::Malformed, "the body needs one of `conflicts`, `document` and `write`")),
     };
     Ok(Json(result?))
@@ -205,6 +212,22 @@ async fn last_merge(
     AtDocument(at): AtDocument,
 ) -> Result<Json<LastMerge>, ProblemResponse> {
     Ok(Json(plugins.last_merge(at).await?))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct AffectedParameters {
+    /// By default, the last version that was rolled back.
+    version: Option<PluginDigest>,
+    cursor: Option<String>,
+}
+
+async fn affected(
+    State(plugins): State<PluginService>,
+    Named(name): Named<PluginName>,
+    Parameters(AffectedParameters { version, cursor }): Parameters<AffectedParameters>,
+) -> Result<Json<AffectedPage>, ProblemResponse> {
+    Ok(Json(plugins.affected(name, version, cursor.as_deref()).await?))
 }
 
 async fn roll_back(

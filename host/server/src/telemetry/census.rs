@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use skerry_model::policy::ConflictCount;
 use skerry_model::{CollectionId, ShardId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 use tokio::sync::Semaphore;
@@ -27,12 +28,15 @@ pub(crate) struct Census {
     turn: Arc<Semaphore>,
     counted: Arc<Mutex<BTreeMap<ShardId, ShardCounts>>>,
     conflicts: Family<[(&'static str, String); 2], Gauge>,
+    waiting: Family<[(&'static str, String); 1], Gauge>,
     duplicate_bytes: Gauge,
 }
 
 #[derive(Default)]
 struct ShardCounts {
     conflicts: BTreeMap<CollectionId, i64>,
+    /// Documents that wait for a person.
+    waiting: BTreeMap<CollectionId, i64>,
     duplicate_bytes: usize,
 }
 
@@ -40,9 +44,12 @@ impl Census {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let (conflicts, duplicate_bytes) = (Family::default(), Gauge::default());
         registry.register("conflicts_open", "Open conflicts in the shards that this node leads", conflicts.clone());
+        let waiting = Family::default();
+        let help = "Documents with a question or an undecided conflict, in the shards that this node leads";
+        registry.register("documents_waiting", help, waiting.clone());
         let help = "Size of the rows that detect repeated changes of edges, in the shards that this node leads";
         registry.register("duplicate_detection_bytes", help, duplicate_bytes.clone());
-        Self { turn: Arc::new(Semaphore::new(1)), counted: Arc::default(), conflicts, duplicate_bytes }
+        Self { turn: Arc::new(Semaphore::new(1)), counted: Arc::default(), conflicts, waiting, duplicate_bytes }
     }
 
     /// Begins a new count in the background, unless the last one or its rest is not over.
@@ -72,6 +79,7 @@ impl Census {
     /// Sets the gauges to the result of the last count.
     pub(super) fn show(&self, node: &Node) {
         self.conflicts.clear();
+        self.waiting.clear();
         self.duplicate_bytes.set(0);
         for (shard, counts) in &*self.counted.lock() {
             let Some(shard) = node.shard(*shard).filter(|shard| shard.raft.is_leader()) else { continue };
@@ -81,6 +89,8 @@ impl Census {
                 let Some((name, collection)) = catalog.collection_by_id(*id) else { continue };
                 let labels = [("collection", name.to_string()), ("policy", collection.policy.to_string())];
                 self.conflicts.get_or_create(&labels).inc_by(*open);
+                let waiting = counts.waiting.get(id).copied().unwrap_or_default();
+                self.waiting.get_or_create(&[("collection", name.to_string())]).inc_by(waiting);
             }
         }
     }
@@ -98,9 +108,10 @@ fn count(rows: &dyn OrderedStore, format: Format, is_stopping: &dyn Fn() -> bool
     let source = ConflictSource::of(format, rows)?;
     let mut rest = Some(source.range(None));
     while let Some(range) = rest.filter(|_| !is_stopping()) {
-        let step = source.search(rows, range, CENSUS_STEP_ROWS)?;
-        for (position, open) in step.documents {
-            *counts.conflicts.entry(position.collection).or_default() += i64::from(open);
+        let step = source.search_counts(rows, range, CENSUS_STEP_ROWS)?;
+        for (position, count) in step.documents.into_iter().map(|(at, count)| (at, ConflictCount(count))) {
+            *counts.conflicts.entry(position.collection).or_default() += i64::from(count.open());
+            *counts.waiting.entry(position.collection).or_default() += i64::from(count.waits());
         }
         rest = step.rest;
     }

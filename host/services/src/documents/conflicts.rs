@@ -1,17 +1,20 @@
-//! Lists the documents with open conflicts, of all shards and collections.
+//! Reports the open conflicts of a document, and lists the documents that have some, of all shards and collections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skerry_api::bodies::{ConflictPage, ConflictedDocument};
 use skerry_channel::rights::Rights;
+use skerry_model::policy::ConflictCount;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, ConflictReport, Consistency};
 
 use super::DocumentService;
 use super::changes::Filter;
+use super::requests::{collection_at, not_found};
 use crate::documents::limits::SCAN_STEP;
 use crate::env::executor::compute;
-use crate::evaluate::{may_read_newest, storage_problem};
+use crate::evaluate::{may_read, may_read_conflicts, report_conflicts, storage_problem};
 use crate::membership::limits::STEER_PAUSE;
 use crate::node::steps::known;
 use crate::node::{Node, Shard};
@@ -22,6 +25,40 @@ use crate::shard::read;
 use crate::shard::record::Effect;
 
 impl DocumentService {
+    /// The conflicts of a document that rights with selectors must cover. A deleted document is found while it has a question.
+    pub(crate) async fn conflicts_within(
+        &self,
+        rights: Option<&Rights>,
+        at: Address,
+        consistency: Consistency,
+    ) -> Result<ConflictReport, Problem> {
+        let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
+        let as_of = self.be_as_fresh_as(&shard, &consistency, Some(&at)).await?;
+        let (context, rows) = (self.context(&shard), shard.state.store());
+        let (catalog, key) = (&context.catalog, at.key.clone());
+        let collection = match as_of {
+            Some(version) => collection_at(&rows, catalog, &at.collection, version)?,
+            None => known(catalog, &at.collection)?.clone(),
+        };
+        let find = || {
+            let Some((head, newest)) = read::newest(&rows, collection.id, &key)? else { return Ok(None) };
+            let past = as_of.map(|version| read::version_at(&rows, collection.id, &key, version)).transpose()?;
+            let place = (collection.id, &key);
+            let is_readable = may_read_conflicts(rights, catalog, place, &rows)?;
+            let seen = past.unwrap_or(Some(newest)).filter(|seen| match &seen.view {
+                Some(view) => is_readable && may_read(rights, catalog, place, Some(view)),
+                None => is_readable && seen.version.conflicts > 0 && seen.id == head.version,
+            });
+            Ok::<_, read::Error>(seen.map(|seen| (head, seen)))
+        };
+        let (head, seen) = find().map_err(|error| storage_problem(&error))?.ok_or_else(|| not_found(&at))?;
+        let plugin = catalog.digest(&collection.policy).into_iter().collect();
+        let job = move || report_conflicts(&rows, &context, (&collection, &key), (&head, &seen));
+        let failed =
+            || Problem::new(ProblemKind::Internal, "the conflicts could not be listed; the log has the details");
+        self.evaluator.run(plugin, head.stored.bytes as usize, job).await.ok_or_else(failed)?
+    }
+
     /// Reads a page of up to `limit` documents. The document that has waited longest comes first.
     pub async fn conflicted(
         &self,
@@ -29,15 +66,15 @@ impl DocumentService {
         cursor: Option<&str>,
         limit: usize,
     ) -> Result<ConflictPage, Problem> {
-        self.conflicted_within(None, filter, cursor, limit).await
+        self.conflicted_within(None, (filter, None), cursor, limit).await
     }
 
-    /// The same, with the documents that rights with selectors cover.
+    /// The same, with the documents that rights with selectors cover. `waiting` selects by whether they wait for a person.
     #[doc(hidden)]
     pub async fn conflicted_within(
         &self,
         rights: Option<Arc<Rights>>,
-        filter: &Filter,
+        (filter, waiting): (&Filter, Option<bool>),
         cursor: Option<&str>,
         limit: usize,
     ) -> Result<ConflictPage, Problem> {
@@ -45,7 +82,7 @@ impl DocumentService {
         let mut oldest = BTreeMap::new();
         for shard in self.node.shards() {
             // One more document tells whether there is another page.
-            oldest.extend(self.conflicted_in(shard, (filter, &rights), after.as_ref(), limit + 1).await?);
+            oldest.extend(self.conflicted_in(shard, (filter, &rights, waiting), after.as_ref(), limit + 1).await?);
         }
         let last = oldest.keys().take(limit).next_back().filter(|_| oldest.len() > limit);
         let cursor = last.map(|last| hex::encode(conflict::key(last)));
@@ -56,7 +93,7 @@ impl DocumentService {
     async fn conflicted_in(
         &self,
         shard: &Shard,
-        (filter, rights): (&Filter, &Option<Arc<Rights>>),
+        (filter, rights, waiting): (&Filter, &Option<Arc<Rights>>, Option<bool>),
         after: Option<&IndexPosition>,
         limit: usize,
     ) -> Result<BTreeMap<IndexPosition, ConflictedDocument>, Problem> {
@@ -78,10 +115,13 @@ impl DocumentService {
         while let Some(range) = rest {
             let (rows, rights, present) = (rows.clone(), rights.clone(), Arc::clone(&catalog));
             let search = move || {
-                let mut step = source.search(&rows, range, SCAN_STEP)?;
+                let mut step = source.search_counts(&rows, range, SCAN_STEP)?;
                 for (at, conflicts) in std::mem::take(&mut step.documents) {
-                    if may_read_newest(rights.as_deref(), &present, (at.collection, &at.key), &rows)? {
-                        step.documents.push((at, conflicts));
+                    let conflicts = ConflictCount(conflicts);
+                    if waiting.is_none_or(|wanted| wanted == conflicts.waits())
+                        && may_read_conflicts(rights.as_deref(), &present, (at.collection, &at.key), &rows)?
+                    {
+                        step.documents.push((at, conflicts.open()));
                     }
                 }
                 Ok::<_, read::Error>(step)

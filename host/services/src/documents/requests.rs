@@ -10,7 +10,8 @@ use skerry_model::engine::{Settled, Settlement, Write};
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{
-    Address, Conflicts, Consistency, Moment, OpenConflict, Page, Read, Scan, Stamp, VersionState, WriteRequest, Written,
+    Address, ConflictReport, Conflicts, Consistency, Moment, Page, Read, Scan, Stamp, VersionState, WriteRequest,
+    Written,
 };
 use skerry_model::{CollectionName, DocumentKey, PluginName, Scn, VersionId};
 use skerry_store::OrderedStore;
@@ -22,7 +23,7 @@ use super::queues::QueuedWrite;
 use super::recent::DocumentState;
 use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
 use crate::documents::limits::TRANSACTION_PATIENCE;
-use crate::evaluate::{Sender, WorkingDocument, automerge_id, etag, storage_problem};
+use crate::evaluate::{Sender, automerge_id, etag, storage_problem};
 use crate::fusion::slots::Slot;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -91,27 +92,11 @@ impl Documents for DocumentService {
     }
 
     async fn conflicts(&self, at: Address, consistency: Consistency) -> Result<Conflicts, Problem> {
-        let shard = Arc::clone(self.node.shard_of(&at.collection, &at.key));
-        self.be_as_fresh_as(&shard, &consistency, Some(&at)).await?;
-        let catalog = shard.state.catalog();
-        let collection = known(&catalog, &at.collection)?.clone();
-        let rows = shard.state.store();
-        let newest = read::newest(&rows, collection.id, &at.key).map_err(|error| storage_problem(&error))?;
-        let Some((head, seen)) = newest else { return Err(not_found(&at)) };
-        let fallback = seen.version.fallback.clone();
-        let read = self.read_of(&catalog, &collection, &at.key, seen).ok_or_else(|| not_found(&at))?;
-        let plugin = catalog.digest(&collection.policy).into_iter().collect();
-        let (context, key) = (self.context(&shard), at.key.clone());
-        let job = move || {
-            let (working, _) = WorkingDocument::load(&rows, &context, &collection, &key, None)?;
-            working.open(&context, &collection)
-        };
-        let computed = self.evaluator.run(plugin, head.stored.bytes as usize, job).await;
-        let failed =
-            || Problem::new(ProblemKind::Internal, "the conflicts could not be listed; the log has the details");
-        let open = computed.ok_or_else(failed)??.unwrap_or_default();
-        let conflicts = open.conflicts.into_iter().map(OpenConflict::from).collect();
-        Ok(Conflicts { policy: read.stamp.policy, fallback, etag: read.stamp.etag, conflicts, notes: open.notes })
+        self.conflict_report(at, consistency).await.map(Into::into)
+    }
+
+    async fn conflict_report(&self, at: Address, consistency: Consistency) -> Result<ConflictReport, Problem> {
+        self.conflicts_within(None, at, consistency).await
     }
 }
 

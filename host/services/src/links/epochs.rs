@@ -123,7 +123,7 @@ impl LinkService {
 }
 
 fn is_old_tombstone(head: &Head, before: Scn) -> bool {
-    !head.live && head.version.scn < before
+    !head.live && head.conflicts == 0 && head.version.scn < before
 }
 
 /// The documents to purge among the first heads of a range, and the rest of the range.

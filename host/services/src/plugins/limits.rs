@@ -41,3 +41,7 @@ pub const DRY_RUN_REFUSALS: usize = 20;
 pub const STAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const _: () = assert!(NODE_BULK_SILENCE_MAX.as_secs() > STAGE_TIMEOUT.as_secs());
+
+/// For one page of the documents that a wrong resolver has affected: the heads that are read, and the documents that are loaded.
+pub(super) const AFFECTED_HEADS_STEP: usize = 10_000;
+pub(super) const AFFECTED_LOADED_STEP: usize = 200;

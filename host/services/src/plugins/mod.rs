@@ -1,5 +1,6 @@
 //! Plugins of a cluster: deployment, updates of views after a change of version, and the audit of their results.
 
+mod affected;
 pub mod audit;
 mod bytecode;
 mod deploy;

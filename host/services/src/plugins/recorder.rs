@@ -9,7 +9,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use skerry_model::PluginDigest;
 use skerry_model::policy::{
-    ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, PluginError, Resolution, Resolver, Wants,
+    ConflictSet, DocumentConflict, DocumentDecision, DocumentResolver, MergePolicy, PluginError, Resolution, Resolver,
+    Wants,
 };
 
 use crate::evaluate::{Context, Resolvers};
@@ -88,7 +89,15 @@ impl DocumentResolver for Recorded<dyn Resolver> {
     }
 
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
+        Ok(self.decide(conflict)?.document)
+    }
+
+    fn asks(&self) -> bool {
+        self.inner.documents().is_some_and(DocumentResolver::asks)
+    }
+
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
         self.recorder.record(ResolverInput::Document(Box::new(conflict.clone())));
-        self.inner.documents().expect("`documents` hands out only a document resolver").merge(conflict)
+        self.inner.documents().expect("`documents` hands out only a document resolver").decide(conflict)
     }
 }

@@ -22,6 +22,7 @@ use crate::node::shard::Shard;
 use crate::plugins::limits::{HEALTH_PAUSE, REVIEW_PAUSE, REVIEW_RETRY_PAUSE, REVIEW_STEP};
 use crate::shard::DocumentId;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
+use crate::shard::format::Format;
 use crate::shard::keys::head::{self, Head};
 use crate::shard::read;
 
@@ -31,6 +32,8 @@ struct Judge {
     policy: String,
     settle: bool,
     replays_since: Option<Scn>,
+    /// From format 16 on, a version says whether its conflicts wait.
+    format: Format,
     /// The term in which this node leads. After another leader, this node must review all views again.
     term: Term,
 }
@@ -54,7 +57,8 @@ impl PluginService {
                 for (name, collection) in catalog.collections().filter(|(_, collection)| is_judged(collection)) {
                     let settle = collection.settles_at(self.node.peers().founding().cluster);
                     let policy = catalog.describe(&collection.policy);
-                    let judge = Judge { policy, settle, replays_since: replays, term: shard.term() };
+                    let judge =
+                        Judge { policy, settle, replays_since: replays, format: catalog.format, term: shard.term() };
                     if done.get(&collection.id) == Some(&judge) {
                         continue;
                     }
@@ -102,6 +106,7 @@ impl PluginService {
                     resolvers: self.documents.context(shard).resolvers,
                     replays_since,
                     merges_documents: BTreeMap::new(),
+                    revoked: catalog.revoked(collection, self.node.peers().founding().cluster),
                 };
                 let range = range.clone();
                 move || selection.candidates(&range)
@@ -225,6 +230,8 @@ struct Selection {
     replays_since: Option<Scn>,
     /// The answers of [`Self::may_merge_documents`] so far.
     merges_documents: BTreeMap<PluginDigest, bool>,
+    /// The versions whose settlements are decided again.
+    revoked: Vec<PluginDigest>,
 }
 
 impl Selection {
@@ -254,7 +261,13 @@ impl Selection {
             return Ok(true);
         }
         let newest = read::version(&self.shard.state.store(), *id, key, head.version);
-        let judged_by = newest.map_err(|error| storage_problem(&error).detail)?.version.plugin;
+        let newest = newest.map_err(|error| storage_problem(&error).detail)?.version;
+        let judged_by = newest.plugin;
+        let may_be_decided =
+            self.catalog.format >= Format::SELECTORS && judged_by.is_some() && newest.conflict_count().waits();
+        if may_be_decided || judged_by.is_some_and(|version| self.revoked.contains(&version)) {
+            return Ok(true);
+        }
         let active = self.catalog.digest(&self.collection.policy);
         Ok(match self.catalog.world(&self.collection.policy) {
             Some(_) if judged_by == active => false,

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use skerry_api::bodies::{DocumentTrial, DocumentTrialResult, LastMerge, Trial, TrialResult};
+use skerry_api::resolvers::TrialWithQuestions;
 use skerry_model::PluginName;
 use skerry_model::policy::{Conflict, ConflictSet, DocumentConflict, Resolver as _};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -28,6 +29,16 @@ impl PluginService {
         name: PluginName,
         trial: DocumentTrial,
     ) -> Result<DocumentTrialResult, Problem> {
+        Ok(self.try_asking_resolver(name, trial).await?.result)
+    }
+
+    /// The same, with the questions of the resolver.
+    #[doc(hidden)]
+    pub async fn try_asking_resolver(
+        &self,
+        name: PluginName,
+        trial: DocumentTrial,
+    ) -> Result<TrialWithQuestions, Problem> {
         self.run_trial(name, trial.component, move |plugin| merge(plugin, &trial.document)).await
     }
 
@@ -81,7 +92,7 @@ fn failed() -> Problem {
     Problem::new(ProblemKind::Internal, "the plugin could not be tried; the log has the details")
 }
 
-fn merge(plugin: &CompiledPlugin, conflict: &DocumentConflict) -> Result<DocumentTrialResult, Problem> {
+fn merge(plugin: &CompiledPlugin, conflict: &DocumentConflict) -> Result<TrialWithQuestions, Problem> {
     let resolver = match plugin {
         CompiledPlugin::Resolver(resolver) => resolver.documents(),
         CompiledPlugin::MergePolicy(_) => None,
@@ -89,13 +100,14 @@ fn merge(plugin: &CompiledPlugin, conflict: &DocumentConflict) -> Result<Documen
     let detail = "this plugin does not merge whole documents: try it with the conflicts of fields";
     let resolver = resolver.ok_or_else(|| Problem::new(ProblemKind::Refused, detail))?;
     let (fuel_before, began) = (plugin.calls().fuel(), Instant::now());
-    let document = resolver.merge(conflict).map_err(|error| Problem::new(ProblemKind::Refused, error.to_string()))?;
-    Ok(DocumentTrialResult {
+    let decided = resolver.decide(conflict).map_err(|error| Problem::new(ProblemKind::Refused, error.to_string()))?;
+    let result = DocumentTrialResult {
         time_us: u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX),
         digest: resolver.version(),
-        document,
+        document: decided.document,
         fuel: plugin.calls().fuel() - fuel_before,
-    })
+    };
+    Ok(TrialWithQuestions { result, questions: decided.questions })
 }
 
 /// Hands the resolver only the conflicts that it wants, as the merge engine does.

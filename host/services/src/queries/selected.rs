@@ -8,7 +8,7 @@ use skerry_channel::rights::Rights;
 use skerry_model::CollectionName;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, Conflicts, Consistency, Listed, Page, Read, Scan, WriteRequest, Written};
+use skerry_model::request::{Address, ConflictReport, Consistency, Listed, Page, Read, Scan, WriteRequest, Written};
 use skerry_query::{Find, Found, Query};
 
 use super::QueryService;
@@ -33,11 +33,13 @@ impl SelectedDocuments for QueryService {
         Ok(read)
     }
 
-    async fn conflicts(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Conflicts, Problem> {
-        self.get(rights, at.clone(), consistency).await?;
-        let conflicts = self.documents.conflicts(at.clone(), Consistency::Local).await;
-        // The document may have left the rights meanwhile.
-        self.get(rights, at, Consistency::Local).await.and(conflicts)
+    async fn conflicts(
+        &self,
+        rights: &Rights,
+        at: Address,
+        consistency: Consistency,
+    ) -> Result<ConflictReport, Problem> {
+        self.documents.conflicts_within(Some(rights), at, consistency).await
     }
 
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {

@@ -11,6 +11,7 @@ use skerry_channel::selection::{Coverage, Selection};
 use skerry_channel::subscription::{Entry, Subscription};
 use skerry_model::engine::json::JsonEngine;
 use skerry_model::engine::{Delta, Engine as _, Version, state};
+use skerry_model::policy::ConflictCount;
 use skerry_model::policy::EngineKind;
 use skerry_model::{CollectionId, DocumentKey, Origin, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
@@ -47,6 +48,8 @@ pub struct Feed<'a> {
     pub echoes_to: Option<&'a Origin>,
     /// Takes the place of the subscription (`selected.rs`).
     pub(super) selection: Option<&'a Selection>,
+    /// Whether the receiver reads the number of conflicts as a [`ConflictCount`].
+    takes_waiting: bool,
     /// Engines of the json collections that were read so far.
     engines: RefCell<BTreeMap<CollectionId, Option<JsonEngine>>>,
     /// Documents that were saved whole for this batch. They are stored, so that later pulls are faster.
@@ -68,6 +71,7 @@ impl<'a> Feed<'a> {
             takes_compact: false,
             echoes_to: None,
             selection: None,
+            takes_waiting: false,
             engines,
             folds,
         }
@@ -89,6 +93,13 @@ impl<'a> Feed<'a> {
 
     pub(super) fn selecting(self, selection: Option<&'a Selection>) -> Self {
         Self { selection, ..self }
+    }
+
+    /// With `true`, each document says whether its conflicts wait for a person.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn telling_waiting(self, takes_waiting: bool) -> Self {
+        Self { takes_waiting, ..self }
     }
 
     /// The documents that were saved whole for the batch, to be stored as folds.
@@ -521,6 +532,12 @@ impl Feed<'_> {
             None => None,
         };
         let withheld = (merge.is_none() && is_merged).then(|| TOO_LONG.to_owned());
+        let count = seen.version.conflict_count();
+        let conflicts = if self.takes_waiting {
+            ConflictCount::new(count.open(), count.waits()).0
+        } else {
+            count.without_questions()
+        };
         let mut document = Document {
             collection,
             key: key.clone(),
@@ -528,7 +545,7 @@ impl Feed<'_> {
             version: head.version,
             view: seen.view,
             plugin: seen.version.plugin,
-            conflicts: seen.version.conflicts,
+            conflicts,
             fallback: seen.version.fallback,
             merge,
             withheld,

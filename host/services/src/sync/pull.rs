@@ -167,17 +167,17 @@ impl SyncService {
 
     /// Reads what this node has applied after the cursors.
     async fn news(&self, pull: &Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
-        let (shown, selection) = (with.shows.filter(|_| follows_feeds(pull)), &with.selection);
+        let shown = with.shows.filter(|_| follows_feeds(pull));
         if shown != Some(Wholeness::Pieces) && self.has_all(pull)? {
             return Ok(Pulled::nothing(self.node.timeline()).into());
         }
-        let Some(shown) = shown else { return self.read_reserved(pull, selection, Versions::Newest).await };
+        let Some(shown) = shown else { return self.read_reserved(pull, with, Versions::Newest).await };
         // Before the wait, so that the cut includes the last piece of a link that this catalog calls whole.
         let may_mend =
             shown == Wholeness::Pieces && !has_linked_pieces(&self.newest_local_catalog(), &pull.subscription);
         let delay = self.unless_ending(self.reach_cut()).await?;
         let versions = Versions::OfCut { shown, may_mend: may_mend && delay.is_none() };
-        Ok(Delivery { delay, ..self.read_reserved(pull, selection, versions).await? })
+        Ok(Delivery { delay, ..self.read_reserved(pull, with, versions).await? })
     }
 
     /// Waits for a cut with all that this node has applied. If that takes too long, returns the reason.
@@ -291,14 +291,14 @@ impl SyncService {
     async fn read_reserved(
         &self,
         pull: &Pull,
-        selection: &Option<Arc<Selection>>,
+        with: &RequestAdditions,
         versions: Versions,
     ) -> Result<Delivery, Problem> {
         let mut bytes = pull.bytes_target() + DOCUMENT_BYTES_MAX;
         loop {
             let reserved = self.answers.reserve(bytes).await?;
-            let (service, pull, selection) = (self.clone(), pull.clone(), selection.clone());
-            let read = compute(self.node.readers(), move || service.read(&pull, selection.as_deref(), versions)).await;
+            let (service, pull, with) = (self.clone(), pull.clone(), with.clone());
+            let read = compute(self.node.readers(), move || service.read(&pull, &with, versions)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the change feed could not be read: see this node's log");
             let (delivery, folds) = read.ok_or_else(failed)?.map_err(|BatchError(problem)| problem)?;
@@ -315,12 +315,7 @@ impl SyncService {
     }
 
     /// Also returns folds to store.
-    fn read(
-        &self,
-        pull: &Pull,
-        selection: Option<&Selection>,
-        versions: Versions,
-    ) -> Result<(Delivery, Folds), BatchError> {
+    fn read(&self, pull: &Pull, with: &RequestAdditions, versions: Versions) -> Result<(Delivery, Folds), BatchError> {
         let shards = self.node.shards();
         // The progress before the catalogs and the rows. Newer rows are left for the next batch.
         let progress: Vec<_> = shards.iter().map(|shard| shard.state.progress()).collect();
@@ -328,7 +323,8 @@ impl SyncService {
         let rows: Vec<_> = stores.iter().map(|(catalog, rows)| (catalog, ReadAhead::new(rows))).collect();
         let mut feeds = Vec::new();
         for ((catalog, rows), progress) in rows.iter().zip(progress) {
-            feeds.push(Feed::new(rows, catalog, progress).for_pull(pull).selecting(selection));
+            let feed = Feed::new(rows, catalog, progress).for_pull(pull).selecting(with.selection.as_deref());
+            feeds.push(feed.telling_waiting(with.shows.is_some()));
         }
         let (mut batches, shows) = match (versions, CutReader::new(&feeds, pull)) {
             (Versions::OfCut { shown, may_mend }, Some(reader)) => reader.read(shown, may_mend)?,

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use skerry_model::VersionId;
 use skerry_model::document::View;
-use skerry_model::engine::rebase::{self, LateWrite};
+use skerry_model::engine::rebase::{self, LateMerge, LateWrite};
 use skerry_model::engine::{Version, Write};
-use skerry_model::policy::{Chooser, Conflict, EngineKind};
+use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
+use skerry_model::{PluginDigest, VersionId};
 use skerry_store::OrderedStore;
 
 use super::rights::{WriteRights, may_read};
@@ -23,14 +23,15 @@ pub(super) struct PastVersion {
     /// The view at that version. `None` if the document was deleted.
     pub(super) view: Option<View>,
     pub(super) has_fallback: bool,
+    pub(super) plugin: Option<PluginDigest>,
 }
 
 /// A write, with the version that its writer saw.
 pub(super) struct Based<'a> {
     pub(super) write: Cow<'a, Write>,
     pub(super) base: Option<PastVersion>,
-    /// The values of others that a translated write replaces.
-    pub(super) losers: Vec<Conflict>,
+    /// What the translation of the write has left to record.
+    pub(super) late: LateMerge,
     /// Whether the write was checked against the schema and the rule before it was translated.
     pub(super) is_checked: bool,
 }
@@ -67,9 +68,15 @@ pub(super) fn find<'a>(
         seen: found.version.seen.ok_or_else(unknown)?,
         view: found.view,
         has_fallback: found.version.fallback.is_some(),
+        plugin: found.version.plugin,
     };
     if found.version.epoch == working.epoch() {
-        return Ok(Based { write: Cow::Borrowed(write), base: Some(past), losers: Vec::new(), is_checked: false });
+        return Ok(Based {
+            write: Cow::Borrowed(write),
+            base: Some(past),
+            late: LateMerge::default(),
+            is_checked: false,
+        });
     }
     if let Write::Settle(_) = write {
         return Err(unknown());
@@ -85,16 +92,12 @@ pub(super) fn find<'a>(
     }
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
-    let (merged, losers) = match chooser {
-        _ if working.exists => late.merged_with_losers(&object(&working.view)?, &*engine, chooser)?,
-        Chooser::Document(..) => (late.resolved_with(None, &*engine, chooser)?, Vec::new()),
-        // A write brings back a document that somebody has deleted meanwhile.
-        _ => late.merged_with_losers(late.seen, &*engine, chooser)?,
-    };
+    let present = working.view.as_ref().map(View::object).transpose()?;
+    let (merged, late) = late.merge(present.as_ref(), &*engine, chooser)?;
     Ok(Based {
         write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)),
         base: None,
-        losers,
+        late,
         is_checked: true,
     })
 }

@@ -38,3 +38,7 @@ pub(super) const DELETIONS_PASSED_MAX: usize = 16;
 
 const _: () = assert!(PART_BYTES_MAX + skerry_model::limits::TRANSACTION_BYTES_MAX < RECORD_BYTES_MAX);
 const _: () = assert!(RECORD_BYTES_MAX > skerry_model::limits::STATE_BYTES_MAX);
+
+/// Versions of a document in which the users of its candidates are looked up, and their length in bytes.
+pub(super) const USER_SEARCH_VERSIONS_MAX: usize = 1_000;
+pub(super) const USER_SEARCH_BYTES_MAX: usize = 4 << 20;

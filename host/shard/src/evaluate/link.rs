@@ -12,6 +12,7 @@ use skerry_model::engine::lineage::EpochId;
 use skerry_model::engine::state::arbiter;
 use skerry_model::engine::{self, Delta, MergeDocument, Version};
 use skerry_model::policy::Chooser;
+use skerry_model::policy::ConflictCount;
 use skerry_model::problem::Problem;
 use skerry_store::OrderedStore;
 
@@ -178,7 +179,7 @@ impl LinkedMerge<'_> {
                 self.strand(Cause::Overwritten, reason.to_owned(), working.view.clone());
             }
             (working.revision, working.ancestry) = (revision, ancestry);
-            let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
+            let new = NewView { view, plugin: None, conflicts: ConflictCount::default(), fallback: None };
             self.push(working, changes, new, None, Some(Received { from: self.from, is_copy: true }));
         }
         Ok(MergeOutcome::Complete)

@@ -3,6 +3,7 @@
 
 mod authors;
 mod base;
+mod conflicts;
 mod deprecated;
 mod health;
 pub mod limits;
@@ -37,6 +38,8 @@ use skerry_model::{ClusterId, DocumentKey, Epoch, PluginDigest, Timeline, Versio
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::read;
 
+#[doc(hidden)]
+pub use conflicts::{SuspectVersion, may_read_conflicts, report_conflicts};
 #[expect(deprecated, reason = "it keeps its released path")]
 pub use deprecated::evaluate_linked;
 pub use health::Health;

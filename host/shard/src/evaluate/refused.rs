@@ -130,12 +130,32 @@ fn merged(
     chooser: Chooser<'_>,
 ) -> Result<Option<Fields>, Problem> {
     let viewed = match (chooser, present) {
-        (Chooser::Document(..), _) => late.resolved_with(present, engine, chooser)?,
+        (Chooser::Document(..), _) => return answered(late, present, engine, chooser),
         _ if *late.write == Write::Delete => return Ok(None),
         (Chooser::Resolver(_), Some(present)) => late.merged_with(present, engine, chooser)?,
         (_, present) => late.forced_on(present.unwrap_or(late.seen), engine)?,
     };
     Ok(rebase::decided(&viewed)?)
+}
+
+/// The result of a document resolver. Where it would ask a person, the applier has chosen the refused write.
+fn answered(
+    late: LateWrite<'_>,
+    present: Option<&Fields>,
+    engine: &dyn Engine,
+    chooser: Chooser<'_>,
+) -> Result<Option<Fields>, Problem> {
+    let (viewed, outcome) = late.merge(present, engine, chooser)?;
+    let mut merged = Value::from(rebase::decided(&viewed)?);
+    for path in outcome.asked() {
+        let own = Value::from(rebase::decided(&late.forced_on(late.seen, engine)?)?);
+        match (merged.pointer_mut(path), own.pointer(path)) {
+            _ if *late.write == Write::Delete => return Ok(None),
+            (Some(asked), Some(own)) if !path.is_empty() || asked.is_null() => *asked = own.clone(),
+            _ => return Err(cannot_apply("the resolver leaves a decision about it to a person")),
+        }
+    }
+    Ok(if let Value::Object(merged) = merged { Some(merged) } else { None })
 }
 
 fn cannot_apply(reason: &str) -> Problem {

@@ -14,8 +14,8 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Epoch, Writer};
 use skerry_store::OrderedStore;
 
-use super::working_document::NewView;
-use super::write::new_view;
+use super::working_document::{NewView, set_conflicts};
+use super::write::{new_view, stored_count};
 use super::{Context, WorkingDocument, chooser};
 use crate::evaluate::limits::{GONE_WRITERS_MIN, SHARED_WRITERS_GROWTH, TRANSIENT_WRITERS_MAX};
 use crate::shard::catalog::Collection;
@@ -112,7 +112,7 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
     let renewed = catch_unwind(AssertUnwindSafe(|| {
         let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
         let Some((next, created)) = document.renewed(&circumstances, chooser)? else { return Ok(None) };
-        let viewed = next.view(chooser)?;
+        let viewed = next.assess(chooser)?;
         let content =
             document.as_shared().filter(|_| is_shared).map(|it| it.content(working.lineage.id())).transpose()?;
         let lineage =
@@ -120,10 +120,10 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
         Ok::<_, Error>(Some(((next, created), lineage, viewed)))
     }));
     match renewed {
-        Ok(Ok(Some((renewed, lineage, viewed))))
-            if viewed.view == working.view && viewed.fallback.is_some() == has_fallback =>
+        Ok(Ok(Some((renewed, lineage, next))))
+            if next.viewed.view == working.view && next.viewed.fallback.is_some() == has_fallback =>
         {
-            working.versions.last_mut().expect("it was checked above").conflicts = viewed.conflicts;
+            set_conflicts(working.versions.last_mut().expect("it was checked above"), stored_count(context, &next));
             working.begin_epoch(context, collection, renewed, working.epoch.next(), lineage);
         }
         Ok(Ok(None)) => {}

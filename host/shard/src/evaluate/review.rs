@@ -22,10 +22,15 @@ pub fn review(
     let state = merge.state();
     note_failure(context, collection, &working, state.as_ref().err());
     state?;
+    let is_revoked = merge
+        .json()
+        .and(working.plugin())
+        .is_some_and(|by| context.catalog.revoked(collection, context.cluster).contains(&by));
     let mut deltas = deltas_of_no_change(&mut working)?;
     let resolver = context.resolver(&collection.policy)?;
     let new: NewView = settled_view(context, collection, &mut working, resolver.as_ref(), &mut deltas)?;
-    if working.reads_like(&new) {
+    // A settlement that replaces one of a revoked version must be stored, even with the same result.
+    if working.reads_like(&new) && (!is_revoked || deltas.is_empty()) {
         return Ok(None);
     }
     working.push(&context.core, context.time_ms(), new, Some(deltas));

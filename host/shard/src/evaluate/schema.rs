@@ -49,7 +49,7 @@ impl NextVersion<'_> {
             deltas,
             before: working.view.as_ref(),
             after: new.view.as_ref(),
-            has_conflicts: new.conflicts > 0,
+            has_conflicts: new.conflicts.open() > 0,
             choosers: [chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str()), built_in],
         })
     }

@@ -5,7 +5,7 @@ use skerry_model::document::View;
 use skerry_model::engine::lineage::{Lineage, SharedDocument};
 use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
-use skerry_model::policy::EngineKind;
+use skerry_model::policy::{ConflictCount, EngineKind};
 use skerry_model::problem::Problem;
 use skerry_model::request::{Conditions, ETag, Read, Stamp, WriteRequest};
 use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, VersionId};
@@ -47,6 +47,7 @@ pub struct WorkingDocument {
     head: Option<Head>,
     plugin: Option<PluginDigest>,
     fallback: Option<String>,
+    conflicts: ConflictCount,
     /// `false` if the document was never created or is deleted.
     pub(super) exists: bool,
     /// Whether it was deleted so long ago that the change feed no longer says so.
@@ -77,7 +78,7 @@ struct WorkingState {
 pub(super) struct NewView {
     pub(super) view: Option<View>,
     pub(super) plugin: Option<PluginDigest>,
-    pub(super) conflicts: u32,
+    pub(super) conflicts: ConflictCount,
     pub(super) fallback: Option<String>,
 }
 
@@ -128,7 +129,7 @@ impl WorkingDocument {
         if let Some(deleted) = working.head().filter(|head| !head.live).map(|head| head.version.scn) {
             let floor = feed::floor::<read::Error>(rows).map_err(|error| storage_problem(&error))?;
             let is_purged = working.document().is_some_and(|document| document.version() == *working.lineage.start());
-            working.was_deleted_long_ago = deleted <= floor || is_purged;
+            working.was_deleted_long_ago = (deleted <= floor || is_purged) && working.conflicts.open() == 0;
         }
         if head.is_none() {
             working.assign_automerge_id(context, collection);
@@ -203,7 +204,12 @@ impl WorkingDocument {
             epoch,
             first_epoch: epoch,
             revision: head.map_or(0, |head| head.revision),
-            ancestry: seen.as_ref().map(|seen| seen.version.ancestry.clone()).unwrap_or_default(),
+            ancestry: seen
+                .as_ref()
+                .map(|seen| seen.version.ancestry.clone())
+                .filter(|it| it.marks().is_none())
+                .unwrap_or_default(),
+            conflicts: seen.as_ref().map(|seen| seen.version.conflict_count()).unwrap_or_default(),
             lineage: Lineage::default(),
             claims: seen.as_ref().map(|seen| seen.version.claims.clone()).unwrap_or_default(),
             plugin: seen.as_ref().and_then(|seen| seen.version.plugin),
@@ -327,11 +333,24 @@ impl WorkingDocument {
     /// The ETag of the present version. `None` if there is no document. A new version of this evaluation has no ETag
     /// yet. It gets a value that no request header can contain.
     pub(super) fn etag(&self, context: &Context) -> Option<ETag> {
+        self.exists.then(|| self.newest_etag(context))
+    }
+
+    /// The same, also for a deleted document with an open question.
+    pub(super) fn etag_to_settle(&self, context: &Context) -> Option<ETag> {
+        (self.exists || self.conflicts.open() > 0).then(|| self.newest_etag(context))
+    }
+
+    fn newest_etag(&self, context: &Context) -> ETag {
         match (&self.head, self.versions.is_empty()) {
-            _ if !self.exists => None,
-            (Some(head), true) => Some(etag(context.timeline, head.version, self.plugin)),
-            _ => Some(ETag("\0".to_owned())),
+            (Some(head), true) => etag(context.timeline, head.version, self.plugin),
+            _ => ETag("\0".to_owned()),
         }
+    }
+
+    /// The plugin that has computed the present view.
+    pub(super) fn decided_by(&self) -> Option<PluginDigest> {
+        self.versions.last().map_or(self.plugin, |newest| newest.plugin)
     }
 
     /// Whether the built-in order has decided the present view in place of the plugin.
@@ -341,14 +360,14 @@ impl WorkingDocument {
 
     /// Whether readers see no difference between the stored and the new view.
     pub(super) fn reads_like(&self, new: &NewView) -> bool {
-        self.reads_much_like(new) && self.fallback == new.fallback
+        self.reads_much_like(new) && self.fallback == new.fallback && self.conflicts == new.conflicts
     }
 
-    /// The same, but the text of a failure may differ.
+    /// The same, but the text of a failure may differ, and so may whether the conflicts wait.
     pub(super) fn reads_much_like(&self, new: &NewView) -> bool {
         let conflicts = self.head.map_or(0, |head| head.conflicts);
         let both_decide = self.fallback.is_some() == new.fallback.is_some();
-        self.view == new.view && both_decide && conflicts == new.conflicts
+        self.view == new.view && both_decide && conflicts == new.conflicts.open()
     }
 
     /// Adds a version. `deltas` are the changes that the merge document took for it, or `None` for a strict document.
@@ -364,7 +383,7 @@ impl WorkingDocument {
     /// Adds a first version that was read without a merge. Drops the merge document, which lacks this change.
     pub(super) fn create(&mut self, author: &Author, time_ms: i64, plugin: Option<PluginDigest>, first: FirstVersion) {
         let FirstVersion { view, seen, delta } = first;
-        let new = NewView { view: Some(view), plugin, conflicts: 0, fallback: None };
+        let new = NewView { view: Some(view), plugin, conflicts: ConflictCount::default(), fallback: None };
         let merge = self.merge_effect(StoredChanges::Deltas(vec![delta]), seen, None);
         self.merge = None;
         self.add_version(author, time_ms, new, Some(merge));
@@ -373,18 +392,19 @@ impl WorkingDocument {
     fn add_version(&mut self, author: &Author, time_ms: i64, new: NewView, merge: Option<MergeEffect>) {
         let before = self.view.as_ref().map(|view| (view, self.stored));
         let (body, stored) = read::body(before, new.view.as_ref());
-        let version = VersionEffect {
+        let mut version = VersionEffect {
             origin: author.origin.name(),
             time_ms,
             body,
             stored,
             plugin: new.plugin,
-            conflicts: new.conflicts,
+            conflicts: 0,
             fallback: new.fallback,
             merge,
             shared: SharedVersion { received: None, revision: self.revision },
             ancestry: self.ancestry.clone(),
         };
+        set_conflicts(&mut version, new.conflicts);
         self.bytes += version.approximate_bytes();
         self.versions.push(version);
         self.exists = new.view.is_some();
@@ -463,6 +483,15 @@ impl WorkingDocument {
             automerge: self.automerge,
             versions,
         })
+    }
+}
+
+pub(super) fn set_conflicts(version: &mut VersionEffect, count: ConflictCount) {
+    version.conflicts = count.open();
+    if count.marks() != 0 {
+        version.ancestry = Ancestry::of_marks(count.marks());
+    } else if version.ancestry.marks().is_some() {
+        version.ancestry = Ancestry::default();
     }
 }
 

@@ -9,8 +9,9 @@ use serde_json::{Map, Value};
 
 use skerry_model::Scn;
 use skerry_model::document::{self, View};
-use skerry_model::engine::{self, Basis, Delta, Version, Viewed, Write, WriteContext};
-use skerry_model::policy::{Chooser, Resolver};
+use skerry_model::engine::rebase::LateMerge;
+use skerry_model::engine::{self, AssessedView, Basis, Delta, Settling, Version, Write, WriteContext};
+use skerry_model::policy::{Chooser, ConflictCount, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, DocumentChange, WriteRequest};
 use skerry_store::OrderedStore;
@@ -23,6 +24,7 @@ use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
 use crate::shard::catalog::Collection;
+use crate::shard::format::Format;
 use crate::shard::read;
 use crate::shard::record::DocumentEffect;
 
@@ -143,7 +145,10 @@ pub(super) fn evaluate(
         context.catalog.links.check_write(name, collection, context.timeline)?;
     }
     if request.conditions != Conditions::default() {
-        request.conditions.check(working.etag(context).as_ref())?;
+        let settles = matches!(request.write, Write::Settle(_));
+        request
+            .conditions
+            .check(if settles { working.etag_to_settle(context) } else { working.etag(context) }.as_ref())?;
     }
     if request.write == Write::Delete && !working.exists {
         return Err(Problem::new(
@@ -158,7 +163,9 @@ pub(super) fn evaluate(
     }
     let based = match &request.base {
         Some(named) => base::find(rows, rights, working, (&request.write, named))?,
-        None => Based { write: Cow::Borrowed(&request.write), base: None, losers: Vec::new(), is_checked: false },
+        None => {
+            Based { write: Cow::Borrowed(&request.write), base: None, late: LateMerge::default(), is_checked: false }
+        }
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
@@ -211,7 +218,7 @@ fn strict(
             working.ancestry.add(&context.core, working.revision);
         }
     }
-    let new = NewView { view, plugin: None, conflicts: 0, fallback: None };
+    let new = NewView { view, plugin: None, conflicts: ConflictCount::default(), fallback: None };
     working.push(&context.core, context.time_ms(), new, None);
     Ok(true)
 }
@@ -238,7 +245,7 @@ fn patched(seen: Option<Map<String, Value>>, patch: &Value) -> Result<Map<String
 fn merge(
     rights: WriteRights<'_>,
     working: &mut WorkingDocument,
-    Based { write, base, mut losers, is_checked }: Based<'_>,
+    Based { write, base, mut late, is_checked }: Based<'_>,
 ) -> Result<bool, Problem> {
     let WriteRights { context, collection, .. } = rights;
     let (write, base) = (&*write, base.as_ref());
@@ -249,7 +256,9 @@ fn merge(
     };
     let has_fallback = base.map_or_else(|| working.has_fallback(), |base| base.has_fallback);
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
-    let basis = Basis::new(chooser, !has_fallback);
+    let mut losers = std::mem::take(&mut late.losers);
+    let decided_by = base.map_or_else(|| working.decided_by(), |base| base.plugin);
+    let basis = Basis::new(chooser, !has_fallback).decided_by(decided_by).after(&late);
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
     let circumstances = WriteContext {
@@ -260,6 +269,7 @@ fn merge(
         seen: seen.as_ref(),
     };
     let is_of_client = matches!(write, Write::Merge { .. });
+    let may_answer = matches!((write, chooser), (Write::Settle(_), Chooser::Document(..)));
     let before = (base.is_some() || is_of_client).then(|| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
     let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
@@ -283,6 +293,10 @@ fn merge(
         } else {
             next.check()?;
             rights.judge(working.key(), working.view.as_ref(), view)?;
+            // Its answers overrule candidates that the view does not show.
+            if may_answer {
+                rights.judge_merged(working, &deltas[..1], view)?;
+            }
         }
         Ok(new)
     });
@@ -324,7 +338,9 @@ pub(super) fn settled_view(
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     deltas.extend(merge.join(&context.core, context.time_ms()));
     let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
-    let concluded = merge.conclude(&context.core, chooser, collection.settles_at(context.cluster));
+    let revoked = context.catalog.revoked(collection, context.cluster);
+    let settling = Settling { is_on: collection.settles_at(context.cluster), revoked: &revoked };
+    let concluded = merge.conclude_and_assess(&context.core, chooser, settling);
     let was_settled = concluded.as_ref().is_ok_and(|(_, written)| !written.is_empty());
     let viewed = concluded.map(|(viewed, written)| {
         deltas.extend(written);
@@ -341,7 +357,7 @@ pub(super) fn new_view(
     resolver: Option<&Arc<dyn Resolver>>,
 ) -> Result<NewView, Problem> {
     let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
-    let viewed = merge.view(chooser(&collection.policy, resolver).for_key(working.key.as_str()));
+    let viewed = merge.assess(chooser(&collection.policy, resolver).for_key(working.key.as_str()));
     counted_view(context, collection, working, viewed, false)
 }
 
@@ -350,18 +366,27 @@ fn counted_view(
     context: &Context,
     collection: &Collection,
     working: &WorkingDocument,
-    viewed: Result<Viewed, engine::Error>,
+    viewed: Result<AssessedView, engine::Error>,
     was_settled: bool,
 ) -> Result<NewView, Problem> {
     let merge = working.merge.as_ref().expect("a collection that merges has a merge document");
     note_failure(context, collection, working, viewed.as_ref().err());
-    let viewed = viewed?;
+    let (conflicts, viewed) = viewed.map(|assessed| (stored_count(context, &assessed), assessed.viewed))?;
     let plugin = context.catalog.digest(&collection.policy);
     // Without a conflict, a resolver has decided nothing.
     if let Some(digest) = plugin.filter(|_| was_settled || viewed.conflicts > 0 || merge.plugin().is_some()) {
         context.health.note(digest, collection.id, working.key(), viewed.failed);
     }
-    Ok(NewView { view: viewed.view, plugin, conflicts: viewed.conflicts, fallback: viewed.fallback })
+    Ok(NewView { view: viewed.view, plugin, conflicts, fallback: viewed.fallback })
+}
+
+/// In older formats, every conflict waits.
+pub(super) fn stored_count(context: &Context, assessed: &AssessedView) -> ConflictCount {
+    if context.catalog.format < Format::SELECTORS {
+        ConflictCount::new(assessed.viewed.conflicts, true)
+    } else {
+        assessed.count()
+    }
 }
 
 /// Counts a failure on a document if it was the fault of the merge policy.

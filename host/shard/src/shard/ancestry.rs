@@ -13,6 +13,16 @@ use super::limits::ANCESTORS_MAX;
 pub struct Ancestry(Vec<(u32, u64)>);
 
 impl Ancestry {
+    /// A merge document needs no ancestry, so from format 16 on its versions use the field for the
+    /// [marks](skerry_model::policy::ConflictCount::marks) of their conflicts. No writer has revision 0.
+    pub(crate) fn of_marks(marks: u32) -> Self {
+        Self(vec![(marks, 0)])
+    }
+
+    pub(crate) fn marks(&self) -> Option<u32> {
+        if let [(marks, 0)] = self.0[..] { Some(marks) } else { None }
+    }
+
     pub fn add(&mut self, author: &Author, revision: u64) {
         let [a, b, c, d, ..] = author.actor;
         let writer = u32::from_be_bytes([a, b, c, d]);
@@ -29,7 +39,7 @@ impl Ancestry {
     /// The revision of the version itself.
     #[must_use]
     pub fn revision(&self) -> Option<u64> {
-        self.0.last().map(|(_, revision)| *revision)
+        self.0.last().map(|(_, revision)| *revision).filter(|_| self.marks().is_none())
     }
 
     /// Whether this version was written without knowledge of an `earlier` one, or after so many writers that nobody can tell.

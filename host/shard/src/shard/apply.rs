@@ -323,7 +323,8 @@ fn forget_entry(
     if is_shared || is_state || is_of_client() || has_intent() {
         return Ok(1);
     }
-    let head = read::head(rows, *id, key)?.filter(|head| head.version == version && !head.live);
+    // A question about the delete keeps the document until a person answers it.
+    let head = read::head(rows, *id, key)?.filter(|head| head.version == version && !head.live && head.conflicts == 0);
     let Some(head) = head else { return Ok(1) };
     let most = Limit { rows: DOCUMENT_ROWS_FORGOTTEN, bytes: DOCUMENT_BYTES_FORGOTTEN };
     let changes = change::of_all_epochs(*id, key);

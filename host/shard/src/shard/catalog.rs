@@ -22,7 +22,7 @@ use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::limits::{CATALOG_BYTES_MAX, COLLECTIONS_MAX};
 use skerry_model::policy::{EngineKind, Policy, World};
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
+use skerry_model::{CatalogVersion, ClusterId, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
 use self::indexes::{IndexId, IndexStep, Indexes};
 use self::links::{LinkStep, Links};
@@ -179,7 +179,7 @@ pub struct PluginVersion {
     /// The runtime profile under which the version was checked and runs. It needs a new deployment to run under another
     /// one.
     pub profile: String,
-    /// Whether the cluster itself has rolled the version back since it was deployed.
+    /// Whether the version was rolled back since it was deployed. Before format 16, only by the cluster itself.
     #[serde(default)]
     pub failed: bool,
 }
@@ -671,9 +671,22 @@ impl Catalog {
         plugin.active = to;
         plugin.revision = plugin.revision.saturating_add(self.links.own.is_some().into());
         plugin.rolled_back = reason.map(|reason| RolledBack { digest: from, reason: reason.clone() });
-        if let Some(version) = plugin.versions.iter_mut().find(|version| version.digest == from) {
-            version.failed |= reason.is_some();
+        let at = |digest| plugin.versions.iter().position(|version| version.digest == digest);
+        let (revokes, goes_back) = (self.format >= Format::SELECTORS, at(to) < at(from));
+        for version in &mut plugin.versions {
+            version.failed |= version.digest == from && (reason.is_some() || (revokes && goes_back));
+            version.failed &= version.digest != to || !revokes;
         }
+    }
+
+    /// The rolled-back versions whose settlements this cluster decides again in a collection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revoked(&self, collection: &Collection, cluster: ClusterId) -> Vec<PluginDigest> {
+        let Policy::Plugin { name, .. } = &collection.policy else { return Vec::new() };
+        let plugin = self.plugin(name).filter(|_| self.format >= Format::SELECTORS && collection.is_home(cluster));
+        let failed = plugin.into_iter().flat_map(|plugin| &plugin.versions).filter(|version| version.failed);
+        failed.map(|version| version.digest).filter(|digest| Some(*digest) != self.digest(&collection.policy)).collect()
     }
 
     /// Removes old versions that no collection names.

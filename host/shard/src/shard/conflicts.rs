@@ -5,6 +5,7 @@
 //! last step, readers scan the heads instead.
 
 use bytes::Bytes;
+use skerry_model::policy::ConflictCount;
 use skerry_model::{CollectionId, DocumentKey, Scn};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
@@ -33,6 +34,33 @@ pub(super) fn update(
         batch.delete(since_key);
     }
     Ok(())
+}
+
+/// The same from format 16 on, where the row says whether the conflicts wait. A document that begins to wait gets a new position.
+pub(super) fn update_count(
+    batch: &mut Batch,
+    rows: &dyn OrderedStore,
+    (collection, key): (CollectionId, &DocumentKey),
+    scn: Scn,
+    count: ConflictCount,
+) -> Result<(), Error> {
+    let since_key = conflict::since_key(collection, key);
+    if let Some(since) = rows.get(&since_key)? {
+        let mut position =
+            IndexPosition { since: keys::decode("conflict since", &since)?, collection, key: key.clone() };
+        let known = rows.get(&conflict::key(&position))?.map(|row| keys::decode("conflict", &row)).transpose()?;
+        if known == Some(count) {
+            return Ok(());
+        }
+        if count.waits() && known.is_some_and(|known: ConflictCount| !known.waits()) && position.since != scn {
+            batch.delete(conflict::key(&position));
+            position.since = scn;
+            batch.put(conflict::key(&position), keys::encode(&count));
+            batch.put(since_key, keys::encode(&scn));
+            return Ok(());
+        }
+    }
+    update(batch, rows, (collection, key), scn, count.0)
 }
 
 /// Adds the first documents in a range of heads to the index, and notes where the next step begins.
@@ -100,6 +128,17 @@ impl ConflictSource {
     /// # Errors
     /// [`Error`].
     pub fn search(self, rows: &dyn OrderedStore, range: KeyRange, most: usize) -> Result<SearchStep, Error> {
+        let mut step = self.search_counts(rows, range, most)?;
+        step.documents.iter_mut().for_each(|(_, count)| *count = ConflictCount(*count).open());
+        Ok(step)
+    }
+
+    /// The same, but each number is a [`ConflictCount`].
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[doc(hidden)]
+    pub fn search_counts(self, rows: &dyn OrderedStore, range: KeyRange, most: usize) -> Result<SearchStep, Error> {
         let (mut documents, mut last) = (Vec::new(), None);
         match self {
             Self::Index => {

@@ -297,7 +297,7 @@ pub struct DocumentEffect {
 }
 
 /// A new version of a document.
-#[derive(Debug, Clone, PartialEq, Serialize_tuple, Deserialize_tuple)]
+#[derive(Debug, Clone, PartialEq, Deserialize_tuple)]
 pub struct VersionEffect {
     /// The writer.
     pub origin: Origin,
@@ -315,11 +315,25 @@ pub struct VersionEffect {
     pub fallback: Option<String>,
     /// The merged changes. `None` in a strict collection.
     pub merge: Option<MergeEffect>,
-    #[serde(default, skip_serializing_if = "SharedVersion::is_unused")]
+    #[serde(default)]
     pub shared: SharedVersion,
-    /// Set only together with a revision in `shared`.
-    #[serde(default, skip_serializing_if = "Ancestry::is_empty")]
+    /// Set together with a revision in `shared`, or for the marks of the conflicts.
+    #[serde(default)]
     pub ancestry: Ancestry,
+}
+
+/// Leaves out the unused fields at the end, so that the records of older formats keep their bytes.
+impl Serialize for VersionEffect {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared, ancestry } = self;
+        if !ancestry.is_empty() {
+            (origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared, ancestry).serialize(serializer)
+        } else if !shared.is_unused() {
+            (origin, time_ms, body, stored, plugin, conflicts, fallback, merge, shared).serialize(serializer)
+        } else {
+            (origin, time_ms, body, stored, plugin, conflicts, fallback, merge).serialize(serializer)
+        }
+    }
 }
 
 /// What linked clusters need to know of a version.

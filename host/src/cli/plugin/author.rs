@@ -8,12 +8,13 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 use skerry_api::cli::{Output, Table};
 use skerry_author::examples::{self, ExampleResult};
-use skerry_author::simulation::{self, Simulation, SimulationReport};
+use skerry_author::simulation::{self, Coverage, Simulation};
 use skerry_author::{Language, PluginKind, Project};
 use skerry_guest::laws::Effort;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
+use skerry_model::policy::Question;
 use skerry_model::{PluginDigest, PluginName};
-use skerry_runtime::{CheckedPlugin, CompiledPlugin, LawChecker, Runtime, RuntimeProfile, Samples};
+use skerry_runtime::{CheckedPlugin, CompiledPlugin, EmbeddedExamples, LawChecker, Runtime, RuntimeProfile, Samples};
 
 use super::{Error, component, show, simulate};
 use crate::evaluator::limits::LAW_CASES_MIN;
@@ -132,7 +133,7 @@ pub(in crate::cli) struct Test {
 struct Tested {
     examples: usize,
     /// `None` if the plugin has no simulation file.
-    simulation: Option<SimulationReport>,
+    simulation: Option<Coverage>,
     #[serde(flatten)]
     checked: CheckedPlugin,
 }
@@ -151,17 +152,16 @@ impl Test {
             examples::try_on(&plugin, file)?;
         }
         output.note("checking the laws");
-        let samples = Samples {
-            conflicts: examples::conflicts(&files)?,
-            documents: examples::documents(&files)?,
-            ..Samples::default()
-        };
-        let (checker, writes) = (LawChecker::new(&RuntimeProfile::newest())?, examples::writes(&files)?);
-        let checked = checker.try_with_writes(checker.compile(&component)?, (&samples, &writes), effort(self.cases))?;
+        // The component has room for only some of very large examples.
+        let (embedded, mut samples) = (EmbeddedExamples::of(&component), Samples::default());
+        (samples.conflicts, samples.documents) = (examples::conflicts(&files)?, examples::documents(&files)?);
+        samples.conflicts.retain(|set| !set.conflicts.is_empty() && !embedded.conflicts.contains(set));
+        samples.documents.retain(|conflict| !embedded.documents.contains(conflict));
+        let checked = LawChecker::new(&RuntimeProfile::newest())?.check(&component, &samples, effort(self.cases))?;
         let file = self.folder.join(simulation::FILE);
         let simulation = if file.exists() {
             output.note(&format!("playing the edits of {}", simulation::FILE));
-            Some(Simulation::read(&file)?.run(&plugin, simulate::SEED, TEST_ROUNDS)?)
+            Some(Simulation::read(&file)?.cover(&plugin, simulate::SEED, TEST_ROUNDS)?)
         } else {
             None
         };
@@ -257,8 +257,8 @@ impl Try {
         }
         // The first call includes one-time setup, so the second one is measured.
         examples::try_on(&plugin, &self.file)?;
-        let tried = examples::try_on(&plugin, &self.file)?;
-        Ok(output.show(&tried, tried_text)?)
+        let (tried, questions) = examples::try_with_questions(&plugin, &self.file)?;
+        Ok(output.show(&Tried { tried, questions }, tried_text)?)
     }
 
     /// Time of the newest change of the example file or of a file of the plugin.
@@ -278,12 +278,23 @@ fn show_log(project: &Project, plugin: &CompiledPlugin, file: &Path, output: Out
     Ok(())
 }
 
-fn tried_text(tried: &ExampleResult) -> String {
+#[derive(Serialize)]
+struct Tried {
+    #[serde(flatten)]
+    tried: ExampleResult,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    questions: Vec<Question>,
+}
+
+fn tried_text(Tried { tried, questions }: &Tried) -> String {
     let mut text = String::new();
     let value = |value: &serde_json::Value| serde_json::to_string_pretty(value).expect("a value has a JSON form");
     for (origin, view) in &tried.apart {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{origin} alone: {view}");
+    }
+    for Question { path, reason, .. } in questions {
+        let _ = writeln!(text, "asks about {path:?}: {reason}");
     }
     let expected = if tried.expected { ", as expected" } else { "" };
     let _ = write!(text, "{}\n{} fuel, {} µs{expected}", value(&tried.result), tried.fuel, tried.microseconds);

@@ -1,6 +1,7 @@
 //! `skerry plugin`: WebAssembly components that resolve conflicts between concurrent writes, define how states merge, or judge
 //! writes.
 
+mod affected;
 mod author;
 mod show;
 mod simulate;
@@ -62,6 +63,16 @@ pub(super) enum Plugin {
         /// Digest of the version to return to, or its first digits [default: the previous version]
         #[arg(long, value_name = "DIGEST")]
         to: Option<Digits>,
+    },
+    /// List the documents in which a write, a delete or an epoch has built on a decision of a version. A rollback cannot repair them
+    #[command(after_help = "Example:\n  skerry plugin affected stock")]
+    Affected {
+        /// Name of the plugin
+        #[arg(add = complete::plugins())]
+        name: PluginName,
+        /// Digest of the version, or its first digits [default: the last version that was rolled back]
+        #[arg(long, value_name = "DIGEST")]
+        by: Option<Digits>,
     },
     /// List the plugins
     #[command(alias = "ls", after_help = "Example:\n  skerry plugin list")]
@@ -137,7 +148,17 @@ impl Plugin {
                     None => None,
                 };
                 let done = patiently("rolling back", client.roll_back(name, &Rollback { to })).await?;
-                Ok(output.show(&done, show::rolled_back)?)
+                output.show(&done, show::rolled_back)?;
+                affected::after_rollback(&client, &done, output).await;
+                Ok(())
+            }
+            Self::Affected { name, by } => {
+                let client = client()?;
+                let by = match by {
+                    Some(digits) => Some(digits.resolve(&client, name).await?),
+                    None => None,
+                };
+                affected::list(&client, name, by, output).await
             }
             Self::List => {
                 let found = patiently("listing", client()?.all_plugins()).await?;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use skerry_api::cli::{Output, Table};
-use skerry_author::simulation::{self, Simulation, SimulationReport};
+use skerry_author::simulation::{self, Coverage, Simulation, SimulationReport};
 
 use super::author::runtime;
 use super::{Error, component};
@@ -34,34 +34,50 @@ pub(in crate::cli) struct Simulate {
 impl Simulate {
     pub(super) fn run(&self, output: Output) -> Result<(), Error> {
         let folder = if self.plugin.is_dir() { &self.plugin } else { Path::new(".") };
-        let simulation = Simulation::read(self.file.as_ref().unwrap_or(&folder.join(simulation::FILE)))?;
+        let file = self.file.clone().unwrap_or_else(|| folder.join(simulation::FILE));
+        let simulation = Simulation::read(&file)?;
         let plugin = runtime()?.compile(&component(&self.plugin)?)?;
-        let outcome = simulation.run(&plugin, self.seed, self.rounds);
+        let outcome = simulation.cover(&plugin, self.seed, self.rounds);
         if let Err(simulation::Error::Found(found)) = &outcome
             && output.is_json()
         {
             output.show(found, ToString::to_string)?;
         }
-        let text = |report: &SimulationReport| {
+        let text = |report: &Coverage| {
             let mut table = Table::default();
             add_rows(&mut table, report);
             table.to_string()
         };
-        Ok(output.show(&outcome?, text)?)
+        let coverage = outcome?;
+        output.show(&coverage, text)?;
+        match coverage.gaps() {
+            // One round only repeats a history.
+            gaps if gaps.is_empty() || self.rounds == 1 => Ok(()),
+            gaps => {
+                let reason =
+                    format!("in {} rounds, {}: change the file, or raise --rounds", self.rounds, gaps.join(", and "));
+                Err(simulation::Error::Form { path: file, reason }.into())
+            }
+        }
     }
 }
 
-pub(super) fn add_rows(table: &mut Table, report: &SimulationReport) {
-    let SimulationReport { rounds, steps, edits, plugin_calls, fallbacks, fallback } = report;
+pub(super) fn add_rows(table: &mut Table, coverage: &Coverage) {
+    let SimulationReport { rounds, steps, edits, plugin_calls, fallbacks, fallback } = &coverage.report;
     let held =
         format!("the invariants hold in {rounds} rounds, with {steps} steps and {plugin_calls} calls to the plugin");
     table.row([&"simulation", &held]);
-    let made: Vec<_> = edits.iter().map(|(name, count)| format!("{name}: {count}")).collect();
-    table.row([&"edits", &made.join(", ")]);
+    for (name, counts) in [("edits", edits), ("invariants", &coverage.invariants)] {
+        let counts: Vec<_> = counts.iter().map(|(name, count)| format!("{name}: {count}")).collect();
+        table.row([&name, &counts.join(", ")]);
+    }
+    if coverage.questions > 0 {
+        table.row([&"questions", &format!("open after {} steps", coverage.questions)]);
+    }
     let reason = fallback.as_ref().map(|reason| format!(", the first: {reason}")).unwrap_or_default();
     table.row([&"fallbacks", &format!("{fallbacks}{reason}")]);
-    for (name, _) in edits.iter().filter(|(_, count)| **count == 0) {
-        table.row([&"worth knowing", &format!("the edit {name:?} never changed the document")]);
+    for gap in coverage.gaps() {
+        table.row([&"worth knowing", &gap]);
     }
     if *plugin_calls == 0 {
         table.row([&"worth knowing", &"the edits caused no conflict that the plugin decided"]);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use skerry_model::document;
-use skerry_model::engine::Write;
+use skerry_model::engine::{Settled, Settlement, Write};
 
 use super::filter::Filter;
 use super::history::REPLICAS;
@@ -14,8 +14,13 @@ use super::history::REPLICAS;
 const EDIT_VARIABLES: [&str; 3] = ["first", "replica", "time"];
 /// Variables, and fields of the record of an edit. A parameter with such a name would hide them.
 const RESERVED: [&str; 8] = ["first", "replica", "time", "history", "name", "before", "after", "latest"];
-const VERBS: [(&str, Verb); 4] =
-    [("put", Verb::Put), ("patch", Verb::Patch), ("create", Verb::Create), ("operation", Verb::Operation)];
+const VERBS: [(&str, Verb); 5] = [
+    ("put", Verb::Put),
+    ("patch", Verb::Patch),
+    ("create", Verb::Create),
+    ("operation", Verb::Operation),
+    ("answer", Verb::Answer),
+];
 
 /// The compiled content of a simulation file.
 pub struct Simulation {
@@ -44,6 +49,7 @@ pub(super) enum Verb {
     Patch,
     Create,
     Operation,
+    Answer,
 }
 
 #[derive(Deserialize)]
@@ -99,7 +105,9 @@ impl Edit {
         };
         let verbs: Vec<_> = VERBS.iter().filter_map(|(word, verb)| Some((*verb, fields.remove(*word)?))).collect();
         let [(verb, Value::String(code))] = &verbs[..] else {
-            return Err("it needs one jq filter in quotes, as `put`, `patch`, `create` or `operation`".to_owned());
+            return Err(
+                "it needs one jq filter in quotes, as `put`, `patch`, `create`, `operation` or `answer`".to_owned()
+            );
         };
         let parameter = |(name, values): (String, Value)| match values {
             _ if RESERVED.contains(&&*name) => Err(format!("the name `{name}` is reserved: rename the parameter")),
@@ -115,14 +123,22 @@ impl Edit {
     /// The write of a replica that shows `seen`; `None` if the edit does not apply there. `variables` are the values of
     /// [`EDIT_VARIABLES`] and of the parameters.
     pub(super) fn write(&self, seen: &Value, history: &Value, variables: &[&Value]) -> Result<Option<Write>, String> {
+        let asked = || history["questions"].as_array().into_iter().flatten().map(|question| &question["path"]);
         let applies = match self.verb {
             Verb::Put | Verb::Patch => !seen.is_null(),
             Verb::Create => seen.is_null(),
             Verb::Operation => true,
+            Verb::Answer => asked().next().is_some(),
         };
         let mut results = if applies { self.filter.run(seen, history, variables)? } else { Vec::new() };
         if results.len() > 1 {
             return Err(format!("it has {} results: join its parts with `|`, not with `,`", results.len()));
+        }
+        if let (Verb::Answer, [Value::Object(answers)]) = (self.verb, &mut results[..]) {
+            answers.retain(|path, _| asked().any(|asked| asked == path));
+            let conflicts: BTreeMap<_, _> =
+                std::mem::take(answers).into_iter().map(|(path, value)| (path, Settled::Value(value))).collect();
+            return Ok((!conflicts.is_empty()).then(|| Write::Settle(Settlement { conflicts, notes: BTreeMap::new() })));
         }
         let write = |result| match (self.verb, result) {
             (Verb::Operation, operation) => Ok(Write::Operation(operation)),

@@ -13,7 +13,7 @@ use crate::limits::FILTER_RESULTS_MAX;
 
 /// The functions that Skerry adds to jq. They read the variable [`HISTORY`].
 const PRELUDE: &str = include_str!("prelude.jq");
-/// `{names, edits}`: the names of all edits in the file, and the edits that a replica has received.
+/// `{names, edits, questions}`: the names of all edits in the file, those that a replica has received, and its open questions.
 const HISTORY: &str = "history";
 
 /// jq's library also refers to functions for dates, regular expressions and output, which are not built in here. It

@@ -26,6 +26,8 @@ pub use self::file::Simulation;
 use self::file::Verb;
 use self::history::{Action, History};
 use self::replicas::{Playback, Setup};
+#[doc(hidden)]
+pub use self::report::Coverage;
 pub use self::report::{Counterexample, Event, Fault, SimulationReport};
 use crate::limits::SHRINK_PLAYS_MAX;
 use crate::project;
@@ -66,8 +68,17 @@ impl Simulation {
     /// # Errors
     /// [`Error::Found`], or the file does not fit the plugin.
     pub fn run(&self, plugin: &CompiledPlugin, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
+        Ok(self.cover(plugin, seed, rounds)?.report)
+    }
+
+    /// The same, with the counts of the invariants.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub fn cover(&self, plugin: &CompiledPlugin, seed: u64, rounds: u32) -> Result<Coverage, Error> {
         let calls_before = plugin.calls().answered();
-        let report = match plugin {
+        let mut coverage = match plugin {
             CompiledPlugin::Resolver(rule) if !rule.resolves_fields() && rule.documents().is_none() => {
                 self.run_json(Chooser::Lww, rule.rule(), seed, rounds)?
             }
@@ -81,10 +92,11 @@ impl Simulation {
                 search(Setup { simulation: self, engine: &engine, chooser: Chooser::Lww, rule: None }, seed, rounds)?
             }
         };
-        Ok(SimulationReport { plugin_calls: plugin.calls().answered() - calls_before, ..report })
+        coverage.report.plugin_calls = plugin.calls().answered() - calls_before;
+        Ok(coverage)
     }
 
-    fn run_resolver(&self, resolver: &dyn Resolver, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
+    fn run_resolver(&self, resolver: &dyn Resolver, seed: u64, rounds: u32) -> Result<Coverage, Error> {
         self.run_json(Chooser::Resolver(resolver).for_key(&self.key), resolver.rule(), seed, rounds)
     }
 
@@ -94,7 +106,7 @@ impl Simulation {
         rule: Option<&dyn WriteRule>,
         seed: u64,
         rounds: u32,
-    ) -> Result<SimulationReport, Error> {
+    ) -> Result<Coverage, Error> {
         if self.edits.iter().any(|edit| edit.verb == Verb::Operation) {
             return Err(Error::NotForResolver);
         }
@@ -104,14 +116,14 @@ impl Simulation {
     }
 }
 
-fn search(setup: Setup<'_>, seed: u64, rounds: u32) -> Result<SimulationReport, Error> {
+fn search(setup: Setup<'_>, seed: u64, rounds: u32) -> Result<Coverage, Error> {
     let edits = &setup.simulation.edits;
     let mut report = SimulationReport { rounds, ..SimulationReport::default() };
-    let mut counts = vec![0; edits.len()];
+    let (mut counts, mut checks, mut questions) = (vec![0; edits.len()], vec![0; setup.simulation.invariants.len()], 0);
     for seed in (0..rounds).map(|round| seed.wrapping_add(round.into())) {
         let played = setup.play(&History::random(&mut Rng::with_seed(seed), edits, seed.is_multiple_of(2)));
         if let Some(fault) = played.fault.clone() {
-            let Playback { history, timeline, fault: last } = shrink(setup, played, &fault);
+            let Playback { history, timeline, fault: last, .. } = shrink(setup, played, &fault);
             let (fault, first) = (last.unwrap_or(fault), setup.simulation.first.clone());
             return Err(Error::Found(Box::new(Counterexample {
                 fault,
@@ -121,6 +133,8 @@ fn search(setup: Setup<'_>, seed: u64, rounds: u32) -> Result<SimulationReport, 
                 timeline,
             })));
         }
+        checks.iter_mut().zip(played.checks).for_each(|(sum, count)| *sum += count);
+        questions += played.asking_steps;
         for (step, event) in played.history.steps.iter().zip(played.timeline) {
             if let Action::Edit { index, .. } = step.action {
                 counts[index] += 1;
@@ -131,7 +145,8 @@ fn search(setup: Setup<'_>, seed: u64, rounds: u32) -> Result<SimulationReport, 
         }
     }
     report.edits = edits.iter().map(|edit| edit.name.clone()).zip(counts).collect();
-    if report.steps == 0 { Err(Error::NoEdit) } else { Ok(report) }
+    let invariants = setup.simulation.invariants.keys().cloned().zip(checks).collect();
+    if report.steps == 0 { Err(Error::NoEdit) } else { Ok(Coverage { report, invariants, questions }) }
 }
 
 fn shrink(setup: Setup<'_>, mut shortest: Playback, fault: &Fault) -> Playback {

@@ -6,3 +6,4 @@ def edits: $history.edits[];
 def edits($name):
   if any($history.names[]; . == $name) then edits | select(.name == $name)
   else error("there is no edit named \($name)") end;
+def questions: $history.questions[];

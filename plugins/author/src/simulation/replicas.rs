@@ -1,7 +1,7 @@
 //! Plays one history on a core and its edges, with the calls to the engine that these make in a cluster. A ledger outside
 //! the engine records the edits, and which of them each replica has received.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use skerry_model::document::View;
@@ -35,6 +35,10 @@ pub(super) struct Playback {
     pub(super) history: History,
     pub(super) timeline: Vec<Event>,
     pub(super) fault: Option<Fault>,
+    /// How often each invariant had a result.
+    pub(super) checks: Vec<usize>,
+    /// Steps after which their reader had an open question.
+    pub(super) asking_steps: usize,
 }
 
 struct Replicas<'a> {
@@ -45,6 +49,7 @@ struct Replicas<'a> {
     /// The deltas that the core has accepted or made, which edges pull.
     log: Vec<Delta>,
     ledger: Vec<LedgerEntry>,
+    checks: Vec<usize>,
 }
 
 struct Replica {
@@ -53,6 +58,8 @@ struct Replica {
     /// The view, or null.
     shown: Value,
     fallback: Option<String>,
+    /// The reasons of the open questions, by their paths.
+    questions: BTreeMap<String, String>,
     /// Indexes into the ledger.
     received: BTreeSet<usize>,
     unsent: Vec<(usize, Delta)>,
@@ -71,10 +78,17 @@ impl Setup<'_> {
     pub(super) fn play(self, history: &History) -> Playback {
         let settle = history.settle;
         let replicas = REPLICAS.iter().map(|name| Replica::new(name, self.engine)).collect();
-        let mut replicas =
-            Replicas { setup: self, settle, now_ms: START_MS, replicas, log: Vec::new(), ledger: Vec::new() };
+        let mut replicas = Replicas {
+            setup: self,
+            settle,
+            now_ms: START_MS,
+            replicas,
+            log: Vec::new(),
+            ledger: Vec::new(),
+            checks: vec![0; self.simulation.invariants.len()],
+        };
         let mut fault = replicas.start().err();
-        let (mut steps, mut timeline) = (Vec::new(), Vec::new());
+        let (mut steps, mut timeline, mut asking_steps) = (Vec::new(), Vec::new(), 0);
         for step in &history.steps {
             if fault.is_some() {
                 break;
@@ -87,16 +101,18 @@ impl Setup<'_> {
             };
             replicas.now_ms += STEP_MS;
             steps.push(step.clone());
-            let Replica { shown, fallback, .. } = &replicas.replicas[reader];
+            let Replica { shown, fallback, questions, .. } = &replicas.replicas[reader];
+            asking_steps += usize::from(!questions.is_empty());
+            let asked: String = questions.keys().map(|path| format!(" (asks {path:?})")).collect();
             timeline.push(Event {
                 replica: REPLICAS[step.replica],
-                action: self.describe(&step.action),
+                action: self.describe(&step.action) + &asked,
                 reader: REPLICAS[reader],
                 shown: shown.clone(),
                 fallback: fallback.clone(),
             });
         }
-        Playback { history: History { settle, steps }, timeline, fault }
+        Playback { history: History { settle, steps }, timeline, fault, checks: replicas.checks, asking_steps }
     }
 
     /// The rule for the writes of a replica.
@@ -256,15 +272,19 @@ impl Replicas<'_> {
         };
         replica.shown = view.as_ref().map(View::object).transpose().map_err(engine::Error::from)?.into();
         replica.fallback.clone_from(&fallback);
+        if matches!(self.setup.chooser, Chooser::Document(resolver, _) if resolver.asks()) {
+            replica.questions = replica.document.assess_conflicts(self.setup.chooser)?.questions;
+        }
         if failed { Err(Fault::Plugin { reason: fallback.unwrap_or_default() }) } else { Ok(()) }
     }
 
-    fn check(&self, at: usize) -> Result<(), Fault> {
+    fn check(&mut self, at: usize) -> Result<(), Fault> {
         let (replica, core) = (&self.replicas[at], &self.replicas[CORE]);
         let (simulation, received) = (self.setup.simulation, self.received(at));
-        for (name, filter) in &simulation.invariants {
+        for ((name, filter), checks) in simulation.invariants.iter().zip(&mut self.checks) {
             let results = filter.run(&replica.shown, &received, &[&simulation.first]);
             let results = results.map_err(|reason| Fault::Evaluation { name: name.clone(), reason })?;
+            *checks += usize::from(!results.is_empty());
             let reason = match results.into_iter().find(|result| *result != Value::Bool(true)) {
                 None => continue,
                 Some(Value::String(reason)) => reason,
@@ -272,13 +292,18 @@ impl Replicas<'_> {
             };
             return Err(Fault::Invariant { name: name.clone(), reason });
         }
-        if replica.shown != core.shown && replica.document.version() == core.document.version() {
-            return Err(Fault::Divergence { core: core.shown.clone() });
+        if replica.document.version() != core.document.version() {
+            Ok(())
+        } else if replica.shown != core.shown {
+            Err(Fault::Divergence { core: core.shown.clone() })
+        } else if replica.questions != core.questions {
+            Err(Fault::Divergence { core: json!({ "questions": core.questions }) })
+        } else {
+            Ok(())
         }
-        Ok(())
     }
 
-    /// The edits that a replica has received, oldest first, as the jq function `edits` reads them.
+    /// What the jq functions read: the edits that a replica has received, oldest first, and its open questions.
     fn received(&self, at: usize) -> Value {
         let received = &self.replicas[at].received;
         let record = |index: &usize| {
@@ -288,7 +313,13 @@ impl Replicas<'_> {
             record
         };
         let names = self.setup.simulation.edits.iter().map(|edit| edit.name.as_str()).collect();
-        Value::from_iter([("names", names), ("edits", received.iter().map(record).collect::<Value>())])
+        let questions =
+            self.replicas[at].questions.iter().map(|(path, reason)| json!({ "path": path, "reason": reason }));
+        Value::from_iter([
+            ("names", names),
+            ("edits", received.iter().map(record).collect::<Value>()),
+            ("questions", questions.collect()),
+        ])
     }
 }
 
@@ -300,6 +331,7 @@ impl Replica {
             document: engine.empty(),
             shown: Value::Null,
             fallback: None,
+            questions: BTreeMap::new(),
             received: BTreeSet::new(),
             unsent: Vec::new(),
             pulled: 0,

@@ -22,6 +22,35 @@ pub struct SimulationReport {
     pub fallback: Option<String>,
 }
 
+/// A [`SimulationReport`] that also tells whether the invariants have checked anything.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Coverage {
+    #[serde(flatten)]
+    pub report: SimulationReport,
+    /// How often each invariant had a result.
+    pub invariants: BTreeMap<String, usize>,
+    /// Steps after which a replica had an open question.
+    pub questions: usize,
+}
+
+impl Coverage {
+    /// One sentence for each edit and invariant that never applied.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        let never = |(name, count): (&String, &usize)| (*count == 0).then(|| format!("{name:?}"));
+        let edits = self
+            .report
+            .edits
+            .iter()
+            .filter_map(never)
+            .map(|name| format!("the edit {name} never changed the document"));
+        edits
+            .chain(self.invariants.iter().filter_map(never).map(|name| format!("the invariant {name} never applied")))
+            .collect()
+    }
+}
+
 /// The shortest history that was found to end in a fault.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Counterexample {

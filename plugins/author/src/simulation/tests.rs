@@ -1,6 +1,6 @@
 use serde_json::{Map, Value, json};
 use skerry_model::PluginDigest;
-use skerry_model::policy::{DocumentConflict, DocumentResolver, PluginError};
+use skerry_model::policy::{DocumentConflict, DocumentDecision, DocumentResolver, PluginError, Question};
 use skerry_runtime::{Runtime, RuntimeProfile, standard};
 
 use super::*;
@@ -36,6 +36,7 @@ fn simulate(file: &str, rule: &Rule, seed: u64, rounds: u32) -> Result<Simulatio
         seed,
         rounds,
     )
+    .map(|coverage| coverage.report)
 }
 
 #[track_caller]
@@ -149,6 +150,59 @@ fn mistakes_in_a_file_are_named() {
     check("'.n += 1'", ".n = 1", r#"its result is {"n":1}"#);
     check("'.n += 1'", r#""a" | test("a")"#, "no regular expressions");
     check("'.n += 1'", "repeat(true)", "more than 10000 results");
+}
+
+/// Adds up `n`, and asks if both sides have changed `status` in different ways.
+struct Asking;
+
+impl DocumentResolver for Asking {
+    fn version(&self) -> PluginDigest {
+        PluginDigest::of(b"asking")
+    }
+
+    fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
+        Ok(self.decide(conflict)?.document)
+    }
+
+    fn asks(&self) -> bool {
+        true
+    }
+
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
+        let DocumentConflict { base, current, incoming, merged, .. } = conflict.clone();
+        let [base, a, b, mut merged] = [base, current.value, incoming.value, merged].map(Value::from);
+        let n = |document: &Value| document["n"].as_i64().unwrap();
+        merged["n"] = (n(&a) + n(&b) - n(&base)).into();
+        let is_disputed = a["status"] != b["status"] && [&a, &b].iter().all(|side| side["status"] != base["status"]);
+        let questions = is_disputed.then(|| Question::new("/status", "Which one?"));
+        Ok(DocumentDecision::new(merged.as_object().cloned(), questions.into_iter().collect()))
+    }
+}
+
+#[test]
+fn a_question_is_open_until_it_is_answered_and_the_sum_is_exact() {
+    let file = r#"
+        first = { n = 0, status = "open" }
+        edits.add = '.n += 1'
+        edits.cancel = 'select(.status == "open") | .status = "cancelled"'
+        edits.complete = 'select(.status == "open") | .status = "completed"'
+        edits.decide = { answer = '{"/status": "cancelled"}' }
+        edits.never = 'select(.n < 0)'
+        invariants.sum = 'equal(.n; count(edits("add")))'
+        invariants.asked = """select(count(edits("decide")) == 0)
+            | equal(count(questions) > 0; count(edits("cancel")) > 0 and count(edits("complete")) > 0)"""
+        invariants.answered = 'select([edits | select(.latest).name] == ["decide"]) | equal([questions]; [])'
+        invariants.idle = 'select(.n < 0) | false'
+    "#;
+    let (simulation, engine) = (Simulation::parse(file).unwrap(), JsonEngine::new(JsonSettings::default()).unwrap());
+    let setup =
+        Setup { simulation: &simulation, engine: &engine, chooser: Chooser::Document(&Asking, "key"), rule: None };
+    let coverage = search(setup, 1, 4 * ROUNDS).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(
+        coverage.gaps(),
+        [r#"the edit "never" never changed the document"#, r#"the invariant "idle" never applied"#]
+    );
+    assert!(coverage.questions > 0);
 }
 
 fn check_standard(plugin: standard::Bundled) {

@@ -5,5 +5,5 @@ import { merge } from './plugin.js';
 
 test('a count that is no integer is refused', () => {
   const [base, current, incoming] = [{ remaining: 10 }, { value: { remaining: 7 } }, { value: { remaining: 'few' } }];
-  assert.throws(() => merge({ base, current, incoming, merged: incoming.value }), /no integer/);
+  assert.throws(() => merge({ base, current, incoming, merged: incoming.value, ask() {} }), /no integer/);
 });

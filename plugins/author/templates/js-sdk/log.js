@@ -54,7 +54,7 @@ function run() {
       plugin.check(judged);
     } else if (document) {
       for (const side of [document.current, document.incoming]) side.fields ??= [];
-      plugin.merge(document);
+      plugin.merge({ ...document, ask() {} });
     } else if (conflicts) {
       if (conflicts.length > 0) plugin.resolve(conflicts);
     } else {

@@ -9,9 +9,9 @@ export type Document = { [key: string]: any } | null;
 /** The exports of plugin.js for a document resolver, which merges concurrent writes as whole documents. */
 export interface DocumentResolver {
   /**
-   * Returns the document with both sides, or null to delete it. Equal conflicts must give equal results. If you cannot
-   * decide, throw an Error with one sentence for the readers of the document. They then see the result of the built-in
-   * order (the latest time wins). A TypeError or a missing `return` counts as a failure of the plugin.
+   * Returns the document with both sides, or null to delete it. Equal conflicts must give equal results. If a person must
+   * decide a part, call `ask`. If you can decide nothing, throw an Error with one sentence. Readers then see the result of
+   * the built-in order (the latest time wins). A TypeError or a missing `return` counts as a failure of the plugin.
    */
   merge(conflict: DocumentConflict): Document;
 }
@@ -28,6 +28,11 @@ export interface DocumentConflict {
   incoming: Side;
   /** What the policy `lww` would make of the three. */
   merged: Document;
+  /**
+   * Leaves a decision to a person. `path` is a JSON Pointer such as "/status", or "" for the whole document, and `reason`
+   * is one sentence. Readers see the document that you return. The question stays open until somebody answers it.
+   */
+  ask(path: string, reason: string): void;
 }
 
 /** One side of a conflict between documents. It can be the result of several writes. */

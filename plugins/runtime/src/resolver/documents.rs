@@ -1,14 +1,18 @@
-//! Calls to a resolver of the world `document-resolver`.
+//! Calls to a resolver of the world `document-resolver` or `asking-resolver`.
 
 use serde_json::{Map, Value};
 use skerry_model::PluginDigest;
 use skerry_model::document::{self, View};
-use skerry_model::policy::{DocumentConflict, DocumentResolver, FieldWrite, PluginError, Side};
+use skerry_model::limits::{QUESTION_BYTES_MAX, QUESTIONS_MAX};
+use skerry_model::policy::{
+    DocumentConflict, DocumentDecision, DocumentResolver, FieldWrite, PluginError, Question, Side,
+};
 
-use super::CompiledResolver;
+use super::{CompiledResolver, is_pointer};
 use crate::bindings;
-use crate::error::Failure;
+use crate::error::{Failure, beginning};
 use crate::instance::{Limiter, call, too_much};
+use crate::limits::PATH_BYTES_MAX;
 
 /// The result of a call to a document resolver.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,14 +42,7 @@ impl CompiledResolver {
         conflict: &DocumentConflict,
     ) -> Result<DocumentOutcome, Failure> {
         let profile = self.runtime.profile();
-        let input = bindings::DocumentConflict {
-            key: conflict.key.clone(),
-            base: conflict.base.as_ref().map(canonical).transpose()?,
-            current: handed_side(&conflict.current)?,
-            incoming: handed_side(&conflict.incoming)?,
-            merged: conflict.merged.as_ref().map(canonical).transpose()?,
-        };
-        check_size(&input, profile.input_bytes)?;
+        let input = handed(conflict, profile.input_bytes)?;
         let (answer, fuel) = call(
             &self.runtime,
             profile.output_bytes,
@@ -55,6 +52,24 @@ impl CompiledResolver {
         let answer = answer.map_err(|words| self.undecided(&words, fuel))?;
         let document = answer.map(|text| checked_document(&text, profile.output_bytes)).transpose()?;
         Ok(DocumentOutcome { document, fuel })
+    }
+
+    fn decide_in(
+        &self,
+        instance: &bindings::QuestionsPre<Limiter>,
+        conflict: &DocumentConflict,
+    ) -> Result<(DocumentDecision, u64), Failure> {
+        let profile = self.runtime.profile();
+        let input = handed(conflict, profile.input_bytes)?;
+        let (answer, fuel) = call(
+            &self.runtime,
+            profile.output_bytes + 2 * QUESTIONS_MAX * QUESTION_BYTES_MAX,
+            |store| instance.instantiate(store),
+            |resolver, store| resolver.call_decide_document(store, &input),
+        )?;
+        let answer = answer.map_err(|words| self.undecided(&words, fuel))?;
+        let document = answer.document.map(|text| checked_document(&text, profile.output_bytes)).transpose()?;
+        Ok((DocumentDecision::new(document, checked_questions(answer.questions).map_err(Failure::Plugin)?), fuel))
     }
 }
 
@@ -66,6 +81,28 @@ impl DocumentResolver for CompiledResolver {
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
         self.call_document(conflict).map(|outcome| outcome.document)
     }
+
+    fn asks(&self) -> bool {
+        self.questions.is_some()
+    }
+
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
+        match &self.questions {
+            Some(instance) => Ok(self.counted(self.decide_in(instance, conflict), |(_, fuel)| *fuel)?.0),
+            None => Ok(DocumentDecision::new(self.merge(conflict)?, Vec::new())),
+        }
+    }
+}
+
+fn handed(conflict: &DocumentConflict, bytes_max: usize) -> Result<bindings::DocumentConflict, Failure> {
+    let input = bindings::DocumentConflict {
+        key: conflict.key.clone(),
+        base: conflict.base.as_ref().map(canonical).transpose()?,
+        current: handed_side(&conflict.current)?,
+        incoming: handed_side(&conflict.incoming)?,
+        merged: conflict.merged.as_ref().map(canonical).transpose()?,
+    };
+    check_size(&input, bytes_max).map(|()| input)
 }
 
 fn canonical(document: &Map<String, Value>) -> Result<String, Failure> {
@@ -106,4 +143,23 @@ fn checked_document(text: &str, max: usize) -> Result<Map<String, Value>, Failur
     // The engine compares the result with stored documents, so 2.0 must become 2 as it does there.
     let checked = document::parse(text.as_bytes()).and_then(|document| View::of(&document)?.object());
     checked.map_err(|error| Failure::Plugin(format!("its result is no document: {error}")))
+}
+
+fn checked_questions(questions: Vec<bindings::Question>) -> Result<Vec<Question>, String> {
+    if questions.len() > QUESTIONS_MAX {
+        return Err(format!("it asked {} questions, the limit is {QUESTIONS_MAX}", questions.len()));
+    }
+    let checked = |bindings::Question { path, reason }| {
+        let shown = beginning(&path, 80);
+        if !is_pointer(&path) {
+            return Err(format!(
+                "its question needs a JSON Pointer of at most {PATH_BYTES_MAX} bytes, such as \"/status\", not {shown:?}"
+            ));
+        }
+        if reason.is_empty() || reason.len() > QUESTION_BYTES_MAX {
+            return Err(format!("its question about {shown:?} needs a reason of 1 to {QUESTION_BYTES_MAX} bytes"));
+        }
+        Ok(Question::new(path, reason))
+    };
+    questions.into_iter().map(checked).collect()
 }

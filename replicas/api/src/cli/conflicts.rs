@@ -1,6 +1,6 @@
 //! The commands for open conflicts between concurrent writes: list, show and settle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::pin::pin;
 
@@ -9,18 +9,22 @@ use futures::{StreamExt, TryStreamExt, future};
 use serde::Serialize;
 use serde_json::Value;
 use skerry_model::policy::{Choice, Policy};
-use skerry_model::request::{self, Address, Consistency, ETag, OpenConflict, SCAN_LIMIT_MAX};
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::{
+    Address, ConflictReport, Consistency, ETag, Listed, ReportedCandidate, ReportedConflict, SCAN_LIMIT_MAX,
+};
 use skerry_model::{CollectionName, DocumentKey, document};
+use skerry_query::{Answer, Find};
 
 use super::output::policy;
 use super::{Error, Output, Table, complete, patiently, plain, utc};
 use crate::bodies;
-use crate::client::Client;
+use crate::client::{self, Client};
 
 /// Open conflicts between concurrent writes
 #[derive(Debug, Clone, Subcommand)]
 pub enum Conflicts {
-    /// List the documents with open conflicts
+    /// List the documents with open conflicts, and whether they wait for a person
     #[command(alias = "ls", after_help = "Example:\n  skerry conflicts list stock")]
     List {
         /// Name of the collection [default: all collections]
@@ -80,6 +84,8 @@ struct Line {
     key: DocumentKey,
     conflicts: u32,
     etag: ETag,
+    /// Whether the document waits for a person.
+    waiting: bool,
 }
 
 impl Conflicts {
@@ -97,7 +103,7 @@ impl Conflicts {
             }
             Self::Show { collection, key } => {
                 let at = Address { collection: collection.clone(), key: key.clone() };
-                let found = patiently("reading", client.conflicts(&at, Consistency::Linearizable)).await?;
+                let found = patiently("reading", client.conflict_report(&at, Consistency::Linearizable)).await?;
                 Ok(output.show(&found, show)?)
             }
             Self::Settle(settle) => settle.run(client, output).await,
@@ -114,13 +120,13 @@ struct Settled {
 impl Settle {
     async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let at = Address { collection: self.collection.clone(), key: self.key.clone() };
-        let found = patiently("reading", client.conflicts(&at, Consistency::Linearizable)).await?;
-        let wanted = |open: &&OpenConflict| self.at.as_ref().is_none_or(|at| *at == open.conflict.path);
+        let found = patiently("reading", client.conflict_report(&at, Consistency::Linearizable)).await?;
+        let wanted = |open: &&ReportedConflict| self.at.as_ref().is_none_or(|at| *at == open.path);
         let mut settle: BTreeMap<_, _> = found
             .conflicts
             .iter()
             .filter(wanted)
-            .map(|open| (open.conflict.path.clone(), self.choice(open.shown.as_ref())))
+            .map(|open| (open.path.clone(), self.choice(open.shown.as_ref())))
             .collect();
         // If no conflict is open at this pointer, the node answers with the error.
         if settle.is_empty() {
@@ -131,6 +137,11 @@ impl Settle {
             return Ok(());
         }
         let accepts_view = self.candidate.is_none() && self.value.is_none() && !self.remove;
+        for question in
+            found.conflicts.iter().filter(wanted).filter_map(|open| open.question.as_ref()).filter(|_| accepts_view)
+        {
+            output.note(&format!("this answers with what readers see now: {}", plain(question)));
+        }
         if let Some(reason) = found.fallback.as_ref().filter(|_| accepts_view) {
             output
                 .note(&format!("warning: this accepts the latest write; the plugin did not decide: {}", plain(reason)));
@@ -155,26 +166,42 @@ impl Settle {
 
 /// Prints while it reads, because a collection can have any number of conflicts.
 async fn list(client: &Client, collections: &[CollectionName], output: Output) -> Result<(), Error> {
-    let mut table = Table::new(&["DOCUMENT", "CONFLICTS"]);
+    let mut table = Table::new(&["DOCUMENT", "CONFLICTS", "WAITING"]);
     let mut found = 0;
+    let mut print = |lines: Vec<Line>| {
+        found += lines.len();
+        for line in &lines {
+            if output.is_json() {
+                output.show(line, |_| String::new())?;
+            } else {
+                let waiting = if line.waiting { "for a person" } else { "no, decided" };
+                table.row([&format!("{}/{}", line.collection, line.key), &line.conflicts, &waiting]);
+            }
+        }
+        if output.is_json() || lines.is_empty() { Ok(()) } else { output.line(&std::mem::take(&mut table).to_string()) }
+    };
     for collection in collections {
+        let mut waiting = patiently("looking for open conflicts", waiting_keys(client, collection)).await?;
         let all = client.scan_all(collection, "", Consistency::Linearizable);
         let open = all.try_filter(|listed| future::ready(listed.conflicts > 0));
         let mut chunks = pin!(open.try_chunks(SCAN_LIMIT_MAX as usize));
         while let Some(chunk) = patiently("looking for open conflicts", chunks.next()).await {
-            for listed in chunk.map_err(|error| error.1)? {
-                found += 1;
-                if output.is_json() {
-                    let (collection, key) = (collection.clone(), listed.key);
-                    let line = Line { collection, key, conflicts: listed.conflicts, etag: listed.etag };
-                    output.show(&line, |_| String::new())?;
-                } else {
-                    table.row([&format!("{collection}/{}", listed.key), &listed.conflicts]);
-                }
-            }
-            if !output.is_json() {
-                output.line(&std::mem::take(&mut table).to_string())?;
-            }
+            let line = |Listed { key, etag, conflicts, .. }| {
+                let waiting = waiting.as_mut().is_none_or(|waiting| waiting.remove(&key));
+                Line { collection: collection.clone(), key, conflicts, etag, waiting }
+            };
+            print(chunk.map_err(|error| error.1)?.into_iter().map(line).collect())?;
+        }
+        // A scan leaves out the deleted documents, which can have a question.
+        for key in waiting.into_iter().flatten() {
+            let at = Address { collection: collection.clone(), key };
+            let report = match client.conflict_report(&at, Consistency::Linearizable).await {
+                Err(error) if error.problem().is_some_and(|it| it.kind == ProblemKind::DocumentNotFound) => continue,
+                report => report?,
+            };
+            let conflicts = u32::try_from(report.conflicts.len()).unwrap_or(u32::MAX);
+            let line = Line { collection: at.collection, key: at.key, conflicts, etag: report.etag, waiting: true };
+            print((conflicts > 0).then_some(line).into_iter().collect())?;
         }
     }
     if found == 0 {
@@ -183,11 +210,48 @@ async fn list(client: &Client, collections: &[CollectionName], output: Output) -
     Ok(())
 }
 
+/// The documents that wait for a person: from the list of a core node, or by a query at an edge. `None` if the server is too old to
+/// tell.
+async fn waiting_keys(
+    client: &Client,
+    collection: &CollectionName,
+) -> Result<Option<BTreeSet<DocumentKey>>, client::Error> {
+    let is_unknown = |error: &client::Error| {
+        error
+            .problem()
+            .is_some_and(|problem| !matches!(problem.kind, ProblemKind::Unavailable | ProblemKind::Overloaded))
+    };
+    let (mut keys, mut cursor) = (BTreeSet::new(), None);
+    loop {
+        let page = match client.waiting_documents(collection, cursor.as_deref()).await {
+            Err(error) if cursor.is_none() && is_unknown(&error) => break,
+            page => page?,
+        };
+        keys.extend(page.documents.into_iter().map(|document| document.key));
+        cursor = page.cursor;
+        if cursor.is_none() {
+            return Ok(Some(keys));
+        }
+    }
+    let mut find =
+        Find::matching(serde_json::json!({ "$waiting": true })).fields(Vec::<String>::new()).limit(SCAN_LIMIT_MAX);
+    loop {
+        let page = match client.find(collection, &find, Consistency::Linearizable).await {
+            Err(error) if is_unknown(&error) => return Ok(None),
+            answer => answer?,
+        };
+        let Answer::Page(page) = page else { return Ok(None) };
+        keys.extend(page.documents.into_iter().map(|found| found.key));
+        let Some(cursor) = page.cursor else { return Ok(Some(keys)) };
+        find = find.after(cursor);
+    }
+}
+
 fn place(path: &str) -> &str {
     if path.is_empty() { "the whole document" } else { path }
 }
 
-fn show(conflicts: &request::Conflicts) -> String {
+fn show(conflicts: &ConflictReport) -> String {
     let mut text = format!("policy {}", policy(&conflicts.policy));
     let mut add = |line: String| write!(text, "\n{line}").expect("a string takes every line");
     if let Some(reason) = &conflicts.fallback {
@@ -197,18 +261,25 @@ fn show(conflicts: &request::Conflicts) -> String {
         add("no open conflicts".to_owned());
     }
     for open in &conflicts.conflicts {
-        add(format!("\n{}", plain(place(&open.conflict.path))));
+        add(format!("\n{}", plain(place(&open.path))));
+        if open.by_plugin && !open.waiting {
+            add("  decided by the plugin".to_owned());
+        }
+        if let Some(question) = &open.question {
+            add(format!("  the plugin asks: {}", plain(question)));
+        }
         let value = |value: Option<&Value>| match value {
-            None | Some(Value::Null) if open.conflict.path.is_empty() => "(deleted)".to_owned(),
+            None | Some(Value::Null) if open.path.is_empty() => "(deleted)".to_owned(),
             None => "(left out)".to_owned(),
             Some(value) => value.to_string(),
         };
         let mut table = Table::default();
-        if let Some(ancestor) = &open.conflict.ancestor {
+        if let Some(ancestor) = &open.ancestor {
             table.row([&"  before", &"", &value(Some(ancestor))]);
         }
-        for (number, candidate) in open.conflict.candidates.iter().enumerate() {
-            let by = format!("by {} at {}", candidate.origin, utc(candidate.time));
+        for (number, ReportedCandidate { candidate, user, .. }) in open.candidates.iter().enumerate() {
+            let user = user.as_ref().map(|user| format!("{} on ", plain(user))).unwrap_or_default();
+            let by = format!("by {user}{} at {}", candidate.origin, utc(candidate.time));
             table.row([&"  candidate", &number, &value(Some(&candidate.value)), &by]);
         }
         table.row([&"  shown", &"", &value(open.shown.as_ref())]);
@@ -226,11 +297,11 @@ mod tests {
 
     #[test]
     fn conflicts_are_shown_with_candidates_and_view() {
-        let conflicts: request::Conflicts = serde_json::from_value(serde_json::json!({
+        let conflicts: ConflictReport = serde_json::from_value(serde_json::json!({
             "policy": "plugin:stock", "fallback": "fuel ran out", "etag": "t.1", "conflicts": [{
-                "path": "/remaining", "ancestor": 10, "shown": 8, "candidates": [
+                "path": "/remaining", "ancestor": 10, "shown": 8, "waiting": true, "question": "Who sold?", "candidates": [
                     { "value": 8, "origin": "shop-a", "sequence": 1, "time": 0 },
-                    { "value": 9, "origin": "shop-b", "sequence": 4, "time": 1000 },
+                    { "value": 9, "origin": "shop-b", "sequence": 4, "time": 1000, "user": "app:bo" },
                 ],
             }],
         }))
@@ -240,9 +311,10 @@ policy plugin:stock
 the policy's plugin did not decide: fuel ran out
 
 /remaining
+  the plugin asks: Who sold?
   before        10
   candidate  0  8   by shop-a at 1970-01-01T00:00:00.000Z
-  candidate  1  9   by shop-b at 1970-01-01T00:00:01.000Z
+  candidate  1  9   by app:bo on shop-b at 1970-01-01T00:00:01.000Z
   shown         8";
         assert_eq!(show(&conflicts), expected);
     }

@@ -10,6 +10,7 @@ mod exchange;
 mod issuers;
 mod queries;
 mod replicas;
+mod resolvers;
 mod rules;
 mod schemas;
 mod selectors;
@@ -346,8 +347,7 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub async fn conflicts(&self, at: &Address, consistency: Consistency) -> Result<Conflicts, Error> {
-        let path = format!("{}/conflicts?{}", document_path(at), consistency_parameter(&consistency));
-        self.send(Request::get(path)).await?.json()
+        self.conflict_report(at, consistency).await.map(Into::into)
     }
 
     /// Lists all collections.

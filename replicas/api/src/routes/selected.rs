@@ -8,7 +8,7 @@ use skerry_channel::rights::Rights;
 
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Address, Conflicts, Consistency, Page, Read, Scan, WriteRequest, Written};
+use skerry_model::request::{Address, ConflictReport, Consistency, Page, Read, Scan, WriteRequest, Written};
 use skerry_query::Query;
 
 use super::{Sender, Served};
@@ -21,8 +21,13 @@ pub trait SelectedDocuments: Send + Sync + 'static {
     /// See [`Documents::get`].
     async fn get(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Read, Problem>;
 
-    /// See [`Documents::conflicts`].
-    async fn conflicts(&self, rights: &Rights, at: Address, consistency: Consistency) -> Result<Conflicts, Problem>;
+    /// See [`Documents::conflict_report`].
+    async fn conflicts(
+        &self,
+        rights: &Rights,
+        at: Address,
+        consistency: Consistency,
+    ) -> Result<ConflictReport, Problem>;
 
     /// See [`Documents::scan`].
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem>;
@@ -60,10 +65,10 @@ impl<D: Documents> Served<D> {
         sender: &Sender,
         at: Address,
         consistency: Consistency,
-    ) -> Result<Conflicts, Problem> {
+    ) -> Result<ConflictReport, Problem> {
         match sender.as_deref().and_then(Principal::selectors) {
             Some(rights) => self.selected.documents()?.conflicts(&rights, at, consistency).await,
-            None => self.documents.conflicts(at, consistency).await,
+            None => self.documents.conflict_report(at, consistency).await,
         }
     }
 

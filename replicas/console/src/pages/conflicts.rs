@@ -9,12 +9,12 @@ use serde_json::Value;
 use skerry_api::bodies::Settle;
 use skerry_model::policy::{Candidate, Choice, Conflict, Policy};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Address, Conflicts, OpenConflict};
+use skerry_model::request::{Address, ConflictReport, Conflicts, OpenConflict, ReportedConflict};
 
 use super::edit::{self, Undoable};
 use super::playground;
 use crate::api::{Api, document_path, json, malformed};
-use crate::html::{Form, count, done, duration, sentence, shortened, table, time};
+use crate::html::{Form, count, done, duration, sentence, shortened, table, text, time};
 use crate::limits::{CANDIDATES_TARGET, CANDIDATES_UNFOLDED, CONFLICTS_MAX, INLINE_CHARS_MAX, STRING_PAGE_CHARS};
 use crate::links::{Action, Page, SeenDocument, ValueLink, ValueSource};
 use crate::values;
@@ -24,6 +24,10 @@ pub(super) fn path(at: &Address) -> String {
 }
 
 pub(super) fn read(api: &Api, at: &Address) -> Result<Conflicts, Problem> {
+    report(api, at).map(Into::into)
+}
+
+pub(super) fn report(api: &Api, at: &Address) -> Result<ConflictReport, Problem> {
     api.get(&path(at))
 }
 
@@ -66,6 +70,8 @@ pub(super) struct Explanation<'a> {
     pub(super) api: &'a Api,
     pub(super) at: &'a Address,
     pub(super) open: &'a Conflicts,
+    /// The same conflicts, with their questions and users.
+    pub(super) reported: &'a [ReportedConflict],
     pub(super) policy: &'a Policy,
     pub(super) may_write: bool,
 }
@@ -109,7 +115,8 @@ impl Explanation<'_> {
         // Without its plugin, a document is merged field by field, and later writes change it. Then no candidate has won.
         let is_shown =
             |&first: &usize| self.open.fallback.is_none() || open.shown.as_ref() == Some(&candidates[first].value);
-        let winner = order.first().copied().filter(|first| !open.by_plugin && is_shown(first));
+        let is_ordered = !open.by_plugin && self.reported[number].question.is_none();
+        let winner = order.first().copied().filter(|first| is_ordered && is_shown(first));
         let candidate = |&index: &usize| self.candidate(number, open, index, winner);
         let (unfolded, folded) = order.split_at(order.len().min(CANDIDATES_UNFOLDED));
         html! {
@@ -125,6 +132,9 @@ impl Explanation<'_> {
                         }
                         (candidates.len()) " values from writers who did not know of each other"
                     }
+                }
+                @if let Some(question) = &self.reported[number].question {
+                    p { span class="badge warning" { "The plugin asks" } " " (text(question)) }
                 }
                 (self.hint(number, "Two shops were offline, and each of them sold the last lantern."))
                 @for index in unfolded { (candidate(index)) }
@@ -155,6 +165,7 @@ impl Explanation<'_> {
     fn candidate(&self, number: usize, open: &OpenConflict, index: usize, winner: Option<usize>) -> Markup {
         let (candidate, has_won) = (&open.conflict.candidates[index], winner == Some(index));
         let reason = match (self.policy, winner.map(|winner| &open.conflict.candidates[winner])) {
+            (_, None) if self.reported[number].question.is_some() => "The plugin leaves the choice to you.".to_owned(),
             (_, None) if open.by_plugin => "The plugin took it into account.".to_owned(),
             (_, None) => "The plugin has not merged it.".to_owned(),
             (Policy::Json, _) if has_won => "Comes last in the order of Automerge, which ignores clocks.".to_owned(),
@@ -175,7 +186,11 @@ impl Explanation<'_> {
                     (self.value(open, &candidate.value, format!("{number}/candidates/{index}/value")))
                 }
                 span {
-                    strong { (values::name(&candidate.origin)) } " " (time(candidate.time))
+                    @match &self.reported[number].candidates[index].user {
+                        Some(user) => { strong { (values::name(user)) } " on " (values::name(&candidate.origin)) }
+                        None => strong { (values::name(&candidate.origin)) },
+                    }
+                    " " (time(candidate.time))
                     small {
                         @if has_won { span class="badge good" { "shown" } " " }
                         @if let Some(fields) = changed_fields(&open.conflict, &candidate.value) {
@@ -197,6 +212,7 @@ impl Explanation<'_> {
                 span {
                     strong {
                         @match self.policy {
+                            _ if self.reported[number].question.is_some() => "Until a person answers",
                             _ if !open.by_plugin => "The latest write to each field",
                             Policy::Plugin { name, .. } => { "Decision of the plugin " (name) }
                             _ => "Decision of the plugin",
@@ -263,7 +279,8 @@ pub(super) fn settle(api: &Api, seen: &SeenDocument, form: &Form) -> Result<Mark
         return Err(malformed("all conflicts are left open: choose a value for at least one"));
     }
     let body = Settle { settle };
-    let undo = edit::write(api, seen, Method::POST, &path(&seen.at), json(&body))?;
+    let is_deleted = open.conflicts.iter().any(|open| open.conflict.path.is_empty() && open.shown.is_none());
+    let undo = edit::write_to((api, seen), !is_deleted, Method::POST, &path(&seen.at), json(&body))?;
     Ok(settled(&open, &body.settle, &undo))
 }
 

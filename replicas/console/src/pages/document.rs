@@ -7,7 +7,7 @@ use serde_json::Value;
 use skerry_api::wire::headers;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
-use skerry_model::request::Address;
+use skerry_model::request::{Address, Conflicts};
 
 use super::conflicts::Explanation;
 use super::versions::Writable;
@@ -24,8 +24,11 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
     let content: Option<Value> = read.as_ref().map(Answer::json).transpose()?;
     let header = |name| read.as_ref().and_then(|read| read.headers.get(name));
     // The document can still be read and edited if its conflicts cannot be listed.
-    let listed = header(headers::CONFLICTS).map(|_| conflicts::read(api, at));
-    let open = listed.as_ref().and_then(|listed| listed.as_ref().ok()).filter(|open| !open.conflicts.is_empty());
+    let may_be_open = read.is_none() || header(headers::CONFLICTS).is_some();
+    let listed = may_be_open.then(|| if_found(conflicts::report(api, at))).and_then(Result::transpose);
+    let report = listed.as_ref().and_then(|listed| listed.as_ref().ok()).filter(|report| !report.conflicts.is_empty());
+    let open = report.cloned().map(Conflicts::from);
+    let open = open.as_ref();
     let seen = SeenDocument { at: at.clone(), etag: read.as_ref().and_then(Answer::etag) };
     let engine = collection.spec.policy.engine(collection.world);
     let may_change = editor::is_allowed(api, &collection, at);
@@ -55,8 +58,8 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
                 }
                 @if may_write && content.is_some() { (edit::form(at)) }
             }
-            @if let Some(open) = open {
-                (Explanation { api, at, open, policy: &collection.spec.policy, may_write }.section())
+            @if let Some((open, report)) = open.zip(report) {
+                (Explanation { api, at, open, reported: &report.conflicts, policy: &collection.spec.policy, may_write }.section())
             }
             @if let Some(versions) = versions { (versions) }
         }

@@ -91,7 +91,18 @@ pub(super) fn write(
     path: &str,
     body: Bytes,
 ) -> Result<Undoable, Problem> {
-    let before = match &seen.etag {
+    write_to((api, seen), true, method, path, body)
+}
+
+/// The same. A deleted document with an open question has a version, but no content.
+pub(super) fn write_to(
+    (api, seen): (&Api, &SeenDocument),
+    has_content: bool,
+    method: Method,
+    path: &str,
+    body: Bytes,
+) -> Result<Undoable, Problem> {
+    let before = match seen.etag.as_ref().filter(|_| has_content) {
         Some(etag) => api.send_if(Some(etag), Method::GET, &document_path(&seen.at), Bytes::new())?.body,
         None => Bytes::new(),
     };

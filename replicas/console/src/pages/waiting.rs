@@ -27,7 +27,7 @@ pub(super) fn page(api: &Api, cursor: Option<&str>) -> Result<Markup, Problem> {
         @if api.visitor.rights.concern(None) {
             section class="card" {
                 h2 { "Open conflicts" }
-                @if page.documents.is_empty() { p class="quiet" { "No conflict is open." } } @else { (list(&page)) }
+                @if page.documents.is_empty() { p class="quiet" { "No conflict waits." } } @else { (list(&page)) }
             }
         }
         @if api.visitor.rights.allow_some_writes() { (refused::section(api, None)?) }
@@ -58,7 +58,10 @@ pub(super) fn page(api: &Api, cursor: Option<&str>) -> Result<Markup, Problem> {
 
 fn list(page: &ConflictPage) -> Markup {
     html! {
-        p class="quiet" { "Readers already see one value for each. A person can confirm it or choose another." }
+        p class="quiet" {
+            "A resolver has asked about these, or none has decided. Readers already see one value for each. "
+            "A person can confirm it or choose another."
+        }
         (table(&["Document", "Conflicts", "Waiting for", "Since"], html! {
             @for open in &page.documents {
                 tr data-key={ (open.collection) "/" (open.key) } {
@@ -73,9 +76,9 @@ fn list(page: &ConflictPage) -> Markup {
     }
 }
 
-/// The oldest conflicts in all parts that the visitor may read.
+/// The oldest questions and undecided conflicts in all parts that the visitor may read.
 pub(super) fn conflicts(api: &Api, cursor: Option<&str>) -> Result<ConflictPage, Problem> {
-    let path = format!("/v1/conflicts?limit={LISTED_MAX}{}", parameter("cursor", cursor));
+    let path = format!("/v1/conflicts?waiting=true&limit={LISTED_MAX}{}", parameter("cursor", cursor));
     let Some(parts) = api.readable_parts() else { return api.get(&path) };
     let mut pages: Vec<ConflictPage> = Vec::new();
     for part in parts {

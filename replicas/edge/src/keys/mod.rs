@@ -415,7 +415,7 @@ mod testing {
             version: VersionId { scn: Scn::from_bits(77), ordinal: Ordinal { index: 3, position: 1 } },
             view: Some(View::from_canonical(r#"{"a":1}"#.into())),
             plugin: Some(PluginDigest::from_bytes([0xab; 32])),
-            conflicts: 1,
+            conflicts: skerry_model::policy::ConflictCount(1),
             fallback: None,
             seen: Some(Version("seen".into())),
         }
@@ -426,7 +426,7 @@ mod testing {
             base: Some(VersionId::ZERO),
             view: Some(View::from_canonical(r#"{"a":1}"#.into())),
             plugin: None,
-            conflicts: 0,
+            conflicts: skerry_model::policy::ConflictCount(0),
             fallback: None,
             seen: Version("seen".into()),
             unsettled: false,

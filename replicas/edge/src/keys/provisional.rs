@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use skerry_model::document::View;
 use skerry_model::engine::Version;
+use skerry_model::policy::ConflictCount;
 use skerry_model::{PluginDigest, VersionId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,8 +15,7 @@ pub(crate) struct Provisional {
     pub(crate) view: Option<View>,
     /// The plugin that computed the view.
     pub(crate) plugin: Option<PluginDigest>,
-    /// The number of open conflicts.
-    pub(crate) conflicts: u32,
+    pub(crate) conflicts: ConflictCount,
     /// Why the plugin did not decide, although it should have.
     pub(crate) fallback: Option<String>,
     /// The version of the merge document, pending changes included.

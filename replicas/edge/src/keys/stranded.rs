@@ -21,6 +21,9 @@ pub(crate) struct Stranded {
     /// Whether another member stands for the change's transaction in lists and counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unlisted: bool,
+    /// Whether this edge has deleted the document afterwards, so that a retry must not bring it back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_deleted: bool,
 }
 
 pub(crate) const ROWS: Rows<OutboxSlot, Stranded> = Rows::new(RowKind::Stranded, "stranded");
@@ -34,7 +37,8 @@ mod tests {
     fn golden() {
         let entry = entry();
         let refusal = Refusal { kind: "collection-gone".to_owned(), detail: "It is gone.".to_owned() };
-        let stranded = Stranded { entry, refusal, collection: None, in_core: None, is_unlisted: false };
+        let stranded =
+            Stranded { entry, refusal, collection: None, in_core: None, is_unlisted: false, is_deleted: false };
         check_golden(&ROWS.key(slot()), "4200020000000000000102");
         check_golden(
             &ROWS.encode(&stranded),

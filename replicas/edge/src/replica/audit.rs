@@ -40,7 +40,8 @@ impl Replica {
         // A view that cannot be computed here now proves nothing.
         let Ok(outcome) = self.outcome(collection, &place.key, document) else { return };
         let viewed = outcome.viewed;
-        let agrees = viewed.view == head.view && viewed.fallback == head.fallback && viewed.conflicts == head.conflicts;
+        let agrees =
+            viewed.view == head.view && viewed.fallback == head.fallback && viewed.conflicts == head.conflicts.open();
         if agrees || outcome.plugin != Some(digest) {
             return;
         }

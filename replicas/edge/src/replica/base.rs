@@ -37,7 +37,7 @@ impl Replica {
             Problem::new(ProblemKind::UnknownBase, detail)
         };
         let version = seen_in(named, &self.known.replica).ok_or_else(unknown)?;
-        let viewed = |chooser: skerry_model::policy::Chooser<'_>| document.view_at(&version, chooser);
+        let viewed = |chooser: skerry_model::policy::Chooser<'_>| document.view_at(&version, chooser).map(Into::into);
         let outcome = self.outcome_of(collection, key, &viewed).map_err(|_| unknown())?;
         let (is_decided, view) = (outcome.is_decided(), outcome.viewed.view);
         let same = view.as_ref().is_some_and(|view| tag(&self.known.replica, &version.0, view) == *named);

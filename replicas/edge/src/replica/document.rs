@@ -8,8 +8,8 @@ use skerry_channel::pull::Position;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonEngine, JsonSettings};
 use skerry_model::engine::state::{StateEngine, Unavailable, built_in};
-use skerry_model::engine::{self, Engine, MergeDocument, Version, Viewed};
-use skerry_model::policy::{Chooser, EngineKind, MergePolicy};
+use skerry_model::engine::{self, AssessedView, Engine, MergeDocument, Version, Viewed};
+use skerry_model::policy::{Chooser, ConflictCount, EngineKind, MergePolicy};
 use skerry_model::{DocumentKey, Epoch, PluginDigest, ShardId};
 
 use super::decider::Decider;
@@ -19,10 +19,13 @@ use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::outbox::OutboxEntry;
 use crate::keys::provisional::Provisional;
+use crate::scheduler::evaluate_once;
 
 /// A view, and how it was computed.
 pub(super) struct EvaluatedView {
     pub(super) viewed: Viewed,
+    /// Whether one of its conflicts waits for a person.
+    pub(super) waits: bool,
     pub(super) plugin: Option<PluginDigest>,
     /// Whether the plugin was missing or could not run, so that the view must be computed again.
     pub(super) unsettled: bool,
@@ -219,7 +222,16 @@ impl Replica {
         key: &DocumentKey,
         document: &dyn MergeDocument,
     ) -> Result<EvaluatedView, engine::Error> {
-        self.outcome_of(collection, key, &|chooser| document.view(chooser))
+        let input = (collection.id, key, self.known.catalog, collection.plugin, document.version());
+        self.outcome_of(collection, key, &|chooser| match (chooser, document.json()) {
+            // Until a delete is recorded, the version does not identify the view.
+            (Chooser::Resolver(_) | Chooser::Document(..), Some(_)) if !document.has_overruled_delete() => {
+                let bytes =
+                    |assessed: &AssessedView| assessed.viewed.view.as_ref().map_or(0, |view| view.bytes().len());
+                evaluate_once(&("view", &input), bytes, || document.assess(chooser))
+            }
+            _ => document.assess(chooser),
+        })
     }
 
     /// The same for any version of a document. `view` computes the view of that version.
@@ -227,19 +239,20 @@ impl Replica {
         &self,
         collection: &Collection,
         key: &DocumentKey,
-        view: &dyn Fn(Chooser<'_>) -> Result<Viewed, engine::Error>,
+        view: &dyn Fn(Chooser<'_>) -> Result<AssessedView, engine::Error>,
     ) -> Result<EvaluatedView, engine::Error> {
         match self.decider(collection) {
             Decider::Missing(reason) => fall_back(view, reason),
             decider => {
-                Ok(EvaluatedView { viewed: view(decider.chooser(key))?, plugin: collection.plugin, unsettled: false })
+                let AssessedView { viewed, waits, .. } = view(decider.chooser(key))?;
+                Ok(EvaluatedView { viewed, waits, plugin: collection.plugin, unsettled: false })
             }
         }
     }
 
     /// Like [`Replica::outcome`], but always returns a view: in the built-in order if the plugin cannot run, or else
     /// the published one.
-    fn outcome_or_fallback(
+    pub(super) fn outcome_or_fallback(
         &self,
         collection: &Collection,
         key: &DocumentKey,
@@ -254,12 +267,12 @@ impl Replica {
         let built_in = if unsettled { document.view(Chooser::Lww) } else { Err(refused) };
         let viewed = built_in.unwrap_or_else(|error| Viewed {
             view: head.and_then(|head| head.view.clone()),
-            conflicts: head.map_or(0, |head| head.conflicts),
+            conflicts: head.map_or(0, |head| head.conflicts.open()),
             fallback: Some(error.to_string()),
             failed: matches!(error, engine::Error::PluginFailed { .. }),
         });
         let reason = viewed.fallback.clone().or_else(|| unsettled.then(|| "the plugin cannot run here now".to_owned()));
-        EvaluatedView { viewed: Viewed { fallback: reason, ..viewed }, plugin: None, unsettled }
+        EvaluatedView { viewed: Viewed { fallback: reason, ..viewed }, waits: true, plugin: None, unsettled }
     }
 
     /// Computes the view of a document from its published state and its pending changes, and stages its row. Pending changes
@@ -339,7 +352,8 @@ impl Replica {
         seen: Version,
         outcome: EvaluatedView,
     ) -> Provisional {
-        let EvaluatedView { viewed: Viewed { view, conflicts, fallback, .. }, plugin, unsettled } = outcome;
+        let EvaluatedView { viewed: Viewed { view, conflicts, fallback, .. }, waits, plugin, unsettled } = outcome;
+        let conflicts = ConflictCount::new(conflicts, waits);
         self.changed.insert(place.clone());
         let base = stored.head.as_ref().map(|head| head.version);
         let provisional = Provisional { base, view, plugin, conflicts, fallback, seen, unsettled };
@@ -410,12 +424,17 @@ impl Replica {
 
 /// The view in the built-in order. The reason is reported only if the plugin had a conflict to decide.
 fn fall_back(
-    view: &dyn Fn(Chooser<'_>) -> Result<Viewed, engine::Error>,
+    view: &dyn Fn(Chooser<'_>) -> Result<AssessedView, engine::Error>,
     reason: String,
 ) -> Result<EvaluatedView, engine::Error> {
-    let viewed = view(Chooser::Lww)?;
+    let viewed = view(Chooser::Lww)?.viewed;
     let open = viewed.conflicts > 0;
-    Ok(EvaluatedView { viewed: Viewed { fallback: open.then_some(reason), ..viewed }, plugin: None, unsettled: open })
+    Ok(EvaluatedView {
+        viewed: Viewed { fallback: open.then_some(reason), ..viewed },
+        waits: open,
+        plugin: None,
+        unsettled: open,
+    })
 }
 
 /// The result of merging a pending change.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, CollectionId, Incarnation, PluginDigest};
+use skerry_model::{CatalogVersion, Incarnation, PluginDigest};
 
 use super::indexes::Indexes;
 use super::known::ClusterView;
@@ -24,9 +24,9 @@ pub(crate) struct WriteStamp {
 pub(crate) struct PluginSetup(CatalogVersion, BTreeSet<PluginDigest>, Incarnation);
 
 impl Replica {
-    /// A copy for any step. `None` if the database has no snapshots.
-    pub(crate) fn copy(&self) -> Option<Self> {
-        Some(Self { outbox: self.outbox.clone(), ..self.copy_for(&[])? })
+    /// A copy for any step, which probably works on these documents. `None` if the database has no snapshots.
+    pub(crate) fn copy(&self, documents: &BTreeSet<DocumentId>) -> Option<Self> {
+        Some(Self { outbox: self.outbox.clone(), live: self.live.copy_for(documents), ..self.copy_for(&[])? })
     }
 
     /// A cheaper copy, for steps on these documents.
@@ -47,6 +47,7 @@ impl Replica {
             outbox: self.outbox.copy_for(&places),
             live: self.live.copy_for(&places),
             withheld: self.withheld.clone(),
+            stranded_places: Arc::clone(&self.stranded_places),
             components: self.components.clone(),
             leaving: None,
             broken: BTreeSet::new(),
@@ -60,9 +61,10 @@ impl Replica {
         })
     }
 
-    /// Whether one of these collections, or one with pending changes, has a plugin.
-    pub(crate) fn may_call_plugins(&self, collections: &BTreeSet<CollectionId>) -> bool {
-        let mut all = collections.iter().chain(self.outbox.collections());
+    /// Whether one of these documents, or one with pending changes, has a plugin. `None` stands for any document.
+    pub(crate) fn may_call_plugins(&self, documents: Option<&BTreeSet<DocumentId>>) -> bool {
+        let Some(documents) = documents else { return self.known.collections().any(|known| known.plugin.is_some()) };
+        let mut all = documents.iter().map(|place| &place.collection).chain(self.outbox.collections());
         all.any(|id| self.known.by_id(*id).is_some_and(|collection| collection.plugin.is_some()))
     }
 

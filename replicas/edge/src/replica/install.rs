@@ -13,8 +13,10 @@ use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
 use skerry_model::ids::shard_of;
+use skerry_model::policy::ConflictCount;
 use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
 
+use super::advance::AdvancedDocument;
 use super::echo::PendingDeltas;
 use super::stored::StoredDocument;
 use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica, stored_value};
@@ -100,6 +102,8 @@ enum Content {
     Merged(Box<dyn MergeDocument>),
     /// The deltas as they came. They are merged when the merge state is needed.
     Apart(Box<UnmergedDocument>),
+    /// The same, and the document in memory has taken them.
+    Advanced(Box<AdvancedDocument>),
 }
 
 impl Content {
@@ -108,6 +112,7 @@ impl Content {
             Self::Strict => None,
             Self::Merged(document) => Some(document.scratch()),
             Self::Apart(apart) => apart.history.load(engine).ok(),
+            Self::Advanced(advanced) => advanced.history.load(engine).ok(),
         }
     }
 }
@@ -575,9 +580,15 @@ impl Replica {
                             self.try_unmerged(&place, document, (&stored, pending), state, engine.as_ref(), is_copy)?
                         }
                     };
-                    match apart {
-                        Some((apart, seen)) => (Content::Apart(Box::new(apart)), Some(seen)),
-                        None => {
+                    let is_shown = apart.as_ref().is_some_and(|(apart, _)| apart.shows);
+                    let advanced = match is_copy || is_shown {
+                        true => None,
+                        false => self.try_advance(&place, document, (&stored, pending), engine.as_ref())?,
+                    };
+                    match (advanced, apart) {
+                        (Some(advanced), _) => (Content::Advanced(Box::new(advanced)), state.seen.clone()),
+                        (None, Some((apart, seen))) => (Content::Apart(Box::new(apart)), Some(seen)),
+                        (None, None) => {
                             let base = match self.base(&place, document, engine.as_ref(), is_copy) {
                                 // The deltas that are stored of the document do not merge.
                                 Err(Error::History { source, .. }) if !is_repair => {
@@ -615,7 +626,7 @@ impl Replica {
                 version: document.version,
                 view: document.view.clone(),
                 plugin: document.plugin,
-                conflicts: document.conflicts,
+                conflicts: ConflictCount(document.conflicts),
                 fallback: document.fallback.clone(),
                 seen,
             };
@@ -776,6 +787,9 @@ impl Replica {
                     return Ok(());
                 }
                 return self.update_view(&collection, &place, stored, document);
+            }
+            Content::Advanced(advanced) => {
+                return self.install_advanced(&collection, &place, (stored, head), *advanced);
             }
             Content::Apart(apart) => {
                 let UnmergedDocument { history, only_adds, covered, shows, stays } = *apart;

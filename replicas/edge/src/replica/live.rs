@@ -57,8 +57,11 @@ impl LiveDocuments {
         let cache = Cache::with_weighter(places.len().max(1), self.cache.capacity(), ByMemory);
         let mut copy = Self { cache, is_used: false };
         for place in places {
-            if let Some(document) = self.scratch(place) {
-                copy.keep(place.clone(), document);
+            if let Some(Live { document, .. }) = self.cache.get(place) {
+                copy.keep(
+                    place.clone(),
+                    document.json().map_or_else(|| document.scratch(), |json| Box::new(json.detached())),
+                );
             }
         }
         copy
@@ -71,16 +74,20 @@ impl LiveDocuments {
 
     pub(crate) fn keep(&mut self, place: DocumentId, document: Box<dyn MergeDocument>) {
         self.is_used = true;
+        self.insert(place, document);
+    }
+
+    fn insert(&mut self, place: DocumentId, document: Box<dyn MergeDocument>) {
         let memory_bytes = document.memory_bytes() as u64 + LIVE_DOCUMENT_OVERHEAD_BYTES;
         // Two documents of any size fit. Otherwise each write of a large one would load its history again.
         let memory_bytes = memory_bytes.min(self.cache.capacity() / 5 * 2).max(1);
         self.cache.insert(place, Live { document, memory_bytes });
     }
 
-    /// Updates a document if it is in the cache.
+    /// Updates a document if it is in the cache. The writes of others alone do not keep it there.
     pub(crate) fn refresh(&mut self, place: &DocumentId, document: Box<dyn MergeDocument>) {
         if self.cache.contains_key(place) {
-            self.keep(place.clone(), document);
+            self.insert(place.clone(), document);
         }
     }
 

@@ -112,7 +112,8 @@ impl Replica {
         let document = self.scratch(place, engine.as_ref())?;
         for (pending, mut entry) in patches {
             let Some(base) = document.built_on(&entry.change()?.delta, &BTreeMap::new()) else { continue };
-            let before = self.outcome_of(&collection, &place.key, &|chooser| document.view_at(&base, chooser));
+            let before =
+                self.outcome_of(&collection, &place.key, &|chooser| document.view_at(&base, chooser).map(Into::into));
             if let Operation::Patch { patch, seen } = &mut entry.operation
                 && let (Ok(before), Ok(patch)) = (before, serde_json::from_slice(patch))
                 && let Ok(named) = object(before.viewed.view.as_ref()).and_then(|all| named_view(&patch, all.as_ref()))

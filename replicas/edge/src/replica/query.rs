@@ -119,7 +119,7 @@ impl CollectionSnapshot {
     fn found(&self, key: DocumentKey, row: &Bytes) -> Result<Option<Found>, Error> {
         Ok(Shown::decode(row)?.and_then(|shown| {
             let etag = shown.etag(&self.known)?;
-            Some(Found { key, etag, conflicts: shown.conflicts, state: shown.state, view: shown.view? })
+            Some(Found { key, etag, conflicts: shown.conflicts.0, state: shown.state, view: shown.view? })
         }))
     }
 }

@@ -124,7 +124,7 @@ impl Reader {
                     documents.push(Listed {
                         key: document::decode_key(key)?.key,
                         etag,
-                        conflicts: shown.conflicts,
+                        conflicts: shown.conflicts.open(),
                         view,
                     });
                 }

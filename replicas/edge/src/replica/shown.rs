@@ -5,6 +5,7 @@ use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::Version;
 use skerry_model::ids::hash_field;
+use skerry_model::policy::ConflictCount;
 use skerry_model::request::{ETag, Read, Stamp, VersionState};
 use skerry_model::{Origin, PluginDigest, VersionId};
 
@@ -21,7 +22,7 @@ pub(crate) struct Shown {
     /// `None` if the document is deleted.
     pub(crate) view: Option<View>,
     pub(crate) plugin: Option<PluginDigest>,
-    pub(crate) conflicts: u32,
+    pub(crate) conflicts: ConflictCount,
     pub(crate) fallback: Option<String>,
     /// Identifies the content: the version of the merge document, or of the core for a strict one.
     identity: Vec<u8>,
@@ -97,6 +98,12 @@ impl Shown {
         Some(tag(&known.replica, &self.identity, self.view.as_ref()?))
     }
 
+    /// The same, also for a deleted document with an open question.
+    pub(super) fn etag_to_settle(&self, known: &ClusterView) -> Option<ETag> {
+        let of_deleted = || tag(&known.replica, &self.identity, &View::from_canonical(Bytes::new()));
+        self.etag(known).or_else(|| (self.conflicts.open() > 0).then(of_deleted))
+    }
+
     /// What responses say about the version; `None` if there is no document.
     pub(crate) fn stamp(&self, known: &ClusterView, collection: &Collection) -> Option<Stamp> {
         let published = self.published.zip(known.home);
@@ -112,7 +119,7 @@ impl Shown {
     /// The response to a read; `None` if there is no document.
     pub(crate) fn read(&self, known: &ClusterView, collection: &Collection) -> Option<Read> {
         let (view, stamp) = (self.view.clone()?, self.stamp(known, collection)?);
-        Some(Read { view, stamp, conflicts: self.conflicts, fallback: self.fallback.clone() })
+        Some(Read { view, stamp, conflicts: self.conflicts.open(), fallback: self.fallback.clone() })
     }
 }
 

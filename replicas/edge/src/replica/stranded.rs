@@ -1,6 +1,7 @@
 //! Stranded changes: people can list them, retry them, or discard them. Nothing else removes them. A person at the
 //! core can decide too (`offers.rs`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use crate::limits::STRANDED_PAGE_BYTES;
 pub(super) const COLLECTION_GONE: &str = "collection-gone";
 /// The kind of the refusal of a change that a restored core lacks.
 pub(super) const RESTORED: &str = "restored";
+
+/// In the core's refusal of a follow-up, these words stand before the hash or the number of the change that it lacks.
+const BUILDS_ON: &str = "builds on ";
 
 /// Marks a doubt that only a copied folder can have.
 pub(super) const IF_COPIED: &str = "if this folder was copied or restored";
@@ -107,34 +111,91 @@ pub enum Retried {
 }
 
 impl Replica {
-    /// A page of stranded changes, in the order of shards and positions, beginning after `after`. It has at most
+    /// A page of stranded changes, in the order of their writing, beginning after `after`. It has at most
     /// `limit` changes and a few MiB. It is empty only at the end of the list. Of a transaction it has only the change
     /// that has caused the refusal: see [`Self::stranded_transaction`].
     ///
     /// # Errors
     /// [`Error`].
     pub fn stranded(&self, after: Option<StrandedId>, limit: usize) -> Result<Vec<StrandedChange>, Error> {
-        let mut range = match after {
-            Some(after) => {
-                keys::stranded::ROWS.all().behind(keys::stranded::ROWS.key(OutboxSlot::from(after)), Direction::Forward)
-            }
-            None => keys::stranded::ROWS.all(),
+        let rows = keys::stranded::ROWS;
+        let first_after = |shard: ShardId, position: Option<u64>| -> Result<_, Error> {
+            let all = rows.within(&shard);
+            let range = position.map_or(all.clone(), |position| {
+                all.behind(rows.key(OutboxSlot { shard, position }), Direction::Forward)
+            });
+            let first = self.table.scan(&range, Limit::rows(1))?.pop();
+            first.map(|(key, row)| Ok((rows.decode_key(&key)?, row))).transpose()
         };
-        let (rows, mut listed, mut bytes) = (keys::stranded::ROWS, Vec::new(), 0);
-        while listed.len() < limit && bytes < STRANDED_PAGE_BYTES {
-            let step =
-                self.table.scan(&range, Limit { rows: limit - listed.len(), bytes: STRANDED_PAGE_BYTES - bytes })?;
-            let Some((last, _)) = step.last() else { break };
-            range = range.behind(last.clone(), Direction::Forward);
-            for (key, row) in step {
-                let stranded = rows.decode(&row)?;
-                if !stranded.is_unlisted {
-                    bytes += key.len() + row.len();
-                    listed.push(self.described(rows.decode_key(&key)?, stranded)?);
-                }
+        // The next row of each shard, by its position.
+        let mut next = BTreeMap::new();
+        for shard in self.shards_with_stranded()? {
+            next.extend(
+                first_after(shard, after.map(|after| after.position))?
+                    .map(|(slot, row): (OutboxSlot, _)| ((slot.position, shard), row)),
+            );
+        }
+        let (mut listed, mut bytes) = (Vec::new(), 0);
+        while listed.len() < limit
+            && bytes < STRANDED_PAGE_BYTES
+            && let Some(((position, shard), row)) = next.pop_first()
+        {
+            next.extend(first_after(shard, Some(position))?.map(|(slot, row)| ((slot.position, shard), row)));
+            let stranded = rows.decode(&row)?;
+            if !stranded.is_unlisted {
+                bytes += row.len();
+                listed.push(self.described(OutboxSlot { shard, position }, stranded)?);
             }
         }
         Ok(listed)
+    }
+
+    /// Reads what is kept in memory of the stranded changes.
+    pub(super) fn load_stranded(&mut self) -> Result<(), Error> {
+        let (rows, mut listed, mut places) = (keys::stranded::ROWS, 0, BTreeSet::new());
+        self.table.for_each(rows.all(), |key, row| {
+            let Stranded { entry, is_unlisted, .. } = rows.decode(&row)?;
+            listed += u64::from(!is_unlisted);
+            places.insert((entry.place()?, rows.decode_key(&key)?.position));
+            Ok::<_, Error>(())
+        })?;
+        (self.stranded, self.stranded_places) = (listed, Arc::new(places));
+        Ok(())
+    }
+
+    /// An edge that has moved can have rows of shards that its cluster lacks.
+    fn shards_with_stranded(&self) -> Result<Vec<ShardId>, Error> {
+        let (rows, mut shards) = (keys::stranded::ROWS, Vec::new());
+        let mut range = rows.all();
+        while let Some((key, _)) = self.table.scan(&range, Limit::rows(1))?.pop() {
+            let OutboxSlot { shard, .. } = rows.decode_key(&key)?;
+            shards.push(shard);
+            range = range.behind(rows.key(OutboxSlot { shard, position: u64::MAX }), Direction::Forward);
+        }
+        Ok(shards)
+    }
+
+    /// The stranded changes to a document before a slot, the latest first.
+    fn stranded_before(&self, place: &DocumentId, slot: OutboxSlot) -> impl Iterator<Item = OutboxSlot> {
+        let earlier = self.stranded_places.range((place.clone(), 0)..(place.clone(), slot.position));
+        earlier.rev().map(move |(_, position)| OutboxSlot { position: *position, ..slot })
+    }
+
+    /// Why a change without effect is stranded: it deletes what a stranded change has written.
+    pub(super) fn refusal_of_moot(&self, place: &DocumentId, slot: OutboxSlot, entry: &OutboxEntry) -> Option<Refusal> {
+        let earlier = self.stranded_before(place, slot).next().filter(|_| entry.operation == Operation::Delete)?;
+        let detail = format!("it deletes what the stranded change {} has written", StrandedId::from(earlier));
+        Some(refusal(ProblemKind::DocumentNotFound.name(), &detail))
+    }
+
+    /// Sets [`Stranded::is_deleted`] in the changes to a document.
+    pub(super) fn mark_deleted(&mut self, place: &DocumentId, shard: ShardId) -> Result<(), Error> {
+        for slot in self.stranded_before(place, OutboxSlot { shard, position: u64::MAX }).collect::<Vec<_>>() {
+            let Some(row) = self.stranded_row(slot.into())?.filter(|row| !row.is_deleted) else { break };
+            let rows = keys::stranded::ROWS;
+            self.table.put(rows.key(slot), rows.encode(&Stranded { is_deleted: true, ..row }));
+        }
+        Ok(())
     }
 
     /// One stranded change.
@@ -228,6 +289,11 @@ impl Replica {
             let Problem { kind, detail, .. } = follows_lost_creation(slot.shard, position);
             reason = refusal(kind.name(), &detail);
         }
+        if let Some((cause, _)) = reason.detail.split_once(BUILDS_ON)
+            && let Some(earlier) = self.stranded_before(&place, slot).next()
+        {
+            reason.detail = format!("{cause}{BUILDS_ON}the stranded change {}", StrandedId::from(earlier));
+        }
         if reason.kind != TRANSACTION_REFUSED {
             tracing::warn!(
                 shard = slot.shard.get(),
@@ -239,7 +305,13 @@ impl Replica {
         }
         let known = self.known.by_id(place.collection).map(|collection| collection.name.clone());
         let collection = known.or_else(|| self.identity.deleted.get(&place.collection).cloned());
-        let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false };
+        let last = self.outbox.last_of(&place).filter(|last| last.slot.position > slot.position);
+        let is_deleted = last
+            .map(|last| self.outbox.entry(&self.table, last.slot))
+            .transpose()?
+            .is_some_and(|last| last.operation == Operation::Delete);
+        let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false, is_deleted };
+        Arc::make_mut(&mut self.stranded_places).insert((place, slot.position));
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
         self.stranded += 1;
         self.offer_again();
@@ -307,7 +379,12 @@ impl Replica {
     }
 
     pub(super) fn unstrand(&mut self, members: &[StrandedRow]) {
-        members.iter().for_each(|(slot, _)| self.table.delete(keys::stranded::ROWS.key(slot)));
+        for (slot, row) in members {
+            self.table.delete(keys::stranded::ROWS.key(slot));
+            if let Ok(place) = row.entry.place() {
+                Arc::make_mut(&mut self.stranded_places).remove(&(place, slot.position));
+            }
+        }
         self.stranded = self.stranded.saturating_sub(1);
     }
 }

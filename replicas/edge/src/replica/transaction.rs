@@ -79,7 +79,7 @@ impl Replica {
         });
         let positions = self.begin_transaction(changes.len())?;
         for (at, change) in changes {
-            let Written { change, stamp, .. } = self.stage_change(*change, positions);
+            let Written { change, stamp, .. } = self.stage_change(*change, positions)?;
             documents.insert(at, CommittedDocument { stamp, change: Some(change), view: None });
         }
         Ok(Transacted {

@@ -9,17 +9,18 @@ use serde_json::{Map, Value};
 use skerry_channel::change::{self, Change};
 use skerry_channel::message::Collection;
 use skerry_model::document::View;
-use skerry_model::engine::json::texts;
+use skerry_model::engine::json::{JsonDocument, texts};
 use skerry_model::engine::{
-    self, Basis, Delta, Engine, FirstVersion, MergeDocument, Settlement, Version, Viewed, Write, WriteContext,
+    AssessedConflicts, Basis, Delta, Engine, FirstVersion, MergeDocument, Settlement, Version, Viewed, Write,
+    WriteContext,
 };
 use skerry_model::ids::shard_of;
-use skerry_model::policy::{Chooser, EngineKind};
-use skerry_model::problem::{NO_BASE, Outcome, Problem, ProblemKind};
+use skerry_model::policy::EngineKind;
+use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::{
-    Address, Conflicts, DocumentChange, ETag, Match, OpenConflict, Stamp, VersionState, WriteRequest, Written,
+    Address, ConflictReport, Conflicts, DocumentChange, ETag, Match, Stamp, VersionState, WriteRequest, Written,
 };
-use skerry_model::{DocumentKey, Epoch, ShardId};
+use skerry_model::{Epoch, ShardId};
 
 use super::base::PastVersion;
 use super::document::{EvaluatedView, object};
@@ -34,6 +35,7 @@ use crate::keys::outbox::{Operation, OutboxEntry, Outdated, Ties};
 use crate::keys::transaction::Positions;
 use crate::keys::{DocumentId, OutboxSlot};
 use crate::limits;
+use crate::scheduler::evaluate_once;
 
 /// The document that a write goes to.
 pub(super) struct WriteTarget {
@@ -51,15 +53,6 @@ enum WrittenDocument {
 }
 
 impl WrittenDocument {
-    fn view(&self, chooser: Chooser<'_>) -> Result<Viewed, engine::Error> {
-        match self {
-            Self::Merged(document) => document.view(chooser),
-            Self::First(view, _) => {
-                Ok(Viewed { view: Some(view.clone()), conflicts: 0, fallback: None, failed: false })
-            }
-        }
-    }
-
     fn version(&self) -> Version {
         match self {
             Self::Merged(document) => document.version(),
@@ -107,7 +100,7 @@ impl Replica {
     pub fn write(&mut self, at: &Address, request: &WriteRequest) -> Result<Written, RequestError> {
         Ok(match self.prepare_write(at, request)? {
             PreparedWrite::Unchanged(_, stamp) => Written::new(DocumentChange::Unchanged, stamp),
-            PreparedWrite::Changed(change) => self.stage_change(*change, None),
+            PreparedWrite::Changed(change) => self.stage_change(*change, None)?,
         })
     }
 
@@ -120,7 +113,10 @@ impl Replica {
         let stored = self.stored(&target.place)?;
         let shown = stored.shown();
         let etag = shown.as_ref().and_then(|shown| shown.etag(&self.known));
-        request.conditions.check(etag.as_ref())?;
+        let to_settle = shown.as_ref().filter(|_| matches!(request.write, Write::Settle(_)));
+        request
+            .conditions
+            .check(to_settle.and_then(|shown| shown.etag_to_settle(&self.known)).as_ref().or(etag.as_ref()))?;
         if request.write == Write::Delete && etag.is_none() {
             return Err(document_not_found(at).into());
         }
@@ -134,7 +130,9 @@ impl Replica {
             (None, None) => (None, true),
         };
         let decider = self.decider(&target.collection);
-        let basis = decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core());
+        let decided_by = shown.as_ref().filter(|_| base.is_none()).and_then(|shown| shown.plugin);
+        let basis =
+            decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core()).decided_by(decided_by);
         self.skip_used_numbers(target.shard, &target.place, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
         let evaluated = self.evaluate(&target, (scratch, is_new), &request.write, version, seen, basis);
@@ -218,7 +216,34 @@ impl Replica {
         };
         let (delta, document) = match is_new.then(|| target.engine.first_write(write, &context, basis)).flatten() {
             Some(FirstVersion { view, seen, delta }) => (Some(delta), WrittenDocument::First(view, seen)),
-            None => (document.apply_seen(write, &context, basis)?, WrittenDocument::Merged(document)),
+            None => {
+                match document.json().filter(|_| target.collection.plugin.is_some() && !document.has_overruled_delete())
+                {
+                    Some(before) => {
+                        let stamp = (author.actor, time_ms, context.number);
+                        let input = (
+                            "write",
+                            (target.place.collection, &target.place.key),
+                            document.version(),
+                            write,
+                            base,
+                            seen,
+                            stamp,
+                            basis.identity(),
+                        );
+                        let (delta, after) = evaluate_once(
+                            &input,
+                            |(_, after): &(_, JsonDocument)| after.memory_bytes(),
+                            || {
+                                let mut after = before.clone();
+                                after.apply_seen(write, &context, basis).map(|delta| (delta, after))
+                            },
+                        )?;
+                        (delta, WrittenDocument::Merged(Box::new(after)))
+                    }
+                    None => (document.apply_seen(write, &context, basis)?, WrittenDocument::Merged(document)),
+                }
+            }
         };
         let branch = match (&document, &delta, base) {
             (WrittenDocument::Merged(document), Some(delta), Some(_)) => {
@@ -251,13 +276,21 @@ impl Replica {
         let epoch = self.past_epoch(&target.place)?.filter(|_| !is_committed).unwrap_or(present);
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
-        let outcome = self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view(chooser))?;
+        let outcome = match &document {
+            WrittenDocument::Merged(document) => {
+                self.outcome(&target.collection, &target.place.key, document.as_ref())?
+            }
+            WrittenDocument::First(view, _) => self.outcome_of(&target.collection, &target.place.key, &|_| {
+                Ok(Viewed { view: Some(view.clone()), conflicts: 0, fallback: None, failed: false }.into())
+            })?,
+        };
         let before = shown.and_then(|shown| shown.view.as_ref());
         self.known.check_selectors(&target.collection, &target.place.key, before, outcome.viewed.view.as_ref())?;
         let change = self.checked((&target.collection, &target.place.key), change, &|| match (&document, &branch) {
             (WrittenDocument::Merged(document), Some((before, left))) => {
-                let alone =
-                    self.outcome_of(&target.collection, &target.place.key, &|chooser| document.view_at(left, chooser))?;
+                let alone = self.outcome_of(&target.collection, &target.place.key, &|chooser| {
+                    document.view_at(left, chooser).map(Into::into)
+                })?;
                 Ok((before.clone(), alone.viewed.view))
             }
             _ => Ok((shown.and_then(|shown| shown.view.clone()), outcome.viewed.view.clone())),
@@ -287,8 +320,15 @@ impl Replica {
         Ok(PreparedWrite::Changed(Box::new(prepared)))
     }
 
-    pub(super) fn stage_change(&mut self, prepared: PreparedChange, transaction: Option<Positions>) -> Written {
+    pub(super) fn stage_change(
+        &mut self,
+        prepared: PreparedChange,
+        transaction: Option<Positions>,
+    ) -> Result<Written, Error> {
         let PreparedChange { target, stored, entry, outcome, cached, version, was_visible } = prepared;
+        if entry.operation == Operation::Delete {
+            self.mark_deleted(&target.place, target.shard)?;
+        }
         self.enqueue(target.shard, &target.place, entry, transaction);
         let provisional = self.put_provisional(&target.place, stored, version, outcome);
         match cached {
@@ -300,7 +340,7 @@ impl Replica {
             (true, false) => DocumentChange::Deleted,
             (true, true) | (false, false) => DocumentChange::Updated,
         };
-        Written::new(change, Shown::from(provisional).stamp(&self.known, &target.collection))
+        Ok(Written::new(change, Shown::from(provisional).stamp(&self.known, &target.collection)))
     }
 
     /// The epoch of the last unsent change to a document. A later change builds on it, and belongs to the same epoch, even if
@@ -357,38 +397,25 @@ impl Replica {
     /// # Errors
     /// The same as [`Replica::write`].
     pub fn conflicts(&self, at: &Address) -> Result<Conflicts, RequestError> {
-        let collection = self.known.collection(&at.collection)?;
-        let place = DocumentId { collection: collection.id, key: at.key.clone() };
-        let found = self.stored(&place)?.shown();
-        let shown = found.filter(|shown| shown.view.is_some()).ok_or_else(|| document_not_found(at))?;
-        let document = match self.engines.get(&collection.id) {
-            Some(engine) => Some(self.scratch(&place, engine.as_ref())?),
-            None => None,
-        };
-        Ok(self.describe(collection, &at.key, &shown, document.as_deref())?)
+        self.conflict_report(at).map(Into::into)
     }
 
-    fn describe(
-        &self,
-        collection: &Collection,
-        key: &DocumentKey,
-        shown: &Shown,
-        document: Option<&dyn MergeDocument>,
-    ) -> Answer<Conflicts> {
-        let open = document
-            .map(|document| document.open(self.decider(collection).chooser(key)))
-            .transpose()?
-            .unwrap_or_default();
-        let etag = shown.etag(&self.known).ok_or_else(|| {
-            Problem::unavailable(Outcome::NotProposed, "the document was deleted while its conflicts were read")
-        })?;
-        Ok(Conflicts {
-            policy: policy_text(&collection.policy, shown.plugin),
-            fallback: shown.fallback.clone(),
-            etag,
-            conflicts: open.conflicts.into_iter().map(OpenConflict::from).collect(),
-            notes: open.notes,
-        })
+    /// The same, with the resolver's questions. A deleted document is found while it has one.
+    ///
+    /// # Errors
+    /// The same as [`Replica::write`].
+    pub fn conflict_report(&self, at: &Address) -> Result<ConflictReport, RequestError> {
+        let collection = self.known.collection(&at.collection)?;
+        let place = DocumentId { collection: collection.id, key: at.key.clone() };
+        let found = self.stored(&place)?.shown().and_then(|shown| Some((shown.etag_to_settle(&self.known)?, shown)));
+        let (etag, shown) = found.ok_or_else(|| document_not_found(at))?;
+        let assessed = match self.engines.get(&collection.id) {
+            Some(engine) => {
+                self.scratch(&place, engine.as_ref())?.assess_conflicts(self.decider(collection).chooser(&at.key))?
+            }
+            None => AssessedConflicts::default(),
+        };
+        Ok(ConflictReport::new(policy_text(&collection.policy, shown.plugin), shown.fallback, etag, assessed))
     }
 }
 

@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use skerry_model::document::View;
 use skerry_model::policy::{
-    ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolution, Resolver,
-    Subtraction, Wants,
+    ConflictSet, DocumentConflict, DocumentDecision, DocumentResolver, MergePolicy, OperationContext, PluginError,
+    Resolution, Resolver, Subtraction, Wants,
 };
 use skerry_model::rule::{JudgedWrite, WriteRule};
 use skerry_model::{PluginDigest, Writer, cbor};
@@ -32,6 +32,10 @@ pub(super) struct CallResults {
     /// By a hash of the plugin, the function and the arguments.
     results: BTreeMap<[u8; 32], Box<dyn Any + Send>>,
     bytes: usize,
+    /// The results of [`evaluate_once`], and their memory. They must not take the room of the calls.
+    evaluations: BTreeMap<[u8; 32], Box<dyn Any + Send>>,
+    evaluation_bytes: usize,
+    is_dry_run: bool,
     /// How often a plugin has really run.
     pub(super) calls: u64,
     /// For each shard, the first sequence number of the step in its dry run, and now. Other documents have used the
@@ -40,6 +44,13 @@ pub(super) struct CallResults {
 }
 
 impl CallResults {
+    pub(super) fn during_dry_run<T>(&mut self, step: impl FnOnce() -> T) -> T {
+        self.is_dry_run = true;
+        let outcome = self.during(step);
+        self.is_dry_run = false;
+        outcome
+    }
+
     /// Runs `step`. Its calls are answered from these results, or added to them.
     pub(super) fn during<T>(&mut self, step: impl FnOnce() -> T) -> T {
         struct TakeBack<'a>(&'a mut CallResults);
@@ -52,6 +63,32 @@ impl CallResults {
         let _also_after_a_panic = TakeBack(self);
         step()
     }
+}
+
+/// Runs `evaluate`, unless a dry run of this step has done so with the same `input`, which must determine the result.
+pub(crate) fn evaluate_once<T: Clone + Send + 'static, E>(
+    input: &impl Serialize,
+    memory_bytes: impl FnOnce(&T) -> usize,
+    evaluate: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    if RESULTS.with_borrow(|known| known.as_ref().is_none_or(|known| !known.is_dry_run && known.evaluations.is_empty()))
+    {
+        return evaluate();
+    }
+    let key: [u8; 32] = blake3::hash(&cbor::encode(input)).into();
+    if let Some(result) = RESULTS.with_borrow(|known| known.as_ref()?.evaluations.get(&key)?.downcast_ref().cloned()) {
+        return Ok(result);
+    }
+    let result = evaluate()?;
+    RESULTS.with_borrow_mut(|known| {
+        if let Some(known) =
+            known.as_mut().filter(|known| known.is_dry_run && known.evaluation_bytes < MEMOIZED_BYTES_MAX)
+        {
+            known.evaluation_bytes += memory_bytes(&result);
+            known.evaluations.insert(key, Box::new(result.clone()));
+        }
+    });
+    Ok(result)
 }
 
 /// A plugin, or a provider of plugins, that uses the [`CallResults`] of the calling thread.
@@ -168,8 +205,16 @@ impl DocumentResolver for Memoized<dyn Resolver> {
     }
 
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
+        Ok(self.decide(conflict)?.document)
+    }
+
+    fn asks(&self) -> bool {
+        self.inner.documents().is_some_and(DocumentResolver::asks)
+    }
+
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
         let resolver = self.inner.documents().expect("`documents` has checked it");
-        self.call(&(self.inner.digest(), "merge-documents", conflict), || resolver.merge(conflict))
+        self.call(&(self.inner.digest(), "merge-documents", conflict), || resolver.decide(conflict))
     }
 }
 

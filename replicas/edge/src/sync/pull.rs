@@ -9,9 +9,10 @@ use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions, Whol
 use skerry_channel::limits::PUSH_CHANGES_MAX;
 use skerry_channel::message::{Answer, Batch, Pull, Pulled, Report, Request};
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
-use skerry_model::{CollectionId, ShardId};
+use skerry_model::ShardId;
 
 use super::{Error, Exchange};
+use crate::keys::DocumentId;
 use crate::limits;
 use crate::replica::{Counts, Installed, Replica};
 
@@ -64,9 +65,11 @@ fn is_taken(shard: ShardId, installed: Installed) -> Result<bool, Error> {
     }
 }
 
-fn collections_in(batches: &[Batch]) -> BTreeSet<CollectionId> {
-    let gone = batches.iter().flat_map(|batch| batch.gone.iter().flatten()).map(|(collection, _)| *collection);
-    batches.iter().flat_map(|batch| &batch.documents).map(|document| document.collection).chain(gone).collect()
+fn documents_in(batches: &[Batch]) -> BTreeSet<DocumentId> {
+    let gone = batches.iter().flat_map(|batch| batch.gone.iter().flatten()).map(|(collection, key)| (*collection, key));
+    let changed =
+        batches.iter().flat_map(|batch| &batch.documents).map(|document| (document.collection, &document.key));
+    changed.chain(gone).map(|(collection, key)| DocumentId { collection, key: key.clone() }).collect()
 }
 
 impl Exchange {
@@ -224,7 +227,7 @@ impl Exchange {
             Some(Wholeness::Whole) if batches.is_empty() && !was_torn => return Ok(true),
             Some(Wholeness::Whole) => {
                 let install = move |replica: &mut Replica, batches| replica.install_cut(&from, batches);
-                let refused = self.scheduler.sync(collections_in(&batches), batches, install).await?;
+                let refused = self.scheduler.sync(documents_in(&batches), batches, install).await?;
                 return refused.map_or(Ok(true), |(shard, installed)| is_taken(shard, installed));
             }
             Some(Wholeness::Pieces) => Replica::install_piece,
@@ -241,8 +244,8 @@ impl Exchange {
         // One by one, so that a local write need not wait for all of them.
         let mut are_taken = true;
         for batch in batches {
-            let (shard, collections) = (batch.to.shard, collections_in(std::slice::from_ref(&batch)));
-            are_taken &= is_taken(shard, self.scheduler.sync(collections, batch, install).await?)?;
+            let (shard, documents) = (batch.to.shard, documents_in(std::slice::from_ref(&batch)));
+            are_taken &= is_taken(shard, self.scheduler.sync(documents, batch, install).await?)?;
         }
         Ok(are_taken)
     }

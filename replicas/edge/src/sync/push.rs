@@ -1,7 +1,7 @@
 //! Carries the batches of a shard to the core, and its answers to the replica. Each batch travels in a task of its own, so the
 //! line and the core work while the replica stores verdicts.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
 
 use skerry_api::tasks::{AbortOnDropHandle, Instant, spawn};
@@ -70,7 +70,7 @@ impl Exchange {
             Err(error) => (vec![None; shards.len()], Err(error)),
         };
         let answers: Vec<_> = shards.into_iter().zip(answers).collect();
-        let outcomes = self.scheduler.sync([].into(), answers, Replica::joint_pushed).await?;
+        let outcomes = self.scheduler.sync(BTreeSet::new(), answers, Replica::joint_pushed).await?;
         tracing::debug!(?outcomes, "pushed transactions");
         outcomes.into_iter().try_for_each(|outcome| self.check_outcome(outcome)).and(sent)
     }
@@ -166,7 +166,7 @@ impl Exchange {
     async fn take_verdicts(&self, shard: ShardId, answer: Pushed, later: &mut VecDeque<Flight>) -> Result<(), Error> {
         let settle =
             move |replica: &mut Replica, answer| Ok((replica.pushed(shard, answer)?, replica.is_pushing(shard)));
-        let (settled, is_pushing) = self.scheduler.sync([].into(), answer, settle).await?;
+        let (settled, is_pushing) = self.scheduler.sync(BTreeSet::new(), answer, settle).await?;
         tracing::debug!(shard = shard.get(), ?settled, "pushed");
         if !is_pushing {
             later.clear();

@@ -54,6 +54,7 @@
 //! | json/repair.rs, original.rs, doubles.rs | writing its result into Automerge |
 //! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
+//! | json/questions.rs, reliance.rs | what a resolver leaves to a person, and which of its versions a document builds on |
 //! | json/runs.rs, transitions.rs | the versions and documents that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
@@ -79,6 +80,8 @@ mod marks;
 mod merge;
 mod original;
 mod provenance;
+mod questions;
+mod reliance;
 mod renew;
 mod repair;
 mod replay;
@@ -115,6 +118,10 @@ use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEAS
 use self::marks::ChangeMark;
 use self::merge::{ChangeSource, UntrustedSender, guarded};
 use self::original::{Original, Parts, Source};
+pub(super) use self::questions::OpenQuestion;
+pub(super) use self::reliance::Deciders;
+#[doc(hidden)]
+pub use self::reliance::Reliance;
 pub use self::replay::three_way::merged;
 pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
@@ -124,8 +131,8 @@ pub use self::transitions::{Transition, has_claims};
 use self::walk::Reader;
 use super::lineage::SharedDocument;
 use super::{
-    Author, Basis, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts, Renewed, Version, Viewed, Write,
-    WriteContext,
+    AssessedConflicts, AssessedView, Author, Basis, Delta, Engine, Error, FirstVersion, MergeDocument, OpenConflicts,
+    Renewed, Settling, Version, Viewed, Write, WriteContext,
 };
 use crate::document::View;
 use crate::ids::Writer;
@@ -400,6 +407,13 @@ impl JsonDocument {
         }
     }
 
+    /// A copy for another thread. It does not share the index of the history, so neither copy outdates that of the other.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        Self { graph: self.graph.detached(), ..self.clone() }
+    }
+
     /// The Automerge document, to be changed. It is copied first if a clone shares it.
     fn document_mut(&mut self) -> &mut Automerge {
         Arc::make_mut(&mut self.document)
@@ -488,7 +502,17 @@ impl MergeDocument for JsonDocument {
     }
 
     fn conclude(&mut self, author: &Author, chooser: Chooser<'_>, settle: bool) -> Result<(Viewed, Vec<Delta>), Error> {
-        self.conclude(author, chooser, settle)
+        let (assessed, deltas) = self.conclude(author, chooser, Settling { is_on: settle, revoked: &[] })?;
+        Ok((assessed.viewed, deltas))
+    }
+
+    fn conclude_and_assess(
+        &mut self,
+        author: &Author,
+        chooser: Chooser<'_>,
+        settling: Settling<'_>,
+    ) -> Result<(AssessedView, Vec<Delta>), Error> {
+        self.conclude(author, chooser, settling)
     }
 
     fn merge(&mut self, delta: &Delta) -> Result<bool, Error> {
@@ -604,7 +628,15 @@ impl MergeDocument for JsonDocument {
     }
 
     fn view(&self, chooser: Chooser<'_>) -> Result<Viewed, Error> {
-        if self.exists() { Ok(self.decide(None, chooser, Detail::View)?.viewed()) } else { Ok(NOTHING) }
+        Ok(self.decide_now(chooser, Detail::View)?.viewed())
+    }
+
+    fn assess(&self, chooser: Chooser<'_>) -> Result<AssessedView, Error> {
+        Ok(self.decide_now(chooser, Detail::View)?.assessed())
+    }
+
+    fn assess_conflicts(&self, chooser: Chooser<'_>) -> Result<AssessedConflicts, Error> {
+        Ok(self.decide_now(chooser, Detail::Conflicts)?.into_conflicts())
     }
 
     fn view_at(&self, version: &Version, chooser: Chooser<'_>) -> Result<Viewed, Error> {
@@ -620,11 +652,7 @@ impl MergeDocument for JsonDocument {
     }
 
     fn open(&self, chooser: Chooser<'_>) -> Result<OpenConflicts, Error> {
-        if self.exists() {
-            Ok(self.decide(None, chooser, Detail::Conflicts)?.into_open())
-        } else {
-            Ok(OpenConflicts::default())
-        }
+        Ok(self.assess_conflicts(chooser)?.open)
     }
 
     fn renewed(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Renewed>, Error> {

@@ -19,7 +19,7 @@ pub mod rebase;
 pub mod reissue;
 pub mod state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ use serde_json::{Map, Value};
 use crate::document::{self, View};
 use crate::ids::{Epoch, Incarnation, PluginDigest, Writer};
 use crate::limits::CLIENT_AHEAD_MS_MAX;
-use crate::policy::{Chooser, Conflict, ConflictSet};
+use crate::policy::{Chooser, Conflict, ConflictCount, ConflictSet};
 
 /// Why an engine rejected a write or a delta. The document is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -204,6 +204,52 @@ pub struct OpenConflicts {
     pub notes: BTreeMap<String, Value>,
 }
 
+/// The open conflicts of a document, and which of them wait for a person.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct AssessedConflicts {
+    pub open: OpenConflicts,
+    /// The reasons of the resolver's open questions, by their paths.
+    pub questions: BTreeMap<String, String>,
+    pub waiting: BTreeSet<String>,
+    /// Whether the next write keeps the notes, as it does under a document resolver.
+    pub notes_are_fields: bool,
+}
+
+/// A view, and whether one of its conflicts waits for a person. A deleted document can have an open question.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq)]
+pub struct AssessedView {
+    pub viewed: Viewed,
+    pub waits: bool,
+    /// How many of its conflicts are only questions.
+    pub questions: u32,
+}
+
+impl AssessedView {
+    #[must_use]
+    pub fn count(&self) -> ConflictCount {
+        ConflictCount::new(self.viewed.conflicts, self.waits).with_questions(self.questions)
+    }
+}
+
+/// Without a resolver, every conflict waits.
+impl From<Viewed> for AssessedView {
+    fn from(viewed: Viewed) -> Self {
+        Self { waits: viewed.conflicts > 0, questions: 0, viewed }
+    }
+}
+
+/// Which decisions the core writes into a document.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Settling<'a> {
+    /// Whether the collection has `settle`.
+    pub is_on: bool,
+    /// Versions of the resolver that were rolled back. Their settlements are decided again.
+    pub revoked: &'a [PluginDigest],
+}
+
 /// Who makes a write, when, and on which version.
 #[derive(Debug, Clone)]
 pub struct WriteContext<'a> {
@@ -228,6 +274,12 @@ pub struct Basis<'a> {
     chooser: Option<Chooser<'a>>,
     is_decided: bool,
     has_legacy_core: bool,
+    /// The version of the resolver that has computed the view, if that may not be the chooser.
+    decided_by: Option<PluginDigest>,
+    /// Set if the write is the result of a merge by content.
+    late: Option<&'a rebase::LateMerge>,
+    /// The paths of the questions that the write answers.
+    answers: &'a [String],
 }
 
 impl<'a> Basis<'a> {
@@ -235,7 +287,7 @@ impl<'a> Basis<'a> {
     /// resolver's decision.
     #[must_use]
     pub fn new(chooser: Chooser<'a>, is_decided: bool) -> Self {
-        Self { chooser: Some(chooser), is_decided, has_legacy_core: false }
+        Self { chooser: Some(chooser), ..Self::without_resolver(is_decided) }
     }
 
     /// With `true`, the core shows Automerge's own merges, and the write follows the rules of such a core. Otherwise the
@@ -248,7 +300,28 @@ impl<'a> Basis<'a> {
     /// Like [`Self::new`], for a replica that cannot run the collection's resolver. It may still show a decision of the core.
     #[must_use]
     pub fn without_resolver(is_decided: bool) -> Self {
-        Self { chooser: None, is_decided, has_legacy_core: false }
+        Self { chooser: None, is_decided, has_legacy_core: false, decided_by: None, late: None, answers: &[] }
+    }
+
+    /// Names the version of the resolver that has computed the view which the writer saw.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decided_by(self, decided_by: Option<PluginDigest>) -> Self {
+        Self { decided_by, ..self }
+    }
+
+    /// Equal for two bases of one collection that give a write the same change, unless it is late.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn identity(&self) -> impl Serialize + use<> {
+        (self.chooser.map(Chooser::version), self.is_decided, self.has_legacy_core, self.decided_by)
+    }
+
+    /// Lets the write record the questions of the merge that has led to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after(self, late: &'a rebase::LateMerge) -> Self {
+        Self { late: Some(late).filter(|late| !late.deciders.is_empty() || late.has_questions()), ..self }
     }
 }
 
@@ -312,6 +385,38 @@ pub trait MergeDocument: Send {
     fn conclude(&mut self, author: &Author, chooser: Chooser<'_>, settle: bool) -> Result<(Viewed, Vec<Delta>), Error> {
         let _ = (author, settle);
         Ok((self.view(chooser)?, Vec::new()))
+    }
+
+    /// Like [`Self::conclude`].
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`].
+    #[doc(hidden)]
+    fn conclude_and_assess(
+        &mut self,
+        author: &Author,
+        chooser: Chooser<'_>,
+        settling: Settling<'_>,
+    ) -> Result<(AssessedView, Vec<Delta>), Error> {
+        self.conclude(author, chooser, settling.is_on).map(|(viewed, deltas)| (viewed.into(), deltas))
+    }
+
+    /// Like [`Self::view`].
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    fn assess(&self, chooser: Chooser<'_>) -> Result<AssessedView, Error> {
+        self.view(chooser).map(Into::into)
+    }
+
+    /// Like [`Self::open`].
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    fn assess_conflicts(&self, chooser: Chooser<'_>) -> Result<AssessedConflicts, Error> {
+        Ok(AssessedConflicts { open: self.open(chooser)?, ..AssessedConflicts::default() })
     }
 
     /// Merges a delta from a trusted replica. Returns whether it contained anything new.

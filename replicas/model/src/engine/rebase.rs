@@ -6,6 +6,7 @@
 
 use serde_json::{Map, Value};
 
+use super::json::{Deciders, OpenQuestion};
 use super::{Author, Basis, Engine, Error, MergeDocument, Open, OpenConflicts, Version, Viewed, Write, WriteContext};
 use crate::document::View;
 use crate::ids::{Origin, Writer};
@@ -22,6 +23,30 @@ pub struct LateWrite<'a> {
     pub writer: &'a Writer,
     /// The time of the write, in milliseconds since 1970. The other candidates are one millisecond older.
     pub time_ms: i64,
+}
+
+/// What the merge of a late write leaves beside the new content. The write of that content records it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct LateMerge {
+    /// The values that have lost without a resolver's decision.
+    pub losers: Vec<Conflict>,
+    /// The resolver, if it has decided, and those on whose decisions the write was built.
+    pub(super) deciders: Deciders,
+    pub(super) questions: Vec<OpenQuestion>,
+}
+
+impl LateMerge {
+    /// Whether a write is needed even if the content stays the same.
+    #[must_use]
+    pub fn has_questions(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
+    /// The paths of the resolver's questions.
+    pub fn asked(&self) -> impl Iterator<Item = &str> {
+        self.questions.iter().map(|question| question.conflict.path.as_str())
+    }
 }
 
 impl LateWrite<'_> {
@@ -52,6 +77,20 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<(Viewed, Vec<Conflict>), Error> {
+        self.merge(Some(present), engine, chooser).map(|(viewed, late)| (viewed, late.losers))
+    }
+
+    /// Like [`Self::merged_with`]. A write to a deleted document brings it back, unless a document resolver decides otherwise.
+    ///
+    /// # Errors
+    /// The same as [`Self::merged_with`].
+    #[doc(hidden)]
+    pub fn merge(
+        &self,
+        present: Option<&Map<String, Value>>,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<(Viewed, LateMerge), Error> {
         let losers = |conflicts: Vec<Open>| {
             let undecided =
                 conflicts.into_iter().filter(|open| !open.by_plugin).map(|Open { mut conflict, shown, .. }| {
@@ -61,9 +100,16 @@ impl LateWrite<'_> {
             undecided.filter(|conflict| !conflict.candidates.is_empty()).collect()
         };
         if let Chooser::Document(..) = chooser {
-            let document = self.beside(&Write::Put(present.clone()), engine, chooser)?;
-            return Ok((document.view(chooser)?, losers(document.open(chooser)?.conflicts)));
+            let document = self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?;
+            let questions = document.json().map(|json| json.open_questions(chooser)).transpose()?.unwrap_or_default();
+            let mut open = if present.is_some() { document.open(chooser)?.conflicts } else { Vec::new() };
+            open.retain(|open| questions.iter().all(|question| question.conflict.path != open.conflict.path));
+            return Ok((
+                document.view(chooser)?,
+                LateMerge { losers: losers(open), deciders: chooser.version().into(), questions },
+            ));
         }
+        let present = present.unwrap_or(self.seen);
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
         let mut document = self.concurrent_with(present, engine)?;
         let OpenConflicts { conflicts, notes } = document.open(chooser)?;
@@ -72,7 +118,13 @@ impl LateWrite<'_> {
         let reason = match (replaced, hidden) {
             (Some(path), _) => format!("others have changed {path} too"),
             (None, Some(name)) => format!("the resolver has a new value for its note {name}"),
-            (None, None) => return Ok((document.view(chooser)?, losers(conflicts))),
+            (None, None) => {
+                let resolver = chooser.version().filter(|_| conflicts.iter().any(|open| open.by_plugin));
+                return Ok((
+                    document.view(chooser)?,
+                    LateMerge { losers: losers(conflicts), deciders: resolver.into(), questions: Vec::new() },
+                ));
+            }
         };
         Err(refused(&reason))
     }

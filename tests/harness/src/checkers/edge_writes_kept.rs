@@ -88,7 +88,8 @@ fn times_counted(view: &[u8], by: u64) -> u64 {
 
 /// The stock of an article.
 pub(crate) fn remaining(view: &[u8]) -> Option<u64> {
-    number(view, b"{\"remaining\":")
+    let sure = view.strip_suffix(b",\"unsure\":true}").map(|rest| [rest, b"}"].concat());
+    number(sure.as_deref().unwrap_or(view), b"{\"remaining\":")
 }
 
 fn number(view: &[u8], before: &[u8]) -> Option<u64> {

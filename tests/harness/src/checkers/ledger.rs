@@ -7,7 +7,8 @@
 //! - A write may be missing if the delete of its document or collection has seen it.
 //! - A write may be missing if only clusters that lost data have acknowledged it, and no remaining node had it.
 //! - A transaction may be torn if a remaining node had only a part of it at a loss. The logs in the copy of a folder end at
-//!   different moments, and a comparison brings documents one by one.
+//!   different moments, and a comparison brings documents one by one. Its idempotency key can be in the lost part, so that a
+//!   repeat in another cluster doubles the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,11 +183,13 @@ fn check_entry(entry: &Entry, shown: &Shown, listed: &[Listing], stranded: &[Mar
     let may_be_double = entry.may_be_repeated || entry.witnesses.iter().all(|witness| *witness == Witness::Edge);
     let is_there = entry.lacking(shown).len() < entry.marks.len();
     let is_owed = !entry.witnesses.is_empty() && !entry.is_deleted;
+    let has_lost_part = entry.may_be_torn && entry.marks.iter().any(|(at, added)| times(view_of(shown, at), added) < 2);
     for mark @ (at, added) in &entry.marks {
         let wrong = match times(view_of(shown, at), added) {
             0 if is_listed(mark) => continue,
             0 if is_there && !entry.may_be_torn => "is torn: it is not",
             0 if is_owed && !stranded.contains(mark) => "is neither listed nor",
+            2 if entry.may_be_repeated && has_lost_part => continue,
             2.. if !(may_be_double && listed.iter().any(|listing| listing.warns_of(at))) => "counts twice",
             _ => continue,
         };

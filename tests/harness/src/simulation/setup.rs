@@ -43,6 +43,8 @@ pub struct Setup {
     pub city: Option<City>,
     /// Set if technicians with their own rights work there.
     pub company: Option<Company>,
+    /// Whether the resolver of the articles asks a person, and is rolled back now and then.
+    pub has_questions: bool,
 }
 
 impl Setup {
@@ -77,6 +79,7 @@ impl Setup {
             flaw,
             city: None,
             company: None,
+            has_questions: false,
         }
     }
 
@@ -114,6 +117,7 @@ impl Setup {
             flaw,
             city: None,
             company: None,
+            has_questions: false,
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The articles that tills sell under the resolver `stock`: with the bundled component and with the released one, each
-//! with and without `settle`. All worlds share the compiled components, since a node would compile them at each start.
+//! with and without `settle`. In some worlds, both names stand for a resolver that asks a person. All worlds share the compiled components, since a node would compile them at each start.
 
 use std::sync::{Arc, LazyLock};
 
@@ -17,6 +17,7 @@ use skerry_runtime::{Plugins, Runtime, RuntimeProfile, standard};
 
 use super::World;
 use super::edges::address;
+use crate::ASKING_RESOLVER;
 use crate::checkers::FIRST_STOCK;
 use crate::tills::RELEASED_STOCK;
 
@@ -29,14 +30,42 @@ pub(super) const SHELVES: [(&str, &str, bool); 4] = [
 ];
 const COMPONENTS: [(&str, &[u8]); 2] = [("stock", standard::STOCK.component), ("released-stock", RELEASED_STOCK)];
 
+/// Two versions of the resolver that asks. The second has a custom section more.
+static ASKING: LazyLock<[Vec<u8>; 2]> =
+    LazyLock::new(|| [ASKING_RESOLVER.to_vec(), [ASKING_RESOLVER, b"\0\x02\x012"].concat()]);
+
 pub(super) const RULE: (&str, &[u8]) = ("rule", crate::RULE);
 
 pub(super) static PLUGINS: LazyLock<Arc<Plugins>> =
     LazyLock::new(|| Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest()).expect("the runtime starts"))));
 
 pub(super) fn component(digest: &PluginDigest) -> Option<Bytes> {
-    let mut all = COMPONENTS.into_iter().chain([RULE]).map(|(_, bytes)| Bytes::from_static(bytes));
+    let mut all = COMPONENTS
+        .into_iter()
+        .chain([RULE])
+        .map(|(_, bytes)| bytes)
+        .chain(ASKING.iter().map(Vec::as_slice))
+        .map(Bytes::from_static);
     all.find(|bytes| PluginDigest::of(bytes) == *digest)
+}
+
+/// Rolls a resolver that asks back to its first version, or deploys the second one again.
+pub(super) fn change_of_version(plugin: usize, is_rollback: bool) -> CatalogStep {
+    let (name, [first, second]) = (COMPONENTS[plugin].0.parse().expect("it is a valid name"), &*ASKING);
+    match is_rollback {
+        true => CatalogStep::RollBackPlugin {
+            name,
+            from: PluginDigest::of(second),
+            to: PluginDigest::of(first),
+            reason: None,
+        },
+        false => CatalogStep::ActivatePlugin { name, world: policy::World::Resolver, version: version_of(second) },
+    }
+}
+
+fn version_of(component: &[u8]) -> PluginVersion {
+    let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
+    PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false }
 }
 
 /// The plugins of an edge.
@@ -62,13 +91,13 @@ impl Resolvers for EdgePlugins {
 impl World {
     /// Stores a component without a law check, which takes longer than a world lives.
     pub(super) fn deploy(&mut self, (name, component): (&'static str, &'static [u8])) -> Result<(), String> {
-        let (digest, bytes) = (PluginDigest::of(component), component.len() as u64);
+        let digest = PluginDigest::of(component);
         // The first world must find the same cache as later ones.
         EdgePlugins::Stock.resolver(digest, &|| None)?;
         self.ask_until_done("deploying a plugin", move |services| async move {
             let chunk = Effect::PluginChunk { digest, chunk: 0, chunks: 1, bytes: Bytes::from_static(component) };
             let record = Record::new(Format::OLDEST, Scn::ZERO, chunk).encode();
-            let version = PluginVersion { digest, bytes, state_version: 0, profile: "1".to_owned(), failed: false };
+            let version = version_of(component);
             let name = name.parse().expect("it is a valid name");
             let step = CatalogStep::ActivatePlugin { name, world: policy::World::Resolver, version };
             services.node.shards()[0].raft.client_write(record).await.is_ok()
@@ -78,7 +107,12 @@ impl World {
 
     /// Creates the articles.
     pub(super) fn stock_up(&mut self) -> Result<(), String> {
-        COMPONENTS.into_iter().try_for_each(|plugin| self.deploy(plugin))?;
+        for plugin in COMPONENTS {
+            match self.edges.has_questions() {
+                true => ASKING.iter().try_for_each(|version| self.deploy((plugin.0, version)))?,
+                false => self.deploy(plugin)?,
+            }
+        }
         for (shelf, plugin, settle) in SHELVES {
             self.ask_until_done("stocking up", move |services| async move {
                 let (at, text) = (address(shelf, 0), Vec::new());

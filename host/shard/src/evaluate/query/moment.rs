@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use skerry_model::document::View;
+use skerry_model::policy::ConflictCount;
 use skerry_model::request::VersionState;
 use skerry_model::{CollectionId, DocumentKey, PluginDigest, Scn, Timeline, VersionId};
 use skerry_query::{Found, Query, Scanned};
@@ -162,8 +163,11 @@ impl ShardMoment {
         if let Some((view, _)) = viewed.as_mut().filter(|_| stored.inline.is_some()) {
             *view = View::from_canonical(view.bytes().to_vec().into());
         }
-        Ok(viewed
-            .map(|(view, plugin)| self.found(stored.key, (stored.head.version, plugin), stored.head.conflicts, view)))
+        let conflicts = match stored.head.conflicts {
+            0 => ConflictCount::default(),
+            _ => stored.newest(&*self.rows)?.version.conflict_count(),
+        };
+        Ok(viewed.map(|(view, plugin)| self.found(stored.key, (stored.head.version, plugin), conflicts, view)))
     }
 
     /// The id of the `replaced` version saves a scan.
@@ -180,15 +184,16 @@ impl ShardMoment {
             Some(id) => Some(read::version_in_row(&*self.rows, (self.collection, &key, id))?),
             None => read::version_at(&*self.rows, self.collection, &key, at)?,
         };
-        Ok(past
-            .and_then(|past| Some(self.found(key, (past.id, past.version.plugin), past.version.conflicts, past.view?))))
+        Ok(past.and_then(|past| {
+            Some(self.found(key, (past.id, past.version.plugin), past.version.conflict_count(), past.view?))
+        }))
     }
 
     fn found(
         &self,
         key: DocumentKey,
         (id, plugin): (VersionId, Option<PluginDigest>),
-        conflicts: u32,
+        ConflictCount(conflicts): ConflictCount,
         view: View,
     ) -> Found {
         Found { key, etag: etag(self.timeline, id, plugin), conflicts, state: VersionState::Committed, view }

@@ -228,7 +228,7 @@ impl<'a> ChangeInstaller<'a> {
         conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));
         install_documents(batch, self.shard, documents, heads, (first, tie))?;
         if self.shard.catalog.format >= Format::CONSOLE {
-            index_conflicts(batch, rows, documents, heads, first.scn)?;
+            index_conflicts(batch, (rows, self.shard.catalog.format), documents, heads, first.scn)?;
         }
         if Mistake::IntentsUnindexed.is_made() && first.scn < self.next.scn {
             return Ok(());

@@ -23,15 +23,21 @@ use crate::shard::record::{PushEffect, SharedVersion};
 
 pub(super) fn index_conflicts(
     batch: &mut Batch,
-    rows: &dyn OrderedStore,
+    (rows, format): (&dyn OrderedStore, Format),
     change: &FinishedChange,
     heads: &[Option<StoredHead>],
     scn: Scn,
 ) -> Result<(), Error> {
     for (effect, head) in change.documents.iter().zip(heads) {
         let before = head.as_ref().map_or(0, |stored| stored.head.conflicts);
-        if let Some(newest) = effect.versions.last().filter(|newest| newest.conflicts != before) {
-            conflicts::update(batch, rows, (effect.collection, &effect.key), scn, newest.conflicts)?;
+        let id = (effect.collection, &effect.key);
+        match effect.versions.last() {
+            Some(newest) if newest.conflicts > 0 && format >= Format::SELECTORS => {
+                let row = version::decode(&newest.row).map_err(read::Error::from)?;
+                conflicts::update_count(batch, rows, id, scn, row.conflict_count())?;
+            }
+            Some(newest) if newest.conflicts != before => conflicts::update(batch, rows, id, scn, newest.conflicts)?,
+            _ => {}
         }
     }
     Ok(())

@@ -127,13 +127,27 @@ pub fn format_reached_at<E>(rows: &(impl OrderedStore + ?Sized), format: Format)
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
+    first_step_at(rows, &|step| matches!(step, CatalogStep::RaiseFormat(raised) if *raised >= format))
+}
+
+/// The SCN of the first step of a kind. `None` if there is none.
+///
+/// # Errors
+/// If rows cannot be read.
+#[doc(hidden)]
+pub fn first_step_at<E>(
+    rows: &(impl OrderedStore + ?Sized),
+    is_wanted: &dyn Fn(&CatalogStep) -> bool,
+) -> Result<Option<Scn>, E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
     let mut range = steps_after(CatalogVersion::default());
     loop {
         let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
         for (_, row) in &steps {
-            if let (scn, CatalogStep::RaiseFormat(raised)) = decode_step(row)?
-                && raised >= format
-            {
+            let (scn, step) = decode_step(row)?;
+            if is_wanted(&step) {
                 return Ok(Some(scn));
             }
         }

@@ -7,6 +7,7 @@ use serde_tuple::Deserialize_tuple;
 use skerry_channel::user::User;
 use skerry_model::document::Splice;
 use skerry_model::engine::Version as Seen;
+use skerry_model::policy::ConflictCount;
 use skerry_model::{CollectionId, DocumentKey, Epoch, Ordinal, Origin, PluginDigest, Scn, VersionId};
 use skerry_store::{KeyRange, value};
 
@@ -44,6 +45,14 @@ pub struct Version {
     /// Since format 15.
     #[serde(default)]
     pub claims: Claims,
+}
+
+impl Version {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conflict_count(&self) -> ConflictCount {
+        ConflictCount(self.conflicts | self.ancestry.marks().unwrap_or(0))
+    }
 }
 
 /// Leaves out the unused fields at the end, so that the rows of older formats keep their bytes.

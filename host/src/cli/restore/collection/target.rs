@@ -234,7 +234,8 @@ impl<'a> Target<'a> {
     pub(super) async fn restore(&self, is_preview: bool) -> Result<Report, Error> {
         let Self { client, written: target, only_missing, .. } = *self;
         let (policy, has_template) = (self.spec.policy.clone(), self.spec.template.is_some());
-        let writer = Writer { client, target, policy, has_template, only_missing, is_preview };
+        let writer =
+            Writer { client, target, source: (self.past, self.name), policy, has_template, only_missing, is_preview };
         let report = writer.undo_all(self.differences(!(self.is_missing && is_preview))).await?;
         // Rule and schema come last, because they may refuse old documents.
         if let Some(plugin) = self.settings.as_ref().and_then(|it| it.rule.as_ref()).filter(|_| !is_preview) {

@@ -12,6 +12,7 @@ use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Conditions, Consistency, ETag, Match};
 
 use super::differences::{Difference, Differences};
+use super::past::Past;
 use super::report::{Report, Undone};
 use super::{Error, has_kind};
 
@@ -21,6 +22,8 @@ const IN_FLIGHT_MAX: usize = 64;
 pub(super) struct Writer<'a> {
     pub(super) client: &'a Client,
     pub(super) target: &'a CollectionName,
+    /// The old documents, and the name of their collection.
+    pub(super) source: (&'a Past<'a>, &'a CollectionName),
     pub(super) policy: Policy,
     pub(super) has_template: bool,
     /// Whether documents that exist stay as they are.
@@ -59,7 +62,11 @@ impl Writer<'_> {
         let at = Address { collection: self.target.clone(), key: difference.key().clone() };
         let missing = || Conditions { if_match: None, if_none_match: Some(Match::Any) };
         let conditions = new.map_or_else(missing, |new| unchanged(new.etag.clone()));
-        let old = old.map(|old| &old.view);
+        let old = match (old, &self.policy) {
+            (Some(old), Policy::Plugin { .. }) => Some(self.source.0.without_notes(self.source.1, old).await?),
+            _ => old.map(|old| old.view.clone()),
+        };
+        let old = old.as_ref();
         match self.write(&at, old, new.map(|new| &new.view), conditions).await {
             Err(Error::Client(error)) if has_kind(&error, ProblemKind::PreconditionFailed) => {}
             written => return written.map(|()| Undone::AsCompared),

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use skerry_api::bodies::{DocumentTrial, DocumentTrialResult, LastMerge};
+use skerry_api::bodies::{DocumentTrial, LastMerge};
+use skerry_api::resolvers::TrialWithQuestions;
 use skerry_model::document::pointer;
 use skerry_model::policy::{DocumentConflict, Side};
 use skerry_model::problem::Problem;
@@ -54,29 +55,37 @@ pub(super) fn legend() -> Markup {
 pub(super) fn decisions(api: &Api, form: &Form) -> Result<Markup, Problem> {
     let conflict: DocumentConflict = input(form)?;
     let body = |component| DocumentTrial { document: conflict.clone(), component };
-    let trials = Trials::<DocumentTrialResult>::run(api, form, body)?;
+    let trials = Trials::<TrialWithQuestions>::run(api, form, body)?;
     let inputs = [&conflict.base, &conflict.current.value, &conflict.incoming.value, &conflict.merged];
-    let results = trials.0.iter().filter_map(|(_, result)| Some(&result.as_ref().ok()?.document));
+    let results = trials.0.iter().filter_map(|(_, result)| Some(&result.as_ref().ok()?.result.document));
     let all: Vec<_> = inputs.into_iter().chain(results).collect();
     let names: BTreeSet<_> = inputs.into_iter().flatten().flat_map(Map::keys).map(String::as_str).collect();
     let differs = |name: &&str| all.iter().any(|document| field(document, name) != field(&conflict.base, name));
     let fate = |document: &Document| html! { @if document.is_some() { "kept" } @else { "deleted" } };
-    let added = |result: &DocumentTrialResult| {
-        let fields = result.document.clone().into_iter().flatten();
+    let added = |trial: &TrialWithQuestions| {
+        let fields = trial.result.document.clone().into_iter().flatten();
         values::inline(&fields.filter(|(name, _)| !names.contains(name.as_str())).collect())
+    };
+    let asked = |trial: &TrialWithQuestions| {
+        html! {
+            @for question in &trial.questions { p { code { (values::name(&question.path)) } " " (values::name(&question.reason)) } }
+        }
     };
     let rows = html! {
         @if all.iter().any(|document| document.is_none()) {
-            (trials.row("The whole document", |result| fate(&result.document), Some(fate(&conflict.merged))))
+            (trials.row("The whole document", |it| fate(&it.result.document), Some(fate(&conflict.merged))))
         }
         @for name in names.iter().copied().filter(differs).take(DIFFERENCES_MAX) {
             @let label = html! { code { (values::name(&pointer(&[name]))) } };
             @let lww = values::optional(field(&conflict.merged, name));
-            (trials.row(label, |result| values::optional(field(&result.document, name)), Some(lww)))
+            (trials.row(label, |it| values::optional(field(&it.result.document, name)), Some(lww)))
         }
         (trials.row("Added fields", added, None))
+        @if trials.0.iter().any(|(_, trial)| trial.as_ref().is_ok_and(|trial| !trial.questions.is_empty())) {
+            (trials.row("Questions", asked, None))
+        }
     };
-    Ok(trials.table(&rows, |result| result.fuel, |result| result.time_us))
+    Ok(trials.table(&rows, |it| it.result.fuel, |it| it.result.time_us))
 }
 
 fn field<'a>(document: &'a Document, name: &str) -> Option<&'a Value> {

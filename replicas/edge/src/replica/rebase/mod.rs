@@ -90,7 +90,10 @@ impl Replica {
                     outdated.insert(place);
                 }
                 Fate::Moot => {
-                    self.outbox.remove(&mut self.table, &place, slot);
+                    match self.refusal_of_moot(&place, slot, &entry) {
+                        Some(refusal) => self.strand(slot, entry, refusal)?,
+                        None => self.outbox.remove(&mut self.table, &place, slot),
+                    }
                     outdated.insert(place);
                 }
                 Fate::Missing => self.put_waiting(&place, slot, &entry),
@@ -241,6 +244,9 @@ impl Replica {
             if is_lost_delete && earlier.document.is_none() && self.head(place)?.is_none() {
                 let detail = "the restored core does not have the document: retry if another edge brings it back";
                 return Ok(ReapplyResult::Stranded(refusal(RESTORED, detail)));
+            }
+            if let Some(refusal) = self.refusal_of_moot(place, slot, entry) {
+                return Ok(ReapplyResult::Stranded(refusal));
             }
             tracing::info!(shard = slot.shard.get(), key = %place.key, "a reapplied change has no effect");
             self.leave_transaction(entry)?;

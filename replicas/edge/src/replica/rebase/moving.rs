@@ -179,7 +179,7 @@ impl Replica {
             self.table
                 .put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&Stranded { entry, ..stranded }));
         }
-        Ok(())
+        self.load_stranded()
     }
 
     fn translated(

@@ -6,9 +6,9 @@ use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::{merged_by_character, splices_between, texts};
-use skerry_model::engine::rebase::{self, LateWrite, named_fields, restated_patch, without_equal_lists};
+use skerry_model::engine::rebase::{self, LateMerge, LateWrite, named_fields, restated_patch, without_equal_lists};
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
-use skerry_model::policy::{Chooser, Conflict};
+use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -102,17 +102,15 @@ impl PresentVersion<'_> {
             Overlap::Decided | Overlap::Overwritten => None,
         };
         let late = late.filter(|(_, seen)| Some(seen) != self.view.as_ref());
-        let mut losers = Vec::new();
+        let is_merged_whole = late.is_some() && matches!(self.decider.chooser(self.key), Chooser::Document(..));
+        let mut outcome = LateMerge::default();
         let operation = match (late, self.decider.chooser(self.key), document.as_json()) {
             (Some((Write::Settle(_), _)), ..) => return Err(conflict_changed()),
             (Some((write, seen)), chooser @ Chooser::Document(..), _) => {
                 let (writer, time_ms) = (&context.author.origin, context.time_ms);
                 let late = LateWrite { write: &write, seen: &seen.object()?, writer, time_ms };
                 let merged;
-                (merged, losers) = match object(self.view.as_ref())? {
-                    Some(present) => late.merged_with_losers(&present, self.engine, chooser)?,
-                    None => (late.resolved_with(None, self.engine, chooser)?, Vec::new()),
-                };
+                (merged, outcome) = late.merge(object(self.view.as_ref())?.as_ref(), self.engine, chooser)?;
                 match rebase::decided(&merged)? {
                     Some(merged) => Operation::Put { document: View::of(&merged)?, seen: self.view.clone() },
                     None => Operation::Delete,
@@ -123,8 +121,10 @@ impl PresentVersion<'_> {
                 let delta = json.apply_late(&write, &WriteContext { seen: Some(&seen.object()?), ..*context })?;
                 return Ok(Restated::unchanged(entry, delta));
             }
-            _ => self.restated(entry, overlap, context, &mut losers)?,
+            _ => self.restated(entry, overlap, context, &mut outcome)?,
         };
+        let mut losers = std::mem::take(&mut outcome.losers);
+        let basis = basis.after(&outcome);
         rebase::add_hidden_candidates(&mut losers, document, self.decider.chooser(self.key))?;
         let delta =
             match (apply_operation(document, &operation, self.view.as_ref(), context, basis)?, document.as_json()) {
@@ -133,16 +133,20 @@ impl PresentVersion<'_> {
                 }
                 (delta, _) => delta,
             };
+        if is_merged_whole || outcome.has_questions() {
+            // After a further epoch, the resolver must decide again: it may have asked, or have been rolled back since.
+            return Ok(Restated::unchanged(entry, delta));
+        }
         Ok(Restated { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
 
-    /// The operation as if its writer had seen this version. `losers` gets the values of others that it replaces.
+    /// The operation as if its writer had seen this version. `outcome` gets what the merge leaves to record.
     fn restated(
         &self,
         entry @ OutboxEntry { operation, spliced, .. }: &OutboxEntry,
         overlap: Overlap,
         context: &WriteContext<'_>,
-        losers: &mut Vec<Conflict>,
+        outcome: &mut LateMerge,
     ) -> Answer<Operation> {
         let Some(shown) = self.view.as_ref().filter(|shown| !may_have_seen(operation, Some(*shown))) else {
             return Ok(operation.clone());
@@ -151,11 +155,11 @@ impl PresentVersion<'_> {
             let late =
                 LateWrite { write: &write, seen: &seen, writer: &context.author.origin, time_ms: context.time_ms };
             let merged;
-            (merged, *losers) = match overlap {
-                Overlap::Decided => late.merged_with_losers(present, self.engine, self.decider.chooser(self.key))?,
-                Overlap::Overwritten => (late.forced_on(present, self.engine)?, Vec::new()),
+            (merged, *outcome) = match overlap {
+                Overlap::Decided => late.merge(Some(present), self.engine, self.decider.chooser(self.key))?,
+                Overlap::Overwritten => (late.forced_on(present, self.engine)?, LateMerge::default()),
             };
-            Ok((rebase::decided(&merged)?.unwrap_or_default(), !losers.is_empty()))
+            Ok((rebase::decided(&merged)?.unwrap_or_default(), !outcome.losers.is_empty()))
         };
         let fields = shown.object()?;
         Ok(match operation {

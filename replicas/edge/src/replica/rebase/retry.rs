@@ -115,6 +115,10 @@ impl Replica {
         slot: OutboxSlot,
         stranded: &Stranded,
     ) -> Result<Option<OutboxEntry>, RequestError> {
+        let is_json = self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything());
+        if stranded.is_deleted && is_json && self.stored(place)?.shown().is_none_or(|shown| shown.view.is_none()) {
+            return Ok(None);
+        }
         if let Some(creation) = stranded.entry.lost_creation.map(|position| OutboxSlot { position, ..slot }.into())
             && self.stranded_row(creation)?.is_some()
         {

@@ -226,7 +226,9 @@ impl Replica {
         let Some(base) = target.document.built_on(&change.delta, &earlier.versions) else {
             return Ok(Strategy::ByContent);
         };
-        let seen = self.outcome_of(target.collection, &change.key, &|chooser| target.document.view_at(&base, chooser));
+        let seen = self.outcome_of(target.collection, &change.key, &|chooser| {
+            target.document.view_at(&base, chooser).map(Into::into)
+        });
         // Earlier changes may have been reapplied to other content than their writer saw.
         let is_as_seen = |view: &Option<View>| {
             may_have_seen(&entry.operation, view.as_ref()) && (entry.seen.is_none() || entry.seen == *view)

@@ -3,6 +3,7 @@
 use serde_json::json;
 use skerry_channel::change::Change;
 use skerry_channel::limits::PUSH_BYTES_TARGET;
+use skerry_model::ShardId;
 use skerry_model::engine::Write;
 use skerry_model::env::Clock as _;
 use skerry_model::problem::ProblemKind;
@@ -135,4 +136,52 @@ fn changes_to_a_deleted_collection_can_only_be_read_or_discarded() {
     assert_eq!(refused.kind, ProblemKind::CollectionNotFound);
     assert_eq!(edge.replica().stranded_one(ids[0]).unwrap().collection, Some("items".parse().unwrap()));
     edge.replica().discard_stranded(ids[0]).unwrap();
+}
+
+#[test]
+fn the_changes_of_all_shards_are_listed_in_the_order_of_writing() {
+    let mut core = Core::new(4);
+    let mut edge = enrolled("shop", &mut core);
+    core.refuses = Some("");
+    let written: Vec<_> = (0..12).map(|number| format!("order-{number}")).collect();
+    written.iter().for_each(|key| edge.put(key, json!({})));
+    edge.sync(&mut core);
+    let first = edge.replica().stranded(None, 5).unwrap();
+    let rest = edge.replica().stranded(Some(first[4].id), 100).unwrap();
+    assert_eq!(first.iter().chain(&rest).map(|change| change.key.as_str()).collect::<Vec<_>>(), written);
+}
+
+#[test]
+fn a_follow_up_names_the_stranded_change_that_it_builds_on() {
+    let mut core = Core::new(1);
+    let (mut edge, _) = stranded(&mut core);
+    core.refuses = Some("");
+    edge.patch("rope", json!({"n": 4}));
+    let push = edge.replica().next_push(ShardId::new(0), PUSH_BYTES_TARGET).unwrap().unwrap();
+    edge.patch("rope", json!({"n": 5}));
+    edge.replica().pushed(push.shard, core.push(&push)).unwrap();
+    core.refuses = None;
+    edge.sync(&mut core);
+    let listed = edge.replica().stranded(None, 10).unwrap();
+    let [.., first, second] = &listed[..] else { panic!("{listed:?}") };
+    assert_eq!(second.refusal.detail, format!("the change builds on the stranded change {}", first.id));
+}
+
+#[test]
+fn a_retry_revives_nothing_that_its_writer_has_deleted() {
+    let mut core = Core::new(1);
+    let (mut edge, _) = stranded(&mut core);
+    edge.try_write("rope", Write::Delete).unwrap();
+    edge.sync(&mut core);
+    core.refuses = Some("");
+    edge.put("draft", json!({"n": 1}));
+    edge.try_write("draft", Write::Delete).unwrap();
+    edge.sync(&mut core);
+    core.refuses = None;
+    edge.restart();
+    for change in edge.replica().stranded(None, 10).unwrap().into_iter().rev() {
+        retry(&mut edge, change.id);
+    }
+    edge.sync(&mut core);
+    assert_eq!(["rope", "draft", "sail"].map(|key| core.view(key)), [None, None, Some(json!({"m": 1}))]);
 }

@@ -5,11 +5,11 @@
 
 use std::borrow::Cow;
 
-use skerry_model::rule::JudgedWrite;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skerry_model::policy::{ConflictSet, DocumentConflict, PluginError, Wants};
+use skerry_model::rule::JudgedWrite;
 use skerry_model::{PluginDigest, Writer};
 
 /// The response to loading a plugin. The error is worded to follow the plugin's name.
@@ -18,7 +18,7 @@ pub type Loaded = Result<Description, String>;
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "world", rename_all = "kebab-case")]
 pub enum Description {
-    Resolver { wants: Wants, has_documents: bool, has_rule: bool },
+    Resolver { wants: Wants, has_documents: bool, asks: bool, has_rule: bool },
     MergePolicy { state_version: u32 },
 }
 
@@ -38,7 +38,14 @@ pub enum Call<'a> {
     /// JSON has no bytes, so the documents travel as text, beside a write without them.
     CheckWrite(Box<JudgedWrite>, [Option<String>; 2]),
     Empty,
-    Apply { state: Bytes, operation: Cow<'a, Value>, origin: Writer, incarnation: u32, sequence: u64, time_ms: i64 },
+    Apply {
+        state: Bytes,
+        operation: Cow<'a, Value>,
+        origin: Writer,
+        incarnation: u32,
+        sequence: u64,
+        time_ms: i64,
+    },
     Merge(Bytes, Bytes),
     View(Bytes),
     Migrate(u32, Bytes),

@@ -137,8 +137,8 @@ impl Resolvers for Modules {
         bytecode: &dyn Fn() -> Option<Bytes>,
     ) -> Result<Arc<dyn Resolver>, String> {
         match self.load(digest, bytecode)? {
-            (plugin, Description::Resolver { wants, has_documents, has_rule }) => {
-                Ok(Arc::new(ResolverPlugin { plugin, wants, has_documents, has_rule }))
+            (plugin, Description::Resolver { wants, has_documents, asks, has_rule }) => {
+                Ok(Arc::new(ResolverPlugin { plugin, wants, has_documents, asks, has_rule }))
             }
             (_, Description::MergePolicy { .. }) => Err("is a merge policy, not a resolver".to_owned()),
         }

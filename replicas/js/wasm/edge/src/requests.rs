@@ -107,7 +107,7 @@ impl Service {
             }
             Operation::Indexes => json(&edge.indexes(request.collection()?).await?),
             Operation::Collections => json(&edge.collections()?),
-            Operation::Conflicts => json(&edge.conflicts(request.address()?).await?),
+            Operation::Conflicts => json(&edge.conflict_report(request.address()?).await?),
             Operation::Settlement => {
                 let open = edge.conflicts(request.address()?).await?;
                 let seen =

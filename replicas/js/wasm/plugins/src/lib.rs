@@ -7,13 +7,13 @@ mod unchecked;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use skerry_model::rule::{JudgedWrite, WriteRule as _};
-use skerry_model::document::View;
 use serde::Serialize;
 use skerry_js_calls::{Call, Description, Loaded, Request, Response};
 use skerry_model::PluginDigest;
 use skerry_model::bytecode::Bytecode;
+use skerry_model::document::View;
 use skerry_model::policy::{DocumentResolver as _, MergePolicy as _, OperationContext, PluginError, Resolver as _};
+use skerry_model::rule::{JudgedWrite, WriteRule as _};
 use skerry_runtime::{CompiledPlugin, Error, Runtime, RuntimeProfile};
 use wasm_bindgen::prelude::wasm_bindgen;
 
@@ -39,9 +39,12 @@ fn load(profile: &str, bytecode: &[u8]) -> Result<Description, Error> {
         unchecked::deserialize(runtime.engine(), bytecode).map_err(|error| invalid(format!("{error:#}")))?;
     let plugin = runtime.plugin_of(bytecode.digest, &component)?;
     let description = match &plugin {
-        CompiledPlugin::Resolver(it) => {
-            Description::Resolver { wants: it.wants().clone(), has_documents: it.documents().is_some(), has_rule: it.rule().is_some() }
-        }
+        CompiledPlugin::Resolver(it) => Description::Resolver {
+            wants: it.wants().clone(),
+            has_documents: it.documents().is_some(),
+            asks: it.asks(),
+            has_rule: it.rule().is_some(),
+        },
         CompiledPlugin::MergePolicy(it) => Description::MergePolicy { state_version: it.state_version() },
     };
     LOADED.with_borrow_mut(|loaded| loaded.insert((profile.to_owned(), bytecode.digest), plugin));
@@ -60,7 +63,7 @@ pub fn call_plugin(request: &str) -> String {
     let meter = Meter { plugin: &plugin, fuel_before: plugin.calls().fuel() };
     match (&plugin, call) {
         (CompiledPlugin::Resolver(it), Call::Resolve(conflicts)) => meter.respond(it.resolve(&conflicts)),
-        (CompiledPlugin::Resolver(it), Call::ResolveDocument(conflict)) => meter.respond(it.merge(&conflict)),
+        (CompiledPlugin::Resolver(it), Call::ResolveDocument(conflict)) => meter.respond(it.decide(&conflict)),
         (CompiledPlugin::Resolver(it), Call::CheckWrite(write, documents)) => {
             let [before, after] = documents.map(|text| text.map(|text| View::from_canonical(text.into())));
             meter.respond(it.check(&JudgedWrite { before, after, ..*write }))

@@ -11,6 +11,7 @@ use super::JsonDocument;
 use super::graph::Graph;
 use super::graph::registers::DOCUMENT;
 use super::limits::ANCESTORS_OF_MAX;
+use super::questions::Questions;
 use super::replay::fields::{Field, History, Replayed, ask};
 use super::replay::three_way::{into_fields, same};
 use super::replay::whole::Whole;
@@ -18,7 +19,7 @@ use super::replay::{Fallback, Undecided};
 use super::sites::{ConflictSite, Walked};
 use super::tree::{Merger, Rules};
 use crate::document::{self, View};
-use crate::engine::{Error, Open, OpenConflicts, Viewed};
+use crate::engine::{AssessedConflicts, AssessedView, Error, Open, OpenConflicts, Viewed};
 use crate::ids::PluginDigest;
 use crate::limits::CONFLICTS_MAX;
 use crate::policy::{Candidate, Choice, Chooser, Conflict, ConflictSet, Resolver};
@@ -54,6 +55,11 @@ pub(super) struct Decision {
     pub(super) blind: usize,
     /// Whether the resolver needs more than the candidates and one ancestor of each conflict.
     pub(super) needs_history: bool,
+    /// Whether a document resolver has decided all places.
+    pub(super) is_merged_whole: bool,
+    /// Whether it was called for that.
+    pub(super) is_replayed: bool,
+    pub(super) questions: Questions,
 }
 
 impl JsonDocument {
@@ -141,7 +147,32 @@ impl JsonDocument {
         chooser: Chooser<'_>,
         detail: Detail,
     ) -> Result<Decision, Error> {
-        self.read(heads, chooser.into(), |walked, merger| {
+        self.decide_under(heads, (chooser, chooser.into()), detail)
+    }
+
+    /// The decision about the present version. A deleted document has only the question whether it should stay deleted.
+    pub(super) fn decide_now(&self, chooser: Chooser<'_>, detail: Detail) -> Result<Decision, Error> {
+        if self.exists() {
+            return self.decide(None, chooser, detail);
+        }
+        if !self.deleted || !self.may_have_questions(chooser) {
+            return Ok(Decision::default());
+        }
+        match self.decide(None, chooser, Detail::View) {
+            Ok(decision) => Ok(Decision { questions: decision.questions.of_deleted(), ..Decision::default() }),
+            Err(error @ Error::Unavailable { .. }) => Err(error),
+            // A document that is too large to read can still be deleted.
+            Err(_) => Ok(Decision::default()),
+        }
+    }
+
+    pub(super) fn decide_under(
+        &self,
+        heads: Option<&[ChangeHash]>,
+        (chooser, rules): (Chooser<'_>, Rules<'_>),
+        detail: Detail,
+    ) -> Result<Decision, Error> {
+        self.read(heads, rules, |walked, merger| {
             let mut decision = Decision::by_order(&walked);
             match merger {
                 Some(merger) if merger.lives.is_deleted => decision.open.clear(),
@@ -154,6 +185,13 @@ impl JsonDocument {
                             merger.and_then(|merger| ancestor(merger, &walked.places[at]));
                     }
                     decision.view = Some(to_view(walked.settle(&|_| None))?);
+                }
+            }
+            if let (Some(merger), Chooser::Document(resolver, key)) = (merger, chooser) {
+                let computed = decision.questions.complete(merger, &self.settings, (resolver, key))?;
+                decision.blind = decision.blind.max(computed);
+                if decision.view.is_none() {
+                    decision.questions = decision.questions.of_deleted();
                 }
             }
             if let Some((merger, view)) = merger.zip(decision.view.as_ref()) {
@@ -329,7 +367,8 @@ impl Decision {
             self.whole = self.open.is_empty().then(|| Open { conflict: conflict.clone(), shown, by_plugin: false });
         }
         let (view, merged) = replayed?;
-        (self.view, self.blind) = (view, merged.blind);
+        (self.view, self.blind, self.is_merged_whole) = (view, merged.blind, true);
+        (self.is_replayed, self.questions.raised) = (merged.calls > 0, merged.questions);
         let Some(document) = merged.document else {
             self.open.clear();
             return Ok(());
@@ -353,18 +392,40 @@ impl Decision {
         Ok(())
     }
 
+    /// The paths of the open conflicts without the questions, and whether each waits for a person. A note is how a resolver of
+    /// fields tells a person.
+    fn open_paths(&self) -> impl Iterator<Item = (&str, bool)> {
+        let waits = |open: &Open| !self.is_merged_whole && (!open.by_plugin || !self.notes.is_empty());
+        let whole = (self.whole.is_some() || !self.lives.is_empty())
+            .then(|| ("", !self.lives.is_empty() || self.whole.as_ref().is_some_and(waits)));
+        let places = self.open.iter().map(|at| &self.places[*at]);
+        places.map(move |open| (open.conflict.path.as_str(), waits(open))).chain(whole)
+    }
+
+    pub(super) fn assessed(&self) -> AssessedView {
+        let (viewed, others) = (self.viewed(), u32::try_from(self.open_paths().count()).unwrap_or(u32::MAX));
+        AssessedView {
+            questions: viewed.conflicts - others,
+            viewed,
+            waits: !self.questions.is_empty() || self.open_paths().any(|(_, waits)| waits),
+        }
+    }
+
     pub(super) fn viewed(&self) -> Viewed {
+        let mut only_asked = self.questions.paths();
+        let open = self.open_paths().inspect(|(path, _)| _ = only_asked.remove(path)).count();
         Viewed {
             view: self.view.clone(),
-            conflicts: u32::try_from(self.open.len() + usize::from(self.whole.is_some() || !self.lives.is_empty()))
-                .unwrap_or(u32::MAX),
+            conflicts: u32::try_from(open + only_asked.len()).unwrap_or(u32::MAX),
             fallback: self.fallback.as_ref().map(|fallback| fallback.reason.clone()),
             failed: self.fallback.as_ref().is_some_and(|fallback| fallback.failed),
         }
     }
 
     /// The first [`CONFLICTS_MAX`] open conflicts, and what the view shows for them.
-    pub(super) fn into_open(self) -> OpenConflicts {
+    pub(super) fn into_conflicts(self) -> AssessedConflicts {
+        let undecided = self.open_paths().filter(|(_, waits)| *waits).map(|(path, _)| path);
+        let waiting = undecided.chain(self.questions.paths()).map(str::to_owned).collect();
         let of_fields = self.open.iter().map(|at| {
             let mut open = self.places[*at].clone();
             open.conflict.candidates.extend_from_slice(&self.walked.places[*at].losers);
@@ -377,8 +438,12 @@ impl Decision {
             open.conflict.candidates.extend_from_slice(former);
         }
         let mut conflicts: Vec<_> = whole.into_iter().chain(of_fields).take(CONFLICTS_MAX).collect();
+        let shown =
+            self.view.filter(|_| !self.questions.is_empty()).and_then(|view| view.object().ok()).map(Value::Object);
+        let questions = self.questions.list_in(&mut conflicts, shown.as_ref());
         conflicts.sort_by(|one, other| one.conflict.path.cmp(&other.conflict.path));
-        OpenConflicts { conflicts, notes: self.notes }
+        let open = OpenConflicts { conflicts, notes: self.notes };
+        AssessedConflicts { open, questions, waiting, notes_are_fields: self.is_merged_whole }
     }
 }
 

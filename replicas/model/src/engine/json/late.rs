@@ -12,17 +12,21 @@ use serde_json::{Map, Value};
 
 use super::actor::{ActorKind, NUMBER_BITS};
 use super::bytes::{Changes, SeenHeads};
+use super::choose::Detail;
 use super::marks::{self, ChangeMark};
 use super::merge::ChangeSource;
+use super::reliance::Deciders;
+use super::renew::with_record;
+use super::replay::annotation::Annotation;
 use super::walk::milliseconds;
-use super::{JsonDocument, JsonEngine, chunk, merged_by_character, splices_between, within};
+use super::{JsonDocument, JsonEngine, OpenQuestion, chunk, merged_by_character, splices_between, within};
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
-use crate::engine::rebase::{LateWrite, add_hidden_candidates, decided};
+use crate::engine::rebase::{LateMerge, LateWrite, add_hidden_candidates, decided};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
 use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
 use crate::ids::{Epoch, Origin, Writer};
 use crate::limits::LATE_BYTES_MAX;
-use crate::policy::{Chooser, Conflict};
+use crate::policy::Chooser;
 
 /// The actor of a copy begins with this byte, and ends with [`COPY_NUMBER`].
 const COPY_MARK: u8 = 0xc0;
@@ -93,6 +97,11 @@ struct Edit {
     time_ms: i64,
     /// Whether texts merge by character.
     is_typed: bool,
+    /// The paths of the questions that the changes have answered.
+    answers: Vec<String>,
+    /// The questions that they have added.
+    questions: Vec<OpenQuestion>,
+    deciders: Deciders,
 }
 
 /// How an old epoch relates to a newer one.
@@ -256,7 +265,9 @@ impl SharedDocument for JsonDocument {
         } else {
             let mut empty = self.unwritten()?;
             empty.change(None, ChangeMark::None, context, |_| Ok(()))?;
-            empty.delete().map(|_| empty)
+            let questions = self.epoch_record(&self.decide_now(chooser, Detail::View)?, chooser).questions;
+            let recorded = with_record(Some(empty), Annotation { questions, ..Annotation::default() }, context)?;
+            recorded.and_then(|mut empty| empty.delete().map(|_| empty))
         };
         next.map(|next| next.creation().map(|created| (Box::new(next) as _, created))).transpose()
     }
@@ -410,7 +421,13 @@ impl JsonDocument {
     ) -> Result<Option<Edit>, Error> {
         let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
         let (before, after) = (view(from, chooser)?, view(to, chooser)?);
-        let Some(after) = after.filter(|after| before.as_ref() != Some(after)) else { return Ok(None) };
+        let answers: Vec<_> = self.closed_between(from, to, chooser)?.into_iter().map(|it| it.conflict.path).collect();
+        let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
+        // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
+        let is_recorded = !answers.is_empty() || !questions.is_empty() || !deciders.is_empty();
+        let Some(after) = after.filter(|after| before.as_ref() != Some(after) || is_recorded) else {
+            return Ok(None);
+        };
         // A resolver may have deleted the document. A new one replaces that content.
         let before = if before.is_some() { before } else { view(from, Chooser::Lww)? };
         let kind = ActorKind::of(&change.actor);
@@ -428,6 +445,9 @@ impl JsonDocument {
             },
             time_ms: self.corrections.get(&change.hash).copied().unwrap_or_else(|| milliseconds(change.timestamp)),
             is_typed: matches!(kind, ActorKind::Splice | ActorKind::Client),
+            answers,
+            questions,
+            deciders,
         }))
     }
 
@@ -436,8 +456,12 @@ impl JsonDocument {
         let viewed = self.view(chooser)?;
         let (present, basis) =
             (viewed.view.map(|it| it.object()).transpose()?, Basis::new(chooser, viewed.fallback.is_none()));
-        let (write, mut losers) = self.restated(edit, present.as_ref(), chooser)?;
+        let (write, mut late) = self.restated(edit, present.as_ref(), chooser)?;
+        let mut losers = std::mem::take(&mut late.losers);
         add_hidden_candidates(&mut losers, self, chooser)?;
+        late.deciders.join(&edit.deciders, edit.time_ms);
+        late.questions.extend(edit.questions.iter().cloned());
+        let basis = Basis { answers: &edit.answers, ..basis.after(&late) };
         let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
         let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: present.as_ref() };
         let before = self.version();
@@ -449,28 +473,28 @@ impl JsonDocument {
         self.view(chooser).and_then(|_| Changes::decode(&listed))
     }
 
-    /// The write that an edit means for the `present` content, and the values of others that it replaces.
+    /// The write that an edit means for the `present` content.
     fn restated(
         &self,
         edit: &Edit,
         present: Option<&Fields>,
         chooser: Chooser<'_>,
-    ) -> Result<(Write, Vec<Conflict>), Error> {
+    ) -> Result<(Write, LateMerge), Error> {
         let (Edit { before, after, .. }, text) = (edit, Vec::from_iter(self.settings.text.iter().cloned()));
         let typed_on = |fields: &Fields| merged_by_character([before, after], fields.clone(), &text);
         let write = Write::Put(after.clone());
-        let Some(present) = present else { return Ok((write, Vec::new())) };
+        let Some(present) = present else { return Ok((write, LateMerge::default())) };
         if edit.is_typed
             && typed_on(before).as_ref() == Some(after)
             && let Some(splices) = typed_on(present).and_then(|typed| splices_between(present, &typed, &text))
         {
-            return Ok((Write::Operation(splices), Vec::new()));
+            return Ok((Write::Operation(splices), LateMerge::default()));
         }
         if present == before {
-            return Ok((write, Vec::new()));
+            return Ok((write, LateMerge::default()));
         }
         let late = LateWrite { write: &write, seen: before, writer: &edit.author.origin, time_ms: edit.time_ms };
-        let (merged, losers) = late.merged_with_losers(present, &JsonEngine { empty: self.unwritten()? }, chooser)?;
-        Ok((decided(&merged)?.map_or(Write::Delete, Write::Put), losers))
+        let (merged, late) = late.merge(Some(present), &JsonEngine { empty: self.unwritten()? }, chooser)?;
+        Ok((decided(&merged)?.map_or(Write::Delete, Write::Put), late))
     }
 }

@@ -117,5 +117,11 @@ pub(super) const CONTENDED_WITHIN_CHANGES: usize = 32;
 /// history, so a sale would otherwise get slower and slower.
 pub(super) const CONTENDED_WRITES_MAX: usize = 512;
 
+/// New changes that wait in memory for the index of their document, and the length of each in bytes.
+pub(super) const RECENT_CHANGES_MAX: usize = 64;
+pub(super) const RECENT_CHANGE_BYTES_MAX: usize = 4 << 10;
+/// Versions of a resolver that a new epoch remembers by name.
+pub(super) const DECIDERS_MAX: usize = 16;
+
 const _: () = assert!(CHANGE_OPERATIONS_MAX >= DOCUMENT_BYTES_MAX + 2 * CHARACTERS_REMOVED_MAX);
 const _: () = assert!(COUNTER_GAP_MAX < COUNTER_MAX);

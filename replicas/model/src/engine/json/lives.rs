@@ -40,7 +40,9 @@ impl JsonDocument {
             let old = self.reader(heads).fields(&ROOT).map(|field| Fix::Delete(ROOT, (&*field.key).into()));
             let template = settings.originals.iter().map(|(name, value)| Fix::Put(ROOT, name.into(), value.clone()));
             extras.fixes = old.chain(template).collect();
-            extras.annotation = basis.has_resolver().then(Annotation::default);
+            if basis.has_resolver() {
+                extras.annotation = Some(self.with_decisions(Annotation::default(), heads, basis)?);
+            }
             extras.mark = ChangeMark::Begins;
             length += TEMPLATE_BYTES_MAX;
         }

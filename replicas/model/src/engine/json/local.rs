@@ -140,13 +140,21 @@ impl JsonDocument {
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
         match heads {
+            None if self.deleted && basis.has_questions() => {
+                let mut changes = self.commit_delete(None, context, basis)?.unwrap_or_default();
+                changes.add(self.delete().unwrap_or_default());
+                Ok(Some(changes))
+            }
             _ if !self.exists() => Ok(None),
             Some(_) if basis.may_merge_documents() => self.commit_delete(heads, context, basis),
             // A delete of a past version would not cover the changes since then, so it has no effect.
             Some(_) => Ok(None),
             None if basis.has_resolver() => {
                 // A document with a full history takes no change, but can still be deleted.
-                let mut changes = self.commit_delete(None, context, basis).ok().flatten().unwrap_or_default();
+                let mut changes = match self.commit_delete(None, context, basis) {
+                    Err(error @ Error::Unavailable { .. }) => return Err(error),
+                    made => made.ok().flatten().unwrap_or_default(),
+                };
                 changes.add(self.delete().unwrap_or_default());
                 Ok(Some(changes))
             }
@@ -289,6 +297,7 @@ impl JsonDocument {
         self.actors.insert(change.actor_id().clone(), last);
         self.deleted = false;
         self.add_to_shape(&hash);
+        self.graph.note([&change]);
         Changes { chunks: vec![change.raw_bytes().to_vec()], deletes: Vec::new(), corrections }
     }
 }

@@ -200,6 +200,7 @@ impl JsonDocument {
         self.actors.extend(admitted.actors.iter().map(|(actor, last)| (actor.clone(), *last)));
         self.counter = admitted.counter;
         admitted.changes.iter().for_each(|change| self.add_to_shape(&change.hash()));
+        self.graph.note(&admitted.changes);
         self.history.added += admitted.changes.iter().map(|change| change.raw_bytes().len()).sum::<usize>();
         // Trusted changes were accepted by another replica, so no limit applies to them here.
         if outside {

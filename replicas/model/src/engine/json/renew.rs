@@ -18,16 +18,17 @@ use serde_json::Value;
 
 use super::actor::ActorKind;
 use super::bytes::{Corrections, SeenHeads};
-use super::choose::{Detail, ancestor};
+use super::choose::{Decision, Detail, ancestor};
 use super::limits::{
     CANDIDATES_MAX, CARRIED_CANDIDATES_MAX, CHANGE_OPERATIONS_MAX, CONTENDED_WRITES_MAX, HISTORY_OPERATIONS_MAX,
 };
 use super::marks::ChangeMark;
 use super::original::{Copier, Original, Parts, Source};
 use super::provenance::{Loser, Provenance};
+use super::questions::QuestionRecord;
 use super::repair::Repaired;
 use super::replay::annotate::{Edit, Extras};
-use super::replay::annotation::WriteKind;
+use super::replay::annotation::{Annotation, WriteKind};
 use super::replay::three_way::before_decision;
 use super::sites::ConflictSite;
 use super::tree::Merger;
@@ -106,14 +107,15 @@ impl JsonDocument {
         self.extent().bytes.max(changes.saturating_mul(CHANGE_OVERHEAD_BYTES))
     }
 
-    /// The rewritten document, with the decisions of the resolver.
+    /// The rewritten document, with the decisions and the open questions of the resolver.
     pub(super) fn carried_over(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
         let decision = self.decide(None, chooser, Detail::View)?;
+        let mut record = self.epoch_record(&decision, chooser);
         let differs = |at: usize| decision.places[at].conflict.candidates != decision.walked.places[at].candidates;
         if decision.fallback.is_some() {
             // A working resolver must still find all writes.
             let is_lossy = decision.needs_history || (0..decision.places.len()).any(differs);
-            return if is_lossy { Ok(None) } else { self.rewritten(context, chooser) };
+            return if is_lossy { Ok(None) } else { with_record(self.rewritten(context, chooser)?, record, context) };
         }
         let (Some(view), Some(mut next)) = (&decision.view, self.rewritten(context, chooser)?) else { return Ok(None) };
         if let Chooser::Document(..) = chooser {
@@ -121,8 +123,10 @@ impl JsonDocument {
             let (content, view) = (next.present(None), view.object()?);
             let edit = Edit { content: content.into(), seen: view.clone().into(), wanted: view.clone().into() };
             let content = before_decision(edit.content.clone(), &edit.seen, &next.walk(None, chooser.into())?.places);
-            let is_needed = next.graph_for(chooser.into()).is_some();
-            let annotation = is_needed.then(|| edit.annotation(WriteKind::Edit, false));
+            let is_needed = record != Annotation::default() || next.graph_for(chooser.into()).is_some();
+            let (deciders, questions) = (record.deciders, Some(record.questions.unwrap_or_default()));
+            let annotation =
+                is_needed.then(|| Annotation { deciders, questions, ..edit.annotation(WriteKind::Edit, false) });
             next.write_repaired(None, context, chooser.into(), ActorKind::Put, |next, Repaired { guide, .. }| {
                 let extras = Extras { guide, annotation, is_needed, ..Extras::default() };
                 next.commit_with(&Task::replacing(&content, &view, &self.settings.text), &extras, 0, None, context)
@@ -130,13 +134,23 @@ impl JsonDocument {
             return Ok(Some(next));
         }
         if next.view(chooser)? == decision.viewed() {
-            return Ok(Some(next));
+            return with_record(Some(next), record, context);
         }
         let is_replayed = |at: &usize| decision.places[*at].by_plugin || differs(*at);
         let places: Vec<_> = (0..decision.places.len()).filter(is_replayed).collect();
         let mut settled = self.clone();
         settled.accept(&decision, &places, context.author, chooser)?;
-        settled.rewritten(context, chooser)
+        record.deciders.add(chooser.version());
+        with_record(settled.rewritten(context, chooser)?, record, context)
+    }
+
+    /// What a new epoch must remember of the resolver's work in this one.
+    pub(super) fn epoch_record(&self, decision: &Decision, chooser: Chooser<'_>) -> Annotation {
+        let mut deciders = self.lasting_deciders(chooser, true);
+        deciders.add(chooser.version().filter(|_| decision.is_replayed));
+        let carried = decision.questions.joined();
+        let questions = (!carried.is_empty()).then(|| QuestionRecord { carried, ..QuestionRecord::default() });
+        Annotation { deciders, questions, ..Annotation::default() }
     }
 
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
@@ -291,6 +305,17 @@ impl JsonDocument {
         applied.map_err(|error| Error::Malformed { what: "a template", reason: error.to_string() })?;
         Ok(Self::new(self.settings.clone(), Arc::new(document), false, Corrections::new(), 0))
     }
+}
+
+pub(super) fn with_record(
+    mut next: Option<JsonDocument>,
+    record: Annotation,
+    context: &WriteContext<'_>,
+) -> Result<Option<JsonDocument>, Error> {
+    if let Some(next) = next.as_mut().filter(|_| record != Annotation::default()) {
+        next.commit_record(record, context)?;
+    }
+    Ok(next)
 }
 
 /// All values of the open conflicts, in the order in which they were written. `None` if not all writers are known.

@@ -16,6 +16,7 @@ use super::marks::ChangeMark;
 use super::original::{Copier, Original};
 use super::provenance::{Ends, Loser, OperationId, Provenance};
 use super::replay::annotate::Extras;
+use super::replay::annotation::Annotation;
 use super::sites::Walked;
 use super::table::from_scalar;
 use super::tree::{Cell, Content, Merger, Object, Rules};
@@ -270,6 +271,15 @@ impl JsonDocument {
         }
         let provenance = Provenance { ends: Some(Ends::All), ..Provenance::default() };
         self.commit_repair(Extras { provenance, ..Extras::default() }, &[], Some(&deleted), context)
+    }
+
+    /// Makes a change that has only an annotation, and is no edit.
+    pub(super) fn commit_record(
+        &mut self,
+        annotation: Annotation,
+        context: &WriteContext<'_>,
+    ) -> Result<Changes, Error> {
+        self.commit_repair(Extras { annotation: Some(annotation), ..Extras::default() }, &[], None, context)
     }
 
     /// A repair has the time 0: legacy replicas take it for a write, and it must lose against real ones.

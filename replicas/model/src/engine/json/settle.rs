@@ -16,10 +16,14 @@ use super::repair::Repaired;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, FieldBase, WriteKind};
 use super::replay::three_way::{before_decision, same, set};
+use super::tree::Rules;
 use super::write::{Action, Guide, PathWrite, Task};
-use super::{JsonDocument, NOTHING, local};
+use super::{JsonDocument, local};
 use crate::document::{self, View};
-use crate::engine::{Author, Basis, Delta, Error, Settled, Settlement, Viewed, Write, WriteContext};
+use crate::engine::{
+    AssessedView, Author, Basis, Delta, Error, MergeDocument as _, Open, Settled, Settlement, Settling, Write,
+    WriteContext,
+};
 use crate::limits::CONFLICTS_MAX;
 use crate::policy::{Choice, Chooser};
 
@@ -34,6 +38,8 @@ struct Ending {
     is_automatic: bool,
     /// Whether it ends the conflict with former lives of the document.
     ends_former: bool,
+    /// The values for the resolver's questions, by their paths.
+    answers: BTreeMap<String, Option<Value>>,
 }
 
 impl JsonDocument {
@@ -44,27 +50,37 @@ impl JsonDocument {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
-        let decision = self.decide(None, basis.chooser.unwrap_or(Chooser::Lww), Detail::View)?;
+        let decision = self.decide_now(basis.chooser.unwrap_or(Chooser::Lww), Detail::View)?;
+        let asked = decision.questions.paths();
+        let answers: Vec<_> =
+            settlement.conflicts.keys().filter(|path| asked.contains(path.as_str())).cloned().collect();
+        let basis = Basis { answers: &answers, ..basis };
+        let shown = decision.view.as_ref().map(View::object).transpose()?.map(Value::Object);
+        let has_whole = decision.whole.is_some() || !decision.lives.is_empty() || asked.contains("");
         let mut ending = Ending { notes: settlement.notes.clone(), ..Ending::default() };
         for (pointer, settled) in &settlement.conflicts {
             let value = match settled {
                 Settled::Value(value) => Some(value.clone()),
                 Settled::Removed => None,
             };
-            let whole = decision.whole.as_ref().and_then(|whole| whole.shown.as_ref());
-            let whole = whole.or(decision.lives.first().map(|shown| &shown.value));
-            match (decision.places.iter().position(|place| place.conflict.path == *pointer), whole) {
-                (Some(at), _) => drop(ending.places.insert(at, value)),
-                (None, Some(whole)) if pointer.is_empty() => {
-                    if value.as_ref().is_none_or(Value::is_null) {
-                        return self.write(&Write::Delete, context, Basis { is_decided: true, ..basis });
+            match decision.places.iter().position(|place| place.conflict.path == *pointer) {
+                _ if pointer.is_empty() && has_whole => {
+                    let basis = Basis { is_decided: true, ..basis };
+                    match value.filter(|value| !value.is_null()) {
+                        None => return self.write(&Write::Delete, context, basis),
+                        Some(chosen) if shown.is_none() => {
+                            return self.create(&document::check(chosen)?, None, context, basis, ActorKind::Put);
+                        }
+                        chosen => ending.whole = chosen.filter(|chosen| !same(Some(chosen), shown.as_ref())),
                     }
-                    ending.whole = value.filter(|value| !same(Some(value), Some(whole)));
                     ending.ends_former = !decision.lives.is_empty();
                 }
-                (None, _) => return Err(Error::Refused { reason: format!("there is no open conflict at {pointer}") }),
+                _ if answers.contains(pointer) => drop(ending.answers.insert(pointer.clone(), value)),
+                Some(at) => drop(ending.places.insert(at, value)),
+                None => return Err(Error::Refused { reason: format!("there is no open conflict at {pointer}") }),
             }
         }
+        ending.end_answered_places(&decision)?;
         match ending.whole.take_if(|_| ending.ends_former) {
             // Concurrent edits of the shown document must not land in the chosen one.
             Some(chosen) => self.create(&document::check(chosen)?, None, context, basis, ActorKind::Put),
@@ -77,15 +93,21 @@ impl JsonDocument {
         &mut self,
         author: &Author,
         chooser: Chooser<'_>,
-        settle: bool,
-    ) -> Result<(Viewed, Vec<Delta>), Error> {
-        if !self.exists() {
-            return Ok((NOTHING, Vec::new()));
-        }
-        let decision = self.decide(None, chooser, Detail::View)?;
+        settling: Settling<'_>,
+    ) -> Result<(AssessedView, Vec<Delta>), Error> {
+        let again = self.exists() && self.is_settled_by(settling.revoked, chooser);
+        let again =
+            again.then(|| self.decide_under(None, (chooser, Rules { reopens: true, ..chooser.into() }), Detail::View));
+        // If the resolver cannot decide either, the old settlement stays.
+        let again = again.transpose()?.filter(|decision| decision.fallback.is_none());
+        let (is_again, settle) = (again.is_some(), settling.is_on || again.is_some());
+        let decision = again.map_or_else(|| self.decide_now(chooser, Detail::View), Ok)?;
         let Some(view) = &decision.view else {
             // Replicas without the resolver must know of the delete too.
-            return Ok((NOTHING, self.delete().map(Changes::encode).into_iter().collect()));
+            return Ok((
+                decision.assessed(),
+                self.delete_by(&decision, author, chooser).into_delta().into_iter().collect(),
+            ));
         };
         let is_outdated = |at: &usize| decision.places[*at].conflict.candidates.len() < 2;
         let places = decision.open.iter().copied().chain((0..decision.places.len()).filter(is_outdated));
@@ -94,16 +116,34 @@ impl JsonDocument {
             matches!(chooser, Chooser::Document(..))
                 && View::of(&decision.walked.settle(&|_| None)).is_ok_and(|content| content != *view)
         };
-        let is_due = decision.blind > BLIND_STEPS_MAX
+        let is_due = is_again
+            || decision.blind > BLIND_STEPS_MAX
             || (settle && (!places.is_empty() || decision.whole.is_some() || differs()));
         if !is_due || decision.fallback.is_some() {
-            return Ok((decision.viewed(), Vec::new()));
+            return Ok((decision.assessed(), Vec::new()));
         }
         match self.accept(&decision, &places, author, chooser) {
-            Ok(Some(changes)) => Ok((self.decide(None, chooser, Detail::View)?.viewed(), vec![changes.encode()])),
+            Ok(Some(changes)) => Ok((self.assess(chooser)?, vec![changes.encode()])),
             // If the history is full, the conflicts stay open.
-            Ok(None) | Err(_) => Ok((decision.viewed(), Vec::new())),
+            Ok(None) | Err(_) if is_again => Ok((self.assess(chooser)?, Vec::new())),
+            Ok(None) | Err(_) => Ok((decision.assessed(), Vec::new())),
         }
+    }
+
+    /// Deletes a document as its resolver has decided. No later version of the resolver is asked again, so a change records the
+    /// questions and the version.
+    fn delete_by(&mut self, decision: &Decision, author: &Author, chooser: Chooser<'_>) -> Changes {
+        let mut changes = Changes::default();
+        if self.exists() && decision.is_merged_whole {
+            let mut annotation =
+                Annotation { questions: Some(decision.questions.clone().record(&[])), ..Annotation::default() };
+            annotation.deciders.add(chooser.version());
+            let context = WriteContext { author, time_ms: 0, number: None, base: None, seen: None };
+            // A document with a full history takes no change, but can still be deleted.
+            changes.add(self.commit_record(annotation, &context).unwrap_or_default());
+        }
+        changes.add(self.delete().unwrap_or_default());
+        changes
     }
 
     /// Settles places with the values that the view shows.
@@ -121,8 +161,7 @@ impl JsonDocument {
             || self.document.get_heads().iter().map(|head| self.reader(None).candidate(head, Value::Null).time).max();
         let time_ms = times.max().or_else(of_heads).unwrap_or_default();
         let places = places.iter().map(|at| (*at, decision.places[*at].shown.clone())).collect();
-        let ending =
-            Ending { places, whole: None, notes: decision.notes.clone(), is_automatic: true, ends_former: false };
+        let ending = Ending { places, notes: decision.notes.clone(), is_automatic: true, ..Ending::default() };
         let context = WriteContext { author, time_ms, number: None, base: None, seen: None };
         self.end(decision, ending, &context, Basis::new(chooser, true))
     }
@@ -163,6 +202,7 @@ impl JsonDocument {
             .places
             .iter()
             .map(|(at, value)| (document::steps(&decision.places[*at].conflict.path), value.as_ref()));
+        let chosen = chosen.chain(ending.answers.iter().map(|(path, value)| (document::steps(path), value.as_ref())));
         for (path, value) in chosen.chain(ending.notes.iter().map(|(name, note)| (vec![name.clone()], Some(note)))) {
             let Some(value) = value else { continue };
             document::check_value(value, &mut path.iter().map(Cow::from).collect())?;
@@ -223,14 +263,46 @@ impl Ending {
     fn edit(&self, decision: &Decision) -> Result<Edit, Error> {
         let seen = Value::Object(decision.view.as_ref().map(View::object).transpose()?.unwrap_or_default());
         let mut wanted = self.whole.clone().unwrap_or_else(|| seen.clone());
-        for (at, value) in self.places.iter().rev().filter(|(at, _)| self.changes(decision, **at)) {
+        let is_changed = |at: usize| self.changes(decision, at) && !self.is_answered(&decision.places[at]);
+        for (at, value) in self.places.iter().rev().filter(|(at, _)| is_changed(**at)) {
             set(&mut wanted, &document::steps(&decision.places[*at].conflict.path), value.clone());
             // The notes belong to the decision that the person overrules.
             for name in decision.notes.keys().filter(|_| decision.places[*at].by_plugin) {
                 set(&mut wanted, std::slice::from_ref(name), None);
             }
         }
+        for (pointer, value) in self.answers.iter().rev() {
+            set(&mut wanted, &document::steps(pointer), value.clone());
+            if value.is_some() && wanted.pointer(pointer).is_none() {
+                let reason = format!(
+                    "the document no longer has the object or list around {pointer}: answer by removing the field"
+                );
+                return Err(Error::Refused { reason });
+            }
+        }
         Ok(Edit { content: decision.walked.settle(&|_| None).into(), seen, wanted })
+    }
+
+    /// An answer also ends the conflicts at its path, inside its value and around it. They would hide the chosen value.
+    fn end_answered_places(&mut self, decision: &Decision) -> Result<(), Error> {
+        if self.answers.is_empty() {
+            return Ok(());
+        }
+        let wanted = self.edit(decision)?.wanted;
+        for (at, place) in decision.places.iter().enumerate() {
+            if self.is_answered(place) {
+                let value = self.answers.get(&place.conflict.path).cloned();
+                self.places.insert(at, value.unwrap_or_else(|| wanted.pointer(&place.conflict.path).cloned()));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_answered(&self, place: &Open) -> bool {
+        let is_within = |inner: &str, outer: &str| {
+            inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.answers.keys().any(|path| is_within(path, &place.conflict.path) || is_within(&place.conflict.path, path))
     }
 
     fn annotation(&self, decision: &Decision, edit: &Edit, basis: Basis<'_>) -> Option<Annotation> {
@@ -240,8 +312,14 @@ impl Ending {
             }
             Some(Chooser::Lww | Chooser::Json) => return None,
             None => WriteKind::Blind,
+            // An edit would have seen all writes, and so end the fallback while its other conflicts are open.
+            Some(Chooser::Document(..)) if decision.fallback.is_some() && self.leaves_open(decision) => {
+                WriteKind::Blind
+            }
             // The person decides in place of the resolver.
-            Some(_) if decision.fallback.is_some() || self.whole.is_some() => WriteKind::Edit,
+            Some(_) if decision.fallback.is_some() || self.whole.is_some() || !basis.answers.is_empty() => {
+                WriteKind::Edit
+            }
             Some(_) => WriteKind::Settlement,
         };
         let edits = self.places.keys().filter(|at| kind != WriteKind::Settlement || self.changes(decision, **at));
@@ -250,6 +328,20 @@ impl Ending {
             FieldBase::new(&site.operations[site.cell.winner], decision.places[*at].shown.clone())
         };
         let (fields, notes) = (edits.filter_map(base).collect(), self.notes.keys().cloned().collect());
-        Some(Annotation { fields, notes, ..edit.annotation(kind, false) })
+        let mut annotation = Annotation { fields, notes, ..edit.annotation(kind, false) };
+        let is_decided = |at: &usize| decision.places[*at].by_plugin;
+        annotation.deciders.add(
+            basis
+                .decider()
+                .filter(|_| self.is_automatic || decision.is_merged_whole || self.places.keys().any(is_decided)),
+        );
+        if let Some(Chooser::Document(..)) = basis.chooser {
+            annotation.questions = Some(decision.questions.clone().record(basis.answers));
+        }
+        Some(annotation)
+    }
+
+    fn leaves_open(&self, decision: &Decision) -> bool {
+        self.whole.is_none() && decision.open.iter().any(|at| !self.places.contains_key(at))
     }
 }

@@ -9,6 +9,7 @@ mod hostile;
 mod intent;
 mod merging;
 mod properties;
+mod questions;
 mod removed;
 mod renew;
 mod replay;

@@ -19,7 +19,7 @@ use super::replay::annotation::{Annotation, Difference, FieldBase};
 use super::replay::three_way::{into_fields, set};
 use crate::document::{self, View};
 use crate::engine::{Basis, Delta, Error, MergeDocument as _};
-use crate::policy::Chooser;
+use crate::policy::{Candidate, Chooser};
 
 /// A document before and after a change. `None` if there is none.
 pub struct Transition {
@@ -70,7 +70,7 @@ impl JsonDocument {
             if deletes {
                 claims.push((real.0.clone(), left.clone()));
             }
-            if let Some(annotation) = annotation.filter(|annotation| *annotation != Annotation::default()) {
+            if let Some(annotation) = annotation.filter(Annotation::names_values) {
                 claims.extend(self.annotated(&change, &annotation, &real)?);
             }
             let provenance = Provenance::split(others).0;
@@ -82,6 +82,9 @@ impl JsonDocument {
                 claims.push(self.in_tree(&change, &real, Chooser::Lww)?);
             } else if !self.needs_tree() && provenance != Provenance::default() {
                 claims.push(self.in_tree(&change, &real, chooser)?);
+            }
+            if !matches!(mark, ChangeMark::Repairs) {
+                claims.extend(self.overruled_candidates(&change, &real, chooser)?);
             }
             claims.retain(|claim| *claim != real);
             claims.dedup();
@@ -97,6 +100,36 @@ impl JsonDocument {
 
     fn view_of(&self, heads: &[ChangeHash], chooser: Chooser<'_>) -> Result<Option<View>, Error> {
         Ok(self.view_at(&SeenHeads { heads: heads.to_vec(), ..SeenHeads::default() }.encode(), chooser)?.view)
+    }
+
+    /// An answer overrules the other candidates of its question, as a write that had seen each of them would. A change that drops a
+    /// question without saying so does the same.
+    fn overruled_candidates(
+        &self,
+        change: &Change,
+        (before, after): &Views,
+        chooser: Chooser<'_>,
+    ) -> Result<Vec<Views>, Error> {
+        let mut claims = Vec::new();
+        for question in self.closed_between(change.deps(), &[change.hash()], chooser)? {
+            let path = document::steps(&question.conflict.path);
+            let is_about_delete = question.conflict.candidates.iter().any(|candidate| candidate.value.is_null());
+            for Candidate { value, .. } in question.conflict.candidates {
+                let other = match (path.is_empty(), before) {
+                    // The present document stands for the edit.
+                    (true, Some(_)) if is_about_delete && !value.is_null() => continue,
+                    (true, _) => into_fields(value),
+                    (false, None) => continue,
+                    (false, Some(before)) => {
+                        let mut other = Value::Object(before.object()?);
+                        set(&mut other, &path, Some(value).filter(|value| !value.is_null()));
+                        into_fields(other)
+                    }
+                };
+                claims.push((other.as_ref().map(View::of).transpose()?, after.clone()));
+            }
+        }
+        Ok(claims)
     }
 
     /// The views as they will be once the document has concurrent changes.

@@ -67,7 +67,11 @@ impl Edges {
         let machine = |at: usize| EdgeMachine::new(first + at, seed ^ ((at as u64 + 1) << 32), cores.clone());
         Self {
             machines: (0..setup.edges).map(machine).collect(),
-            writers: Writers::new(seed ^ 0x3217, city.map(|city| u32::try_from(city).expect("there are few clusters"))),
+            writers: Writers::new(
+                seed ^ 0x3217,
+                city.map(|city| u32::try_from(city).expect("there are few clusters")),
+                setup.has_questions,
+            ),
             tills: Tills::new(seed ^ 0x7111, city),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
             crew: setup.company.clone().map(|company| Crew::new(company, seed ^ 0xc4e3, city, &cores)),
@@ -104,6 +108,10 @@ impl Edges {
     pub(super) fn start_all(&mut self) {
         self.machines.iter_mut().filter(|machine| machine.edge().is_none()).for_each(EdgeMachine::start);
         self.crew.iter_mut().for_each(Crew::start_all);
+    }
+
+    pub(super) fn has_questions(&self) -> bool {
+        self.writers.has_questions
     }
 
     /// Lets faults happen to edges, and starts new writes.

@@ -15,17 +15,19 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
+use skerry_api::bodies::Settle;
 use skerry_api::documents::Documents;
 use skerry_api::wait::LinkedClusters;
 use skerry_edge::Operation;
 use skerry_edge::replica::StrandedChange;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
-use skerry_model::request::{Address, Conditions, Consistency, Match, WriteRequest};
+use skerry_model::policy::Choice;
+use skerry_model::request::{Address, Conditions, Consistency, Match, VersionState, WriteRequest};
 use skerry_model::{DocumentKey, Origin};
 
 use super::super::machine::Machine;
-use super::super::stock::SHELVES;
+use super::super::stock::{SHELVES, change_of_version};
 use super::machine::EdgeMachine;
 use crate::checkers::edge_writes_kept::{remaining, shows};
 use crate::checkers::{Added, COUNTER_BASE, Shown, StoredWrite};
@@ -42,6 +44,8 @@ pub(crate) const LOADING: &str = "holds";
 pub(crate) const STRICT: &str = "berths";
 /// The text field of the documents in [`GROWING`].
 pub(crate) const TEXT: &str = "log";
+/// The field that the resolver of `tests/resolver` asks about.
+const UNSURE: &str = "unsure";
 const KEYS: usize = 3;
 const COUNTERS: usize = 6;
 /// How many increments a counter takes from each linked cluster. Three times as many digits fit into a JSON number.
@@ -56,6 +60,8 @@ const LOADED: f64 = 0.3;
 const WAITING: f64 = 0.3;
 /// The chance that a writer begins a write in a tick.
 const CHANCE: f64 = 0.009;
+/// The chance that a resolver which asks gets another version in a tick.
+const VERSION_CHANCE: f64 = 0.001;
 /// Each linked cluster has this many numbers for its writes.
 const WRITES_OF_A_CITY_MAX: u64 = 5_000;
 
@@ -92,6 +98,7 @@ pub(crate) struct Writers {
     digits: [Range<u32>; COUNTERS + SHELVES.len()],
     first_shelf: usize,
     is_linked: bool,
+    pub(super) has_questions: bool,
     /// Edges that were restarted on another folder. They may hide a write until the core has told apart what each
     /// folder wrote, so their writes are checked only at the end of the world.
     anew: BTreeSet<Origin>,
@@ -101,7 +108,7 @@ pub(crate) struct Writers {
 
 impl Writers {
     /// `city` is the number of the cluster among linked ones.
-    pub(crate) fn new(seed: u64, city: Option<u32>) -> Self {
+    pub(crate) fn new(seed: u64, city: Option<u32>, has_questions: bool) -> Self {
         let (first, end) = city.map_or((0, 3), |city| (city, city + 1));
         Self {
             random: StdRng::seed_from_u64(seed),
@@ -111,6 +118,7 @@ impl Writers {
             digits: std::array::from_fn(|_| first * DIGITS_OF_A_CITY..end * DIGITS_OF_A_CITY),
             first_shelf: (seed % 4) as usize,
             is_linked: city.is_some(),
+            has_questions,
             anew: BTreeSet::new(),
             busy: Arc::default(),
         }
@@ -157,6 +165,13 @@ impl Writers {
                 drop(busy);
             });
         }
+        if self.has_questions && self.random.random_bool(VERSION_CHANCE) {
+            let machine = &nodes[self.random.random_range(0..nodes.len())];
+            let step = change_of_version(self.random.random_range(0..2), self.random.random());
+            if let Some(services) = machine.services().filter(|_| !machine.is_paused()) {
+                machine.spawn(async move { drop(services.node.change_catalog(step).await) });
+            }
+        }
         if edges.is_empty() || !self.random.random_bool(CHANCE) {
             return;
         }
@@ -202,6 +217,10 @@ impl Writers {
         let part = format!("{who}-{number}");
         let based = self.random.random_bool(BASED).then(|| Duration::from_millis(self.random.random_range(0..3_000)));
         let (at, want, added) = match self.random.random_range(0..18) {
+            10 | 11 if self.has_questions => {
+                let shelf = (self.first_shelf + key / 2) % SHELVES.len();
+                return Planned { at: address(SHELVES[shelf].0, 0), want: Want::Answer, based: None, added: None };
+            }
             12.. if let Some((at, count)) = self.sale() => (at, Want::Sale(count), Added::Increment(count)),
             0 | 1 if may_be_strict => {
                 let want = Want::Write(Write::Patch(json!({ &part: number })));
@@ -279,6 +298,8 @@ enum Want {
     /// A letter to insert, and a random number that decides its place in the text.
     Letter(char, u32),
     Sale(u64),
+    /// Answers the question about an article, if it has one.
+    Answer,
 }
 
 /// Makes a write and records it once it is answered. A write that was refused or not answered may have happened or not.
@@ -293,12 +314,27 @@ async fn carry_out(
         (Want::Write(_), None) => None,
         _ => replica.get(at.clone(), Consistency::Local).await.ok(),
     };
+    if let Some(read) = read.as_ref().filter(|read| read.stamp.state == VersionState::Committed) {
+        // The resolver sets this field with each question, and only an answer removes it.
+        let is_unsure = read.view.object().is_ok_and(|article| article.contains_key(UNSURE));
+        assert!(
+            !is_unsure || read.conflicts > 0,
+            "a question about {at:?} is neither open nor answered: {}",
+            read.view
+        );
+    }
     let mut conditions = Conditions::default();
     let write = match want {
         Want::Sale(count) => {
             let read = read.as_ref()?;
             conditions.if_match = based.is_none().then(|| Match::Tags(vec![read.stamp.etag.clone()]));
             Write::Patch(json!({ "remaining": remaining(read.view.bytes())? - count }))
+        }
+        Want::Answer => {
+            let (open, path) = (replica.conflicts(at.clone(), Consistency::Local).await.ok()?, format!("/{UNSURE}"));
+            let answer = Settle { settle: [(path, Choice::Remove)].into() }.into_write(open, &conditions).ok()?;
+            conditions = answer.conditions;
+            answer.write
         }
         Want::Write(write) => write,
         Want::Letter(letter, place) => {

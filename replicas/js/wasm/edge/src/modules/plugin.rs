@@ -4,16 +4,16 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use skerry_model::rule::{JudgedWrite, WriteRule};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use skerry_js_calls::{Call, Request, Response};
 use skerry_model::PluginDigest;
 use skerry_model::policy::{
-    ConflictSet, DocumentConflict, DocumentResolver, MergePolicy, OperationContext, PluginError, Resolution, Resolver,
-    Wants,
+    ConflictSet, DocumentConflict, DocumentDecision, DocumentResolver, MergePolicy, OperationContext, PluginError,
+    Resolution, Resolver, Wants,
 };
+use skerry_model::rule::{JudgedWrite, WriteRule};
 
 use super::returned;
 use crate::host::SharedHost;
@@ -36,6 +36,7 @@ pub(super) struct ResolverPlugin {
     pub(super) plugin: Plugin,
     pub(super) wants: Wants,
     pub(super) has_documents: bool,
+    pub(super) asks: bool,
     pub(super) has_rule: bool,
 }
 
@@ -75,6 +76,14 @@ impl DocumentResolver for ResolverPlugin {
     }
 
     fn merge(&self, conflict: &DocumentConflict) -> Result<Option<Map<String, Value>>, PluginError> {
+        Ok(self.decide(conflict)?.document)
+    }
+
+    fn asks(&self) -> bool {
+        self.asks
+    }
+
+    fn decide(&self, conflict: &DocumentConflict) -> Result<DocumentDecision, PluginError> {
         self.plugin.call(Call::ResolveDocument(Box::new(conflict.clone())))
     }
 }

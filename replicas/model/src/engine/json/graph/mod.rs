@@ -20,9 +20,10 @@ use self::clock::Clock;
 use self::digests::Digest;
 use self::registers::{Container, Operation, Position, Register};
 use super::actor::ActorKind;
-use super::limits::CONTENDED_WITHIN_CHANGES;
+use super::limits::{CONTENDED_WITHIN_CHANGES, RECENT_CHANGE_BYTES_MAX, RECENT_CHANGES_MAX};
 use super::marks::ChangeMark;
 use super::provenance::{Ends, LoserId, Provenance};
+use super::questions::QuestionRecord;
 use super::replay::annotation::{Annotation, WriteKind};
 use super::replay::plan::{Link, Role};
 use super::walk::milliseconds;
@@ -45,10 +46,31 @@ const ENTRY_MEMORY_BYTES: usize = 400;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GraphCache(Arc<Mutex<Cached>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Cached {
     heads: Vec<ChangeHash>,
+    /// The number of changes up to the heads.
+    changes: usize,
     graph: Option<Arc<Graph>>,
+    /// The changes that the document has got since. Automerge would have to rebuild each from all its operations.
+    recent: Vec<Change>,
+}
+
+impl Cached {
+    /// The changes that the document has beyond the heads, each after its dependencies.
+    fn take_new(&mut self, document: &Automerge, graph: Option<&Graph>) -> Vec<Change> {
+        let mut known: BTreeSet<_> = self.heads.iter().copied().collect();
+        let mut recent = std::mem::take(&mut self.recent);
+        // A clone may have added changes that this document lacks, or has had before. Without an index, only the heads are known.
+        recent.retain(|change| {
+            let is_known =
+                |hash: &ChangeHash| known.contains(hash) || graph.is_some_and(|graph| graph.numbers.contains_key(hash));
+            let follows = !change.deps().is_empty() && change.deps().iter().all(is_known) && !is_known(&change.hash());
+            follows && document.get_change_meta_by_hash(&change.hash()).is_some() && known.insert(change.hash())
+        });
+        let is_complete = u64::try_from(self.changes + recent.len()) == Ok(document.stats().num_changes);
+        if is_complete { recent } else { document.get_changes(&self.heads) }
+    }
 }
 
 impl GraphCache {
@@ -62,19 +84,30 @@ impl GraphCache {
     /// # Errors
     /// [`Error::Limit`].
     pub(crate) fn within(&self, document: &Automerge, bytes_max: usize) -> Result<Arc<Graph>, Error> {
-        let (known, mut graph) = match self.take(document) {
-            Cached { heads, graph: Some(graph) } => (heads, graph),
-            Cached { graph: None, .. } => (Vec::new(), Arc::new(Graph::new())),
-        };
-        let heads = document.get_heads();
-        if known != heads {
-            for change in document.get_changes(&known) {
+        let mut cached = self.take(document);
+        if cached.graph.is_none() {
+            cached = Cached::default();
+        }
+        let (mut graph, heads) = (cached.graph.take().unwrap_or_else(|| Arc::new(Graph::new())), document.get_heads());
+        if cached.heads != heads {
+            for change in cached.take_new(document, Some(&graph)) {
                 Arc::make_mut(&mut graph).add(&change, document);
                 within("the bytes of the index of a document with concurrent changes", graph.memory_bytes, bytes_max)?;
             }
         }
-        *self.0.lock() = Cached { heads, graph: Some(Arc::clone(&graph)) };
+        let changes = graph.changes.len();
+        *self.0.lock() = Cached { heads, changes, graph: Some(Arc::clone(&graph)), recent: Vec::new() };
         Ok(graph)
+    }
+
+    /// Keeps the document's new changes for the next look at its index.
+    pub(crate) fn note<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
+        let mut cached = self.0.lock();
+        if !cached.heads.is_empty() {
+            let room = RECENT_CHANGES_MAX.saturating_sub(cached.recent.len());
+            let short = changes.into_iter().take_while(|change| change.raw_bytes().len() <= RECENT_CHANGE_BYTES_MAX);
+            cached.recent.extend(short.take(room).cloned());
+        }
     }
 
     /// The index, unless the changes follow one another and have no annotations.
@@ -82,10 +115,11 @@ impl GraphCache {
         if document.stats().num_changes < 2 {
             return None;
         }
-        let (cached, heads) = (self.take(document), document.get_heads());
+        let (mut cached, heads) = (self.take(document), document.get_heads());
         let is_linear = cached.graph.is_none()
-            && (cached.heads == heads || is_chain(&cached.heads, &document.get_changes(&cached.heads)));
-        *self.0.lock() = if is_linear { Cached { heads, graph: None } } else { cached };
+            && (cached.heads == heads || is_chain(&cached.take_new(document, None), cached.heads.first().copied()));
+        let changes = usize::try_from(document.stats().num_changes).unwrap_or(usize::MAX);
+        *self.0.lock() = if is_linear { Cached { heads, changes, ..Cached::default() } } else { cached };
         (!is_linear).then(|| self.of(document))
     }
 
@@ -96,14 +130,17 @@ impl GraphCache {
         if is_own { cached } else { Cached::default() }
     }
 
+    pub(crate) fn detached(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.0.lock().clone())))
+    }
+
     /// The index as the last view has left it.
     pub(crate) fn last(&self) -> Option<Arc<Graph>> {
         self.0.lock().graph.clone()
     }
 }
 
-fn is_chain(heads: &[ChangeHash], changes: &[Change]) -> bool {
-    let mut last = heads.first().copied();
+fn is_chain(changes: &[Change], mut last: Option<ChangeHash>) -> bool {
     changes.iter().all(|change| {
         last.replace(change.hash()).is_none_or(|last| change.deps().contains(&last)) && !Annotation::may_be_in(change)
     })
@@ -154,6 +191,10 @@ impl ChangeNode {
         self.annotation.as_ref().is_some_and(|annotation| annotation.deletes)
     }
 
+    pub(crate) fn record(&self) -> Option<&QuestionRecord> {
+        self.annotation.as_ref()?.questions.as_ref()
+    }
+
     fn kind(&self) -> WriteKind {
         match &self.annotation {
             Some(annotation) => annotation.kind,
@@ -186,6 +227,8 @@ pub(crate) struct Graph {
     pub(crate) settled: BTreeSet<(LoserId, usize)>,
     /// Whether it has automatic settlements.
     pub(crate) has_settlements: bool,
+    /// Whether a change records a question.
+    pub(crate) has_questions: bool,
     pub(crate) memory_bytes: usize,
 }
 
@@ -268,6 +311,7 @@ impl Graph {
             self.upgrades.push(number);
         }
         self.has_settlements |= node.mark == ChangeMark::Settles;
+        self.has_questions |= node.record().is_some_and(QuestionRecord::has_questions);
         self.numbers.insert(node.hash, number);
         self.changes.push(node);
         self.memory_bytes += ENTRY_MEMORY_BYTES + 2 * change.raw_bytes().len();

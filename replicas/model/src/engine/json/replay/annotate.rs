@@ -21,6 +21,7 @@ use crate::engine::json::write::{Action, Draft, Guide, PathWrite, Task, WriteMod
 use crate::engine::json::{JsonDocument, JsonEngine, local};
 use crate::engine::rebase::{self, LateWrite};
 use crate::engine::{Basis, Delta, Error, Write, WriteContext};
+use crate::ids::PluginDigest;
 use crate::policy::{Chooser, Resolver};
 
 /// What a change contains besides the operations of its [`Task`].
@@ -181,6 +182,16 @@ impl Basis<'_> {
         matches!(self.chooser, None | Some(Chooser::Document(..)))
     }
 
+    /// Whether the write asks or answers a question, and so makes a change even if the view stays the same.
+    pub(crate) fn has_questions(&self) -> bool {
+        !self.answers.is_empty() || self.late.is_some_and(|late| !late.questions.is_empty())
+    }
+
+    /// The version of the resolver whose decision the writer saw.
+    pub(crate) fn decider(&self) -> Option<PluginDigest> {
+        self.decided_by.or_else(|| self.chooser?.version()).filter(|_| self.is_decided)
+    }
+
     fn kind(&self) -> WriteKind {
         if self.is_decided { WriteKind::Edit } else { WriteKind::Blind }
     }
@@ -201,9 +212,14 @@ impl JsonDocument {
             WriteMode::Splice => ActorKind::Splice,
             WriteMode::Replace | WriteMode::Begin | WriteMode::AtPaths => ActorKind::Put,
         };
+        let decisions =
+            self.with_decisions(Annotation { kind: basis.kind(), ..Annotation::default() }, heads, basis)?;
         self.write_repaired(heads, context, basis.into(), kind, |document, Repaired { heads, guide, walked }| {
-            let extras = Extras { kind: basis.writer(kind), guide, ..Extras::default() };
+            // A resolver that drops a late write has decided too, and a rollback must find that.
+            let is_needed = basis.has_questions() || basis.late.is_some();
+            let extras = Extras { kind: basis.writer(kind), guide, is_needed, ..Extras::default() };
             let Some(walked) = walked.filter(|walked| basis.has_resolver() || !walked.places.is_empty()) else {
+                let extras = Extras { annotation: basis.late.map(|_| decisions), ..extras };
                 return document.commit_with(task, &extras, length, heads, context);
             };
             let resolver = if let Some(Chooser::Resolver(resolver)) = basis.chooser { Some(resolver) } else { None };
@@ -218,7 +234,11 @@ impl JsonDocument {
             // The task must not edit inside a value that is rewritten.
             let mut seen = edit.seen.clone();
             rewrites.iter().for_each(|rewrite| set(&mut seen, &rewrite.paths[0], Some(rewrite.value.clone())));
-            let annotation = || Annotation { fields, ..edit.annotation(basis.kind(), document.is_contended()) };
+            let annotation = || {
+                let Annotation { mut deciders, questions, .. } = decisions;
+                deciders.add(basis.decider().filter(|_| !fields.is_empty()));
+                Annotation { fields, deciders, questions, ..edit.annotation(basis.kind(), document.is_contended()) }
+            };
             // The decision of a resolver for whole documents can differ from Automerge's content anywhere.
             let content = matches!(basis.chooser, Some(Chooser::Document(..)))
                 .then(|| before_decision(edit.content.clone(), &edit.seen, &walked.places));
@@ -226,7 +246,8 @@ impl JsonDocument {
                 first: content.as_ref().map(|content| Task::replacing(content, task.seen, task.text)),
                 rewrites,
                 annotation: basis.has_resolver().then(annotation),
-                is_needed: basis.may_merge_documents() && !same(Some(&edit.seen), Some(&edit.wanted)),
+                is_needed: extras.is_needed
+                    || (basis.may_merge_documents() && !same(Some(&edit.seen), Some(&edit.wanted))),
                 ..extras
             };
             document.commit_with(
@@ -246,9 +267,14 @@ impl JsonDocument {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Option<Changes>, Error> {
-        let Some(seen) = context.seen.cloned().map(Value::Object) else { return Ok(None) };
-        let edit = Edit { content: self.present(heads).into(), wanted: seen.clone(), seen };
-        let annotation = Some(Annotation { deletes: true, ..edit.annotation(basis.kind(), false) });
+        let annotation = match context.seen.cloned().map(Value::Object) {
+            Some(seen) => {
+                Edit { content: self.present(heads).into(), wanted: seen.clone(), seen }.annotation(basis.kind(), false)
+            }
+            None if basis.has_questions() => Annotation::default(),
+            None => return Ok(None),
+        };
+        let annotation = Some(self.with_decisions(Annotation { deletes: true, ..annotation }, heads, basis)?);
         let extras = Extras { kind: basis.writer(ActorKind::Put), annotation, is_needed: true, ..Extras::default() };
         let settings = self.settings.clone();
         self.commit_with(&Task::at_paths(&[], &settings.text), &extras, 0, heads, context)

@@ -12,6 +12,8 @@ use serde_json::{Map, Value};
 
 use crate::document;
 use crate::engine::json::provenance::{OperationId, is_default, split_hidden, write_hidden};
+use crate::engine::json::questions::QuestionRecord;
+use crate::engine::json::reliance::Deciders;
 use crate::limits::DOCUMENT_DEPTH_MAX;
 use crate::policy::present;
 
@@ -40,6 +42,12 @@ pub(crate) struct Annotation {
     /// The names of the resolver's notes that a settlement writes.
     #[serde(rename = "n", skip_serializing_if = "is_default")]
     pub(crate) notes: Vec<String>,
+    /// The decisions of resolvers that the change builds on.
+    #[serde(rename = "v", skip_serializing_if = "is_default")]
+    pub(crate) deciders: Deciders,
+    /// Present if the writer has run a document resolver on the past of the change.
+    #[serde(rename = "q", skip_serializing_if = "is_default")]
+    pub(crate) questions: Option<QuestionRecord>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,9 +115,16 @@ impl Annotation {
     fn is_valid(&self) -> bool {
         let differences = self.differences.iter().flat_map(|field| [&field.before, &field.after]);
         let values = differences.chain(self.fields.iter().map(|field| &field.base)).flatten();
-        let mut values = values.chain(self.seen.iter().flat_map(Map::values));
+        let asked = self.questions.iter().flat_map(QuestionRecord::values);
+        let mut values = values.chain(self.seen.iter().flat_map(Map::values)).chain(asked);
         self.differences.iter().all(|field| field.path.len() <= DOCUMENT_DEPTH_MAX)
             && values.all(|value| document::check_value(value, &mut Vec::new()).is_ok())
+    }
+
+    /// Whether it says more than which decisions the change builds on.
+    pub(crate) fn names_values(&self) -> bool {
+        let Self { kind, deletes, fields, seen, differences, notes, deciders: _, questions: _ } = self;
+        *kind != WriteKind::Edit || *deletes || seen.is_some() || fields.len() + differences.len() + notes.len() > 0
     }
 
     /// Whether a change deletes the document.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use fixedbitset::FixedBitSet;
 
 use crate::engine::json::graph::Graph;
+use crate::engine::json::marks::ChangeMark;
 
 /// Changes, by their numbers in the [`Graph`].
 pub(crate) type ChangeSet = FixedBitSet;
@@ -74,12 +75,14 @@ pub(crate) struct Plan {
 /// The past of each change, computed once for a view.
 pub(crate) struct Pasts<'a> {
     pub(crate) graph: &'a Graph,
+    /// See [`Rules::reopens`](crate::engine::json::tree::Rules::reopens).
+    reopens: bool,
     known: RefCell<BTreeMap<usize, Rc<ChangeSet>>>,
 }
 
 impl<'a> Pasts<'a> {
-    pub(crate) fn new(graph: &'a Graph) -> Self {
-        Self { graph, known: RefCell::default() }
+    pub(crate) fn new(graph: &'a Graph, reopens: bool) -> Self {
+        Self { graph, reopens, known: RefCell::default() }
     }
 
     pub(crate) fn none(&self) -> ChangeSet {
@@ -161,7 +164,23 @@ impl<'a> Lineage<'a> {
     pub(crate) fn conclusive(&self, scope: &ChangeSet) -> Option<usize> {
         let edits = &self.edits & scope;
         let is_blind = |change: usize| self.edits.contains(change) && !self.starts.contains(change);
-        self.latest(scope).into_iter().find(|change| !is_blind(*change) && edits.is_subset(&self.pasts.of(*change)))
+        let mut writes = &self.all & scope;
+        self.reopened().for_each(|settlement| writes.remove(settlement));
+        self.pasts
+            .latest(writes)
+            .into_iter()
+            .find(|change| !is_blind(*change) && edits.is_subset(&self.pasts.of(*change)))
+    }
+
+    /// The automatic settlements that are decided again. An edit that has seen one keeps it as its base.
+    fn reopened(&self) -> impl Iterator<Item = usize> {
+        let graph = self.pasts.graph;
+        let links = if self.pasts.reopens { &self.links[..] } else { &[] };
+        let automatic = links.iter().filter(|link| link.role == Role::Settlement).map(|link| link.change);
+        automatic.filter(move |change| {
+            graph.changes[*change].mark == ChangeMark::Settles
+                && !self.edits.ones().any(|edit| graph.saw(edit, *change))
+        })
     }
 
     /// The edits that nobody who saw them has replaced, lowest rank first.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::Undecided;
 use super::annotation::{Annotation, Difference};
 use super::fields::History;
-use super::plan::{Base, ChangeSet, Lineage, Link, Plan, ReplayStep};
+use super::plan::{Base, ChangeSet, Lineage, Link, Plan, ReplayStep, Role};
 use super::three_way::{ByTree, ThreeWay, TreeMerge, differing, into_fields, lookup, merged_sides, same, set};
 use crate::document;
 use crate::engine::Error;
@@ -18,11 +18,12 @@ use crate::engine::json::doubles::Double;
 use crate::engine::json::graph::registers::{DOCUMENT, RegisterWrite};
 use crate::engine::json::limits::WHOLE_CANDIDATES_MAX;
 use crate::engine::json::marks::ChangeMark;
+use crate::engine::json::questions::OpenQuestion;
 use crate::engine::json::sites::Walked;
 use crate::engine::json::tree::{Content, Entry};
 use crate::engine::json::walk::Order;
 use crate::limits::CONFLICTS_MAX;
-use crate::policy::{Candidate, Conflict, DocumentConflict, DocumentResolver, FieldWrite, Side};
+use crate::policy::{Candidate, Conflict, DocumentConflict, DocumentResolver, FieldWrite, Question, Side};
 
 /// The result of a replay.
 #[derive(Default)]
@@ -35,6 +36,10 @@ pub(crate) struct Merged {
     pub(crate) has_delete: bool,
     /// See [`Plan::blind`].
     pub(crate) blind: usize,
+    /// The number of calls to the resolver.
+    pub(crate) calls: usize,
+    /// The questions of its steps.
+    pub(crate) questions: Vec<OpenQuestion>,
 }
 
 impl<'a> History<'a> {
@@ -82,7 +87,10 @@ impl<'a> Whole<'a> {
 
     pub(crate) fn replay(&self, scope: &ChangeSet) -> Result<Merged, Undecided> {
         if let Some(last) = self.lineage.conclusive(scope) {
-            return Ok(Merged { document: self.value(last)?, ..Merged::default() });
+            let is_settlement = self.lineage.link(last).is_some_and(|link| link.role == Role::Settlement);
+            let record = self.history.pasts.graph.changes[last].record().filter(|_| is_settlement);
+            let questions = record.map(|record| record.raised.clone()).unwrap_or_default();
+            return Ok(Merged { document: self.value(last)?, questions, ..Merged::default() });
         }
         let (plan, pasts) = (self.plan(scope), self.history.pasts);
         self.history.budget.spend(plan.steps.len())?;
@@ -108,7 +116,8 @@ impl<'a> Whole<'a> {
                     self.lww(base.as_ref(), [&current, &incoming], &|| by_tree.as_ref())?
                 };
                 let (key, base) = (self.key.to_owned(), base.clone().and_then(into_fields));
-                self.ask(&mut merged, DocumentConflict { key, base, current, incoming, merged: lww })?;
+                let histories = [(&included, latest.unwrap_or(step.last)), (&*past, step.last)];
+                self.ask(&mut merged, DocumentConflict { key, base, current, incoming, merged: lww }, histories)?;
             }
             included.union_with(&past);
             latest = latest.into_iter().chain([step.last]).max_by_key(|change| self.writer(*change).time);
@@ -175,12 +184,47 @@ impl<'a> Whole<'a> {
         merged_sides(&self.settings.text, &base, sides, by_tree)
     }
 
-    fn ask(&self, result: &mut Merged, conflict: DocumentConflict) -> Result<(), Undecided> {
-        let decided = self.resolver.merge(&conflict).map_err(|error| Undecided::of(self.resolver.version(), error))?;
-        result.document = decided.map(Value::Object);
+    /// `histories` has the changes of each side, and the latest one of them.
+    fn ask(
+        &self,
+        result: &mut Merged,
+        conflict: DocumentConflict,
+        histories: [(&ChangeSet, usize); 2],
+    ) -> Result<(), Undecided> {
+        let decided = self.resolver.decide(&conflict).map_err(|error| Undecided::of(self.resolver.version(), error))?;
+        let has_fields =
+            decided.document.is_some() && conflict.current.value.is_some() && conflict.incoming.value.is_some();
+        for Question { path, reason } in decided.questions {
+            let steps = if has_fields { document::steps(&path) } else { Vec::new() };
+            result.questions.push(self.question(&steps, reason, &conflict, histories));
+        }
+        (result.document, result.calls) = (decided.document.map(Value::Object), result.calls + 1);
         result.has_delete |= conflict.current.value.is_none() || conflict.incoming.value.is_none();
         result.departs |= !same(result.document.as_ref(), conflict.merged.map(Value::Object).as_ref());
         Ok(())
+    }
+
+    fn question(
+        &self,
+        path: &[String],
+        reason: String,
+        conflict: &DocumentConflict,
+        histories: [(&ChangeSet, usize); 2],
+    ) -> OpenQuestion {
+        let at = |document: &Option<Map<String, Value>>| lookup(&document.clone()?.into(), path).cloned();
+        let ancestor = at(&conflict.base);
+        let written = |(side, (included, latest)): (&Side, (&ChangeSet, usize))| {
+            let value = at(&side.value);
+            let edit = (!same(ancestor.as_ref(), value.as_ref())).then(|| self.last_edit(path, included)).flatten();
+            let change = edit.unwrap_or(latest);
+            (
+                self.history.pasts.graph.changes[change].hash,
+                self.history.merger.candidate(change, value.unwrap_or_default()),
+            )
+        };
+        let (causes, candidates) =
+            [&conflict.current, &conflict.incoming].into_iter().zip(histories).map(written).unzip();
+        OpenQuestion::new(causes, reason, Conflict { path: document::pointer(path), ancestor, candidates })
     }
 
     /// The concurrent versions of the document. A deleted one is null.

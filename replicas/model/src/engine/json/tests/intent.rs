@@ -226,7 +226,7 @@ fn edits_inside_a_settled_object_still_merge() {
     core.patch(json!({"slot": {"by": "ann"}}));
     edge.patch(json!({"slot": {"by": "bo"}}));
     core.pull(&edge);
-    core.document.conclude(&core.author, Chooser::Lww, true).unwrap();
+    MergeDocument::conclude(&mut core.document, &core.author, Chooser::Lww, true).unwrap();
     core.patch(json!({"slot": {"paid": true}}));
     edge.patch(json!({"slot": {"guests": 2}}));
     core.pull(&edge);

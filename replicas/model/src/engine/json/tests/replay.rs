@@ -52,7 +52,7 @@ impl Replica {
     }
 
     #[track_caller]
-    fn write_on(&mut self, write: &Write, viewed: &Viewed, basis: Basis<'_>) {
+    pub(super) fn write_on(&mut self, write: &Write, viewed: &Viewed, basis: Basis<'_>) {
         let seen = viewed.view.as_ref().map(|view| view.object().unwrap());
         self.now_ms += 1_000;
         let context =
@@ -69,11 +69,11 @@ impl Replica {
     }
 
     /// Merges as the core does.
-    fn accept(&mut self, other: &Self, chooser: Chooser<'_>, settle: bool) {
+    pub(super) fn accept(&mut self, other: &Self, chooser: Chooser<'_>, settle: bool) {
         let before = self.document.version();
         self.pull(other);
         self.document.reconcile(&before, &self.author).unwrap();
-        self.document.conclude(&self.author, chooser, settle).unwrap();
+        MergeDocument::conclude(&mut self.document, &self.author, chooser, settle).unwrap();
     }
 
     fn accept_shown(&mut self, chooser: Chooser<'_>) {
@@ -95,7 +95,7 @@ impl Replica {
 }
 
 /// Replicas that have the same document. The clock of each is ahead of the one before it.
-fn replicas<const N: usize>(first: Value) -> [Replica; N] {
+pub(super) fn replicas<const N: usize>(first: Value) -> [Replica; N] {
     let new = |name: &str| Replica::new(&engine(JsonSettings::default()), name);
     let mut founder = new("founder");
     founder.put(first);
@@ -433,6 +433,7 @@ fn an_annotation_has_golden_bytes() {
         seen: Some(object(json!({"n": 1}))),
         differences: vec![Difference { path: vec!["n".to_owned()], before: None, after: Some(json!(2)) }],
         notes: vec!["o".to_owned()],
+        ..Annotation::default()
     };
     let golden = "a6616b65426c696e646178f5616681a2616f820741096162f66173a1616e01616481a2617081616e616102616e81616f";
     let mut bytes = Vec::new();

@@ -137,7 +137,8 @@ impl<'a> Writes<'_, 'a> {
         if merger.rules.contests_settled && self.front.iter().any(is_settled_object) {
             return true;
         }
-        if matches!(self.front[..], [last] if last.link.role != Role::Blind) {
+        let is_reopened = merger.rules.reopens && self.all.iter().filter(|write| write.link.role.is_edit()).count() > 1;
+        if !is_reopened && matches!(self.front[..], [last] if last.link.role != Role::Blind) {
             return false;
         }
         let lineage = Lineage::new(&merger.pasts, self.all.iter().map(|write| write.link));

@@ -52,6 +52,8 @@ pub(crate) struct Rules<'a> {
     /// Whether objects that the core has settled count as contested. For a resolver, an edit inside one of them is then
     /// the same write as it would be without `settle`.
     pub(crate) contests_settled: bool,
+    /// Whether the edits behind automatic settlements are decided again, as after the rollback of a resolver.
+    pub(crate) reopens: bool,
 }
 
 /// Which concurrent creations merge.
@@ -73,7 +75,7 @@ impl<'a> From<Chooser<'a>> for Rules<'a> {
             _ => Creations::All,
         };
         let has_resolver = !matches!(chooser, Chooser::Lww | Chooser::Json);
-        Self { order: chooser.into(), creations, has_resolver, contests_settled: false }
+        Self { order: chooser.into(), creations, has_resolver, contests_settled: false, reopens: false }
     }
 }
 
@@ -200,7 +202,8 @@ impl<'a> Merger<'a> {
         let heads = graph.numbers(&reader.heads.map_or_else(|| reader.document.get_heads(), <[_]>::to_vec));
         let past = graph.past(heads.iter().copied());
         let lives = graph.lives(&past, &graph.numbers(if graph.upgrades.is_empty() { &[] } else { deleted }));
-        let (pasts, scope, objects, steps) = (Pasts::new(graph), OnceCell::new(), RefCell::default(), Rc::default());
+        let (pasts, scope, objects, steps) =
+            (Pasts::new(graph, rules.reopens), OnceCell::new(), RefCell::default(), Rc::default());
         Self { reader, graph, rules, text, heads, past, lives, pasts, scope, objects, steps }
     }
 

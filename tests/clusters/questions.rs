@@ -1,0 +1,97 @@
+//! What people see of a resolver's questions, and of its decisions after a rollback or a restore.
+
+use serde_json::{Value, json};
+use skerry_runtime::standard::{CALENDAR_BOOKING, MULTI_VALUE, STOCK};
+use skerry_tests::ASKING_RESOLVER;
+use skerry_tests::processes::{Cluster, Edge, http, metrics, page, run, until};
+
+use super::plugins::deploy;
+use super::requests::{BINARIES, read, write};
+use super::resolvers::{about, concurrently, start};
+
+fn left(remaining: i64) -> Value {
+    json!({ "remaining": remaining })
+}
+
+fn keys(page: &Value) -> Vec<&str> {
+    page["documents"].as_array().unwrap().iter().map(|document| document["key"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn only_documents_with_a_question_wait_until_it_is_answered() {
+    let (cluster, url) = start(1, ASKING_RESOLVER);
+    let edge = Edge::start(&cluster, "shop");
+    concurrently(&url, &edge, "asked", &left(10), [left(9), left(7)]);
+    concurrently(&url, &edge, "decided", &left(10), [json!({ "price": 1 }), json!({ "price": 2 })]);
+    concurrently(&url, &edge, "deleted", &left(10), [Value::Null, left(8)]);
+    assert_eq!(write(&edge.url(), "PATCH", "items", "asked", &left(5)), 200);
+    edge.synced();
+
+    let listed = |waiting: bool| http(&format!("{url}/v1/conflicts?waiting={waiting}"), "GET", None).unwrap().1;
+    assert_eq!((keys(&listed(true)), keys(&listed(false))), (vec!["asked", "deleted"], vec!["decided"]));
+    let counted = || metrics(&url, r#"skerry_documents_waiting{collection="items"}"#);
+    until("the count", || (counted() == 2.0).then_some(()));
+    for server in [&url, &edge.url()] {
+        let query = json!({ "where": { "$waiting": true } });
+        assert_eq!(
+            keys(&http(&format!("{server}/v1/collections/items/query"), "POST", Some(&query)).unwrap().1),
+            ["asked"]
+        );
+        assert_eq!(about(server, "deleted", "conflicts")["conflicts"][0]["question"], "It was deleted and sold.");
+        let shown = run(BINARIES.skerry, server, &["conflicts", "show", "items", "asked"]).unwrap();
+        assert!(shown.contains("/unsure\n  the plugin asks: Two tills have sold at once."), "{shown}");
+    }
+    let console = |link: &str| page(&format!("{url}/console/page?page={link}")).unwrap();
+    assert!(console("waiting").contains("key=deleted") && !console("waiting").contains("key=decided"));
+    assert!(console("document&collection=items&key=deleted").contains("It was deleted and sold."));
+
+    run(BINARIES.skerry, &edge.url(), &["conflicts", "settle", "items", "asked", "--at", "/unsure", "--remove"])
+        .unwrap();
+    let candidates = about(&url, "deleted", "conflicts")["conflicts"][0]["candidates"].take();
+    let sold = candidates.as_array().unwrap().iter().position(|it| it["value"] == left(8)).unwrap().to_string();
+    run(BINARIES.skerry, &edge.url(), &["conflicts", "settle", "items", "deleted", "--at", "", "--candidate", &sold])
+        .unwrap();
+    edge.synced();
+    assert_eq!(["asked", "deleted"].map(|key| read(&url, "items", key)), [Some(left(5)), Some(left(8))]);
+    assert_eq!(keys(&listed(true)), [""; 0]);
+}
+
+/// Two sales, of 3 and 5 out of 40.
+fn sell_twice(url: &str, collection: &str, key: &str) {
+    assert_eq!(write(url, "PUT", collection, key, &left(40)), 201);
+    let document = format!("{url}/v1/collections/{collection}/documents/{key}");
+    let base = http(&format!("{document}/conflicts"), "GET", None).unwrap().1["etag"].take();
+    for remaining in [37, 35] {
+        let sold = http(&format!("{document}?base={}", base.as_str().unwrap()), "PATCH", Some(&left(remaining)));
+        assert_eq!(sold.unwrap().0, 200);
+    }
+}
+
+#[test]
+fn a_rollback_decides_settlements_again_and_lists_what_builds_on_them() {
+    let cluster = Cluster::start(BINARIES, 1, 2);
+    let url = cluster.url(0);
+    for component in [STOCK.component, CALENDAR_BOOKING.component] {
+        deploy(&cluster, component, &[]).unwrap();
+    }
+    cluster.cli(&["collection", "create", "items", "--policy", "plugin:shop", "--settle"]).unwrap();
+    ["rope", "tent"].into_iter().for_each(|key| sell_twice(&url, "items", key));
+    assert_eq!(write(&url, "PATCH", "items", "tent", &left(34)), 200);
+    let said = cluster.cli(&["plugin", "rollback", "shop"]).unwrap();
+    assert!(said.contains("items/tent") && !said.contains("items/rope"), "{said}");
+    until("the repair", || read(&url, "items", "rope").filter(|rope| *rope == left(32)));
+    let listed: Value = serde_json::from_str(&cluster.cli(&["plugin", "affected", "shop", "--json"]).unwrap()).unwrap();
+    assert_eq!(listed, json!({ "collection": "items", "key": "tent", "certain": true, "deleted": false }));
+}
+
+#[test]
+fn a_restore_makes_no_field_of_a_note() {
+    let (cluster, url) = start(1, MULTI_VALUE.component);
+    sell_twice(&url, "items", "rope");
+    assert!(read(&url, "items", "rope").unwrap().get("several").is_some());
+    let moment = about(&url, "rope", "history")["versions"][0]["scn"].take();
+    cluster.cli(&["delete", "items", "rope"]).unwrap();
+    cluster.cli(&["restore", "--collection", "items", "--at", moment.as_str().unwrap()]).unwrap();
+    assert_eq!(write(&url, "PATCH", "items", "rope", &left(9)), 200);
+    assert_eq!(read(&url, "items", "rope"), Some(left(9)));
+}

@@ -184,6 +184,25 @@ test("the field-service app in Chromium", async (t) => {
     assert.deepEqual((await core.get("orders", "52b9")).notes, {});
   });
 
+  await step("cancelled against completed waits for a dispatcher, and the used parts count", async () => {
+    await dee.submit(RADIATOR, "Assign", { to: "assignee=ann" });
+    await ann.hasOrders(PUMP, RADIATOR);
+    await ann.setOffline(true);
+    await ann.submit(RADIATOR, "Cancel");
+    await ann.shows("orders", /Radiator at the lighthouse open.*Only the office can cancel an order\./);
+    for (const button of ["Start", "Use a filter", "Close"]) await ann.submit(RADIATOR, button);
+    await dee.submit(RADIATOR, "Cancel");
+    await until(async () => (await core.get("orders", "e6d0")).status, "cancelled", PATIENCE_MS);
+    // The boiler and the pump have had conflicts too, but the resolver has decided those.
+    await dee.shows("waiting", /^$/);
+    await ann.setOffline(false);
+    await dee.shows("waiting", /^Waiting for you Radiator at the lighthouse This order was completed and cancelled/);
+    await ann.shows("orders", /Radiator at the lighthouse cancelled[^:]*Parts: 1 × filter/);
+    await dee.submit("Waiting for you", "It is closed");
+    await dee.shows("waiting", /^$/);
+    await ann.shows("orders", /Radiator at the lighthouse closed[^:]*Parts: 1 × filter/);
+  });
+
   await step("the dispatcher's screen never had a valve in two places, or in none", async () => {
     await dee.shows("vans", /Ann: [^:]* 8 × valve Bo: [^:]* 7 × valve/);
     assert.deepEqual(await totalsOfValves(), [30]);

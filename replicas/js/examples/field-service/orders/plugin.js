@@ -5,14 +5,17 @@
 
 /** Every other field belongs to the office, also one that is added later. */
 const FIELDS_OF_TECHNICIANS = ["status", "parts", "notes"];
-const STATUSES = ["open", "started", "closed"];
+const STATUSES = ["open", "started", "closed", "cancelled"];
 
 /** @type {WriteRule['check']} */
-export function check({ before, after, roles }) {
+export function check({ before, after, roles, isMerge }) {
   if (roles.includes("dispatcher") || roles.includes("admin")) return;
   // Otherwise a technician could delete an order, and create it again with another price.
   if (!before || !after) return "Only the office creates and deletes orders.";
   if (before.status === "closed") return "This order is closed. Only the office can change it.";
+  // Work that was done offline, before the technician knew of the cancellation, must reach `merge`.
+  if (before.status === "cancelled" && !isMerge) return "This order is cancelled. Only the office can change it.";
+  if (before.status !== "cancelled" && after.status === "cancelled") return "Only the office can cancel an order.";
   for (const field of Object.keys({ ...before, ...after })) {
     if (FIELDS_OF_TECHNICIANS.includes(field)) continue;
     if (JSON.stringify(before[field]) !== JSON.stringify(after[field])) return `Only the office can change the ${field}.`;
@@ -20,7 +23,8 @@ export function check({ before, after, roles }) {
 }
 
 /** @type {DocumentResolver['merge']} */
-export function merge({ base, current, incoming, merged }) {
+export function merge({ base, current, incoming, merged, ask }) {
+  if (!current.value !== !incoming.value) ask("", "This order was deleted and changed at the same time.");
   if (!current.value || !incoming.value || !merged) return merged;
 
   const parts = partsOf(current.value);
@@ -31,6 +35,9 @@ export function merge({ base, current, incoming, merged }) {
   // If both sides have changed the status, the more advanced one wins: a late "started" reopens no order.
   const changed = [current.value.status, incoming.value.status].filter((status) => status !== base?.status);
   const status = STATUSES.findLast((status) => changed.includes(status)) ?? merged.status;
+  if (changed.includes("closed") && changed.includes("cancelled")) {
+    ask("/status", "This order was completed and cancelled at the same time.");
+  }
   return { ...merged, parts: Object.fromEntries(parts), status };
 }
 

@@ -18,7 +18,7 @@ const ORDER_SCHEMA = {
   properties: {
     title: { type: "string" },
     price: { type: "integer", minimum: 0 },
-    status: { enum: ["open", "started", "closed"] },
+    status: { enum: ["open", "started", "closed", "cancelled"] },
     parts: { type: "object", additionalProperties: { type: "integer" } },
     notes: { type: "object", additionalProperties: { type: "string" } },
   },

@@ -4,6 +4,7 @@ import { useLive } from "@skerry/edge/react";
 import { edge, setOnline, signOut, user } from "./device";
 import { Form } from "./Form";
 import { NewOrder, OrderCard } from "./Orders";
+import { Questions } from "./Questions";
 import { OwnRefusedWork, RefusedWork } from "./RefusedWork";
 import { counted, nameOf } from "./words";
 import { useWork, type Work } from "./work";
@@ -25,6 +26,7 @@ export function App() {
         </div>
         <div>
           <OwnRefusedWork />
+          {user.role === "dispatcher" && <Questions />}
           {user.role === "dispatcher" && <RefusedWork orders={work.orders} />}
           <Vans stock={work.stock} />
           {user.role === "dispatcher" && <NewOrder />}

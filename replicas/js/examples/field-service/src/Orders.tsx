@@ -11,6 +11,7 @@ const NEXT_STEPS = {
   open: { label: "Start", status: "started" },
   started: { label: "Close", status: "closed" },
   closed: { label: "Reopen", status: "open" },
+  cancelled: { label: "Reopen", status: "open" },
 } as const;
 
 const technicians = PEOPLE.filter(({ company, role }) => company === user.company && role === "technician");
@@ -30,13 +31,14 @@ export function OrderCard({ id, order, van }: { id: string; order: Order; van: W
   return (
     <section>
       <h2>{order.title}</h2>
-      <Form run={() => orders.patch(id, { status: next.status })}>
+      <Form run={({ cancel }) => orders.patch(id, { status: cancel ? "cancelled" : next.status })}>
         <p>
           {order.status}, {money(order.price)}, for {owner}
           <small>Parts: {counted(Object.entries(order.parts).filter(([, count]) => count !== 0)) || "none"}</small>
           {Object.entries(order.notes).map(([key, note]) => <small key={key}>{note}</small>)}
         </p>
         <button className="action">{next.label}</button>
+        {next.status !== "open" && <button name="cancel" value="yes">Cancel</button>}
       </Form>
       {van.length > 0 && (
         <Form run={({ part = "" }) => takePart(id, part)}>

@@ -10,7 +10,7 @@ export type Order = {
   price: number;
   assignee?: string;
   team?: string;
-  status: "open" | "started" | "closed";
+  status: "open" | "started" | "closed" | "cancelled";
   /** How many of each part were used. */
   parts: Record<string, number>;
   /** By random ids, so that the notes of two people never collide. */

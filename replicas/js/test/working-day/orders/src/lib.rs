@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use skerry_guest::{Document, DocumentConflict, DocumentResolver, Value, Write, WriteRule, json};
+use skerry_guest::{AskingResolver, Document, DocumentConflict, DocumentDecision, Value, Write, WriteRule, json};
 
 const FIELDS_OF_TECHNICIANS: [&str; 3] = ["status", "parts", "notes"];
-const STATUSES: [&str; 3] = ["open", "started", "closed"];
+const STATUSES: [&str; 4] = ["open", "started", "closed", "cancelled"];
 
 struct Orders;
 
@@ -23,6 +23,12 @@ impl WriteRule for Orders {
         if status(before) == Some("closed") {
             return Err("This order is closed. Only the office can change it.".to_owned());
         }
+        if status(before) == Some("cancelled") && !write.is_merge {
+            return Err("This order is cancelled. Only the office can change it.".to_owned());
+        }
+        if status(before) != Some("cancelled") && status(after) == Some("cancelled") {
+            return Err("Only the office can cancel an order.".to_owned());
+        }
         for field in before.keys().chain(after.keys()) {
             if !FIELDS_OF_TECHNICIANS.contains(&field.as_str()) && write.changes(field) {
                 return Err(format!("Only the office can change the {field}."));
@@ -32,12 +38,16 @@ impl WriteRule for Orders {
     }
 }
 
-impl DocumentResolver for Orders {
-    fn merge(conflict: &DocumentConflict) -> Result<Option<Document>, String> {
+impl AskingResolver for Orders {
+    fn decide(conflict: &DocumentConflict) -> Result<DocumentDecision, String> {
+        if conflict.current.value.is_some() != conflict.incoming.value.is_some() {
+            let decision = DocumentDecision::new(conflict.merged.clone());
+            return Ok(decision.ask("", "This order was deleted and changed at the same time."));
+        }
         let (Some(current), Some(incoming), Some(mut merged)) =
             (conflict.current.value.as_ref(), conflict.incoming.value.as_ref(), conflict.merged.clone())
         else {
-            return Ok(conflict.merged.clone());
+            return Ok(DocumentDecision::new(conflict.merged.clone()));
         };
         let base = conflict.base.as_ref();
 
@@ -55,7 +65,11 @@ impl DocumentResolver for Orders {
         if let Some(advanced) = STATUSES.into_iter().rfind(|status| changed.contains(&Some(*status))) {
             merged.insert("status".to_owned(), json!(advanced));
         }
-        Ok(Some(merged))
+        let decision = DocumentDecision::new(merged);
+        if changed.contains(&Some("closed")) && changed.contains(&Some("cancelled")) {
+            return Ok(decision.ask("/status", "This order was completed and cancelled at the same time."));
+        }
+        Ok(decision)
     }
 }
 
@@ -63,5 +77,5 @@ fn status(order: &Document) -> Option<&str> {
     order.get("status")?.as_str()
 }
 
-skerry_guest::document_resolver!(Orders);
+skerry_guest::asking_resolver!(Orders);
 skerry_guest::write_rule!(Orders);

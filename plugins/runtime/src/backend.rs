@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, LazyLock};
 
-use wasmtime::{Config, Engine, Memory, MemoryType, OptLevel, Store};
+use wasmtime::{Config, Enabled, Engine, Memory, MemoryType, OptLevel, PoolingAllocationConfig, Store};
 
 use crate::engine::{Runtime, configure, refused};
 use crate::error::Error;
-use crate::limits::{AMPLE_ADDRESS_SPACE_BYTES, SMALL_GUARD_BYTES};
+use crate::limits::{AMPLE_ADDRESS_SPACE_BYTES, POOL_RESIDENT_BYTES, POOL_SLOTS, POOL_WARM_SLOTS, SMALL_GUARD_BYTES};
 use crate::profile::RuntimeProfile;
 
 /// How plugins are executed. Results and fuel are the same under both.
@@ -32,6 +32,24 @@ impl Runtime {
     /// As [`Runtime::new`].
     pub fn with_backend(profile: RuntimeProfile, backend: Backend) -> Result<Self, Error> {
         Self::start(profile, backend, &mut Config::new())
+    }
+
+    /// Like [`Runtime::new`], but calls reuse the memory of earlier ones where the system allows it. That reserves a terabyte of
+    /// address space, so a process should have only one such runtime.
+    ///
+    /// # Errors
+    /// As [`Runtime::new`].
+    #[doc(hidden)]
+    pub fn pooled(profile: RuntimeProfile) -> Result<Self, Error> {
+        // A pool is only faster if Linux tells which pages a call has written.
+        if *HAS_AMPLE_ADDRESS_SPACE
+            && PoolingAllocationConfig::is_pagemap_scan_available()
+            && let Ok(runtime) =
+                Self::start(profile.clone(), Backend::Native, Config::new().allocation_strategy(pool(&profile)))
+        {
+            return Ok(runtime);
+        }
+        Self::new(profile)
     }
 
     /// A runtime for another profile, with the back end and the counters of this one.
@@ -63,6 +81,23 @@ impl Runtime {
         configure(config, &profile)?;
         Self::with_config(profile, config.epoch_interruption(true))
     }
+}
+
+/// Its limits for one call are above those of the profile, which alone may decide a result.
+fn pool(profile: &RuntimeProfile) -> PoolingAllocationConfig {
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_memories(POOL_SLOTS)
+        .total_tables(POOL_SLOTS)
+        .max_memories_per_module(POOL_SLOTS)
+        .max_tables_per_module(POOL_SLOTS)
+        .table_elements(profile.table_elements + 1)
+        .max_core_instance_size(1 << 30)
+        .max_component_instance_size(1 << 30)
+        .max_unused_warm_slots(POOL_WARM_SLOTS)
+        .linear_memory_keep_resident(POOL_RESIDENT_BYTES)
+        .table_keep_resident(POOL_RESIDENT_BYTES)
+        .pagemap_scan(Enabled::Yes);
+    pool
 }
 
 /// Found by trying, because each system limits the address space in its own way.

@@ -1,8 +1,4 @@
 //! Runs one call in a new instance under the profile's limits, and finds out why a call failed.
-//!
-//! Instances are allocated on demand. A pool was no faster: examples/call_time.rs measured medians of 64 and 66
-//! microseconds per call in the same run. A pool also reserves address space for all its slots at the start, which
-//! phones and small machines may refuse, and adds failures that are not the plugin's fault.
 
 use memchr::memmem;
 use wasmtime::error::OutOfMemory;
@@ -193,7 +189,9 @@ fn panic_text(error: &Error, store: &Store<Limiter>) -> Option<String> {
     let dump = error.downcast_ref::<WasmCoreDump>()?;
     dump.memories().iter().find_map(|memory| {
         let memory = memory.data(store);
-        let begins = memmem::find(memory, PANIC_MARK)? + PANIC_MARK.len();
+        // The memory can also have the mark alone, from the time when the message was put together.
+        let whole = memmem::find(memory, &[PANIC_MARK, b"panicked"].concat());
+        let begins = whole.or_else(|| memmem::find(memory, PANIC_MARK))? + PANIC_MARK.len();
         let text = memory[begins..].split(|byte| *byte == 0).next()?;
         let text = String::from_utf8_lossy(&text[..text.len().min(REASON_BYTES_MAX)]);
         // The place of the panic is on a line of its own: join the two lines.

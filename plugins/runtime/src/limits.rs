@@ -39,6 +39,15 @@ pub const LAW_OVERTIME_MS_MAX: u64 = 300_000;
 pub const ALARM_TICK_MS: u64 = 50;
 /// A process with this much free address space reserves 4 GiB for each memory of a call, which saves the bounds checks.
 pub const AMPLE_ADDRESS_SPACE_BYTES: u64 = 256 << 30;
+/// Memories, and tables, of all simultaneous calls in a pooled runtime. A further call is a failure of the host.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const POOL_SLOTS: u32 = 256;
+/// Unused slots that stay prepared for their last plugin.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const POOL_WARM_SLOTS: u32 = 16;
+/// The written pages that a slot resets and keeps after a call, in bytes. It returns the others to the system.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const POOL_RESIDENT_BYTES: usize = 256 << 10;
 /// The guard around a memory that reserves only the profile's limit.
 pub const SMALL_GUARD_BYTES: u64 = 64 << 10;
 /// The room behind a memory of byte code, into which it grows without being copied.

@@ -45,7 +45,7 @@ fn no_route_avoids_the_rule() {
         ("ann", json!({ "price": 2 }), Some("Only the office sets prices.")),
         ("ann", Value::Null, Some("Only the office deletes.")),
         ("ann", json!({ "price": 1, "echo": 1 }), Some(r#"by app:ann as [\"technician\"]"#)),
-        ("office", json!({ "trap": 1 }), Some("the write rule has failed")),
+        ("office", json!({ "trap": 1 }), Some("the write rule has failed: it panicked at")),
         ("office", json!({ "price": 2 }), None),
     ];
     for (number, way) in ["plain", "base", "bulk", "transaction", "open"].into_iter().cycle().take(10).enumerate() {

@@ -196,7 +196,7 @@ pub struct Running {
 /// # Errors
 /// See [`StartError`].
 pub async fn start(options: Options, stop: &CancellationToken) -> Result<Running, StartError> {
-    start_with(options, Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest())?)), stop).await
+    start_with(options, Arc::new(Plugins::new(Runtime::pooled(RuntimeProfile::newest())?)), stop).await
 }
 
 /// Like [`start`], with compiled plugins that several nodes of one process can share.

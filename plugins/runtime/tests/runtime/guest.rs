@@ -109,7 +109,7 @@ impl Guest {
         Runtime::with_backend(profile.clone(), backend).unwrap().compile_resolver(&self.bytes())
     }
 
-    /// The result of a call with this profile, which must be the same on both back ends.
+    /// The result of a call with this profile, which must be the same on both back ends, and with a pool.
     #[track_caller]
     pub(crate) fn call(
         &self,
@@ -119,6 +119,9 @@ impl Guest {
         let native = self.compile(Backend::Native, profile).unwrap().call(conflicts);
         let pulley = self.compile(Backend::Pulley, profile).unwrap().call(conflicts);
         assert_eq!(native, pulley);
+        // The second call gets the memory of the first.
+        let pooled = Runtime::pooled(profile.clone()).unwrap().compile_resolver(&self.bytes()).unwrap();
+        (0..2).for_each(|_| assert_eq!(pooled.call(conflicts), native));
         native
     }
 

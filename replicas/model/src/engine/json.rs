@@ -55,7 +55,7 @@
 //! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
 //! | json/questions.rs, reliance.rs | what a resolver leaves to a person, and which of its versions a document builds on |
-//! | json/runs.rs, transitions.rs | the versions and documents that the writers of changes saw |
+//! | json/runs.rs, transitions.rs, chain.rs | the versions and documents that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
 //! | json/sync.rs | the sync protocol of Automerge clients |
@@ -63,6 +63,7 @@
 
 mod actor;
 mod bytes;
+mod chain;
 mod choose;
 mod chunk;
 mod difference;

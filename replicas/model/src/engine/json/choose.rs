@@ -256,7 +256,7 @@ fn outdated_notes(history: &History<'_>, field: &Field<'_>) -> Vec<String> {
     for settlement in field.outdated_settlements() {
         let is_unchanged = |name: &&String| {
             let register = graph.registers[DOCUMENT].details().fields.get(name.as_str());
-            let writes = register.into_iter().flat_map(|register| &graph.registers[*register].writes);
+            let writes = register.into_iter().flat_map(|register| graph.registers[*register].writes());
             let latest = graph.front(writes.filter(|write| history.merger.counts(write.link.change)));
             latest.iter().all(|write| write.value.is_none() || graph.saw(settlement, write.link.change))
         };

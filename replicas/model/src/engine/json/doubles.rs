@@ -88,7 +88,7 @@ impl Merger<'_> {
             let (Content::Object(creations, _), heads) = (cell.shown(), graph.hashes(changes)) else { return None };
             self.value(&*self.at(&heads).object(creations, &mut Vec::new()).ok()?).ok()
         };
-        let removals = graph.registers[old.register].writes.iter().filter(|write| write.value.is_none());
+        let removals = graph.registers[old.register].writes().filter(|write| write.value.is_none());
         let removals: Vec<_> = removals.map(|write| write.link.change).filter(|change| self.counts(*change)).collect();
         let (insertion, revival) = (new.entries[new.winner].change, old.entries[0].revival?);
         // A person pastes right after the cut, or removes the original right after making the copy.

@@ -120,6 +120,8 @@ pub(super) const CONTENDED_WRITES_MAX: usize = 512;
 /// New changes that wait in memory for the index of their document, and the length of each in bytes.
 pub(super) const RECENT_CHANGES_MAX: usize = 64;
 pub(super) const RECENT_CHANGE_BYTES_MAX: usize = 4 << 10;
+/// Operations of a change that a chain follows. Looking up the fields of more costs as much as reading the document.
+pub(super) const CHAIN_OPERATIONS_MAX: usize = 64;
 /// Versions of a resolver that a new epoch remembers by name.
 pub(super) const DECIDERS_MAX: usize = 16;
 

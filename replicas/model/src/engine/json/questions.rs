@@ -44,6 +44,9 @@ pub(crate) struct OpenQuestion {
     /// A side that lacks the field, or has deleted the document, has the value null.
     #[serde(rename = "c")]
     pub(crate) conflict: Conflict,
+    /// Whether the resolver has deleted the document. Then only the candidates have the edit, even if the key is created again.
+    #[serde(rename = "x", default, skip_serializing_if = "is_default")]
+    pub(super) deletes: bool,
 }
 
 impl OpenQuestion {
@@ -52,7 +55,7 @@ impl OpenQuestion {
         let parts: Vec<_> = causes.iter().map(|cause| &cause.0[..]).chain([conflict.path.as_bytes()]).collect();
         let id = ByteArray::new(hash(&parts));
         conflict.candidates.sort_by(|one, other| (one.time, &one.origin).cmp(&(other.time, &other.origin)));
-        Self { id, reason, conflict }
+        Self { id, reason, conflict, deletes: false }
     }
 }
 
@@ -181,6 +184,7 @@ impl Questions {
             if !joined.reason.contains(&question.reason) && joined.conflict.candidates.len() < WHOLE_CANDIDATES_MAX {
                 joined.reason = format!("{} {}", joined.reason, question.reason);
             }
+            joined.deletes |= question.deletes;
             let candidates = &mut joined.conflict.candidates;
             add_candidates(candidates, &question.conflict.candidates);
             candidates.drain(..candidates.len().saturating_sub(WHOLE_CANDIDATES_MAX));
@@ -191,10 +195,10 @@ impl Questions {
     /// Makes each question a conflict of the document that readers see as `shown`. Returns their reasons by path.
     pub(super) fn list_in(&self, conflicts: &mut Vec<Open>, shown: Option<&Value>) -> BTreeMap<String, String> {
         let mut reasons = BTreeMap::new();
-        for OpenQuestion { reason, mut conflict, .. } in self.joined() {
+        for OpenQuestion { reason, mut conflict, deletes, .. } in self.joined() {
             let shown = shown.and_then(|document| document.pointer(&conflict.path)).cloned();
             let is_about_delete = conflict.path.is_empty() && conflict.candidates.iter().any(|it| it.value.is_null());
-            if let Some(present) = shown.as_ref().filter(|_| is_about_delete) {
+            if let Some(present) = shown.as_ref().filter(|_| is_about_delete && !deletes) {
                 // Keeping the document must keep the writes that it has got since.
                 let edits = conflict.candidates.iter_mut().filter(|candidate| !candidate.value.is_null());
                 edits.for_each(|candidate| candidate.value = present.clone());

@@ -149,7 +149,7 @@ fn lineages(graph: &Graph, chooser: Chooser<'_>) -> Vec<Vec<Link>> {
         return vec![graph.writes.values().copied().collect()];
     }
     let settled = graph.registers.iter().filter(|register| register.is_irregular);
-    let links = settled.map(|register| register.writes.iter().map(|write| write.link).collect::<Vec<_>>());
+    let links = settled.map(|register| register.writes().map(|write| write.link).collect::<Vec<_>>());
     // A note has no edits.
     links.filter(|links| links.iter().any(|link| link.role.is_edit())).collect()
 }

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::JsonDocument;
 use super::bytes::{Changes, SeenHeads};
+use super::chain::Chain;
 use super::chunk;
 use super::graph::Graph;
 use super::graph::registers::DOCUMENT;
@@ -57,6 +58,8 @@ impl JsonDocument {
             Some((hash, view)) if heads == [*hash] => Ok(view.clone()),
             _ => self.view_of(heads, chooser),
         };
+        // Without an index, a view is Automerge's content.
+        let (is_plain, mut chain) = (chunks.len() > 1 && self.graph_for(chooser.into()).is_none(), None::<Chain<'_>>);
         for chunk in chunks {
             let change = chunk::read(&chunk)?;
             let mark = ChangeMark::of(change.actor_id(), change.message());
@@ -64,7 +67,16 @@ impl JsonDocument {
             let (annotation, others) = Annotation::split(&operations);
             let before = if mark == ChangeMark::Begins { None } else { view(change.deps(), &last)? };
             let deletes = annotation.as_ref().is_some_and(|annotation| annotation.deletes);
-            let left = self.view_of(&[change.hash()], chooser)?;
+            if is_plain {
+                chain = chain.and_then(|chain| chain.follow(&change)).or_else(|| Chain::at(self, change.hash()));
+            }
+            let left = match chain.as_ref().and_then(Chain::view) {
+                Some(view) => {
+                    debug_assert_eq!(Some(&view), self.view_of(&[change.hash()], chooser)?.as_ref());
+                    Some(view)
+                }
+                None => self.view_of(&[change.hash()], chooser)?,
+            };
             let real = (before, left.clone().filter(|_| !deletes));
             let mut claims = Vec::new();
             if deletes {

@@ -7,7 +7,7 @@
 pub(super) mod clock;
 mod digests;
 pub(super) mod lives;
-mod operations;
+pub(super) mod operations;
 pub(super) mod registers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -204,9 +204,10 @@ impl ChangeNode {
     }
 }
 
+/// Each step of an edge advances a copy, so copies share the entries that never change.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Graph {
-    pub(crate) changes: Vec<ChangeNode>,
+    pub(crate) changes: Vec<Arc<ChangeNode>>,
     numbers: BTreeMap<ChangeHash, usize>,
     /// The writes to the document as a whole. Changes with which the core repairs or joins a history are none.
     pub(crate) writes: BTreeMap<usize, Link>,
@@ -220,7 +221,7 @@ pub(crate) struct Graph {
     pub(crate) registers: Vec<Register>,
     pub(crate) containers: Vec<Container>,
     pub(crate) positions: Vec<Position>,
-    pub(crate) operations: BTreeMap<ObjId, Operation>,
+    pub(crate) operations: BTreeMap<Arc<ObjId>, Operation>,
     /// The registers of the items that can have twins, by the register of their list and a digest.
     twins: BTreeMap<(usize, Digest), Vec<usize>>,
     /// The losers in texts, with the changes that have ended their conflicts.
@@ -313,7 +314,7 @@ impl Graph {
         self.has_settlements |= node.mark == ChangeMark::Settles;
         self.has_questions |= node.record().is_some_and(QuestionRecord::has_questions);
         self.numbers.insert(node.hash, number);
-        self.changes.push(node);
+        self.changes.push(Arc::new(node));
         self.memory_bytes += ENTRY_MEMORY_BYTES + 2 * change.raw_bytes().len();
         self.add_operations(change.start_op().get(), operations, &provenance, document);
     }

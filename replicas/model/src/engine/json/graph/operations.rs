@@ -3,6 +3,7 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{Automerge, ObjId, ObjType, Prop, ReadDoc, Value as Found};
@@ -15,7 +16,7 @@ use crate::engine::json::provenance::Provenance;
 use crate::engine::json::replay::annotation::WriteKind;
 use crate::engine::json::replay::plan::{Link, Role};
 
-fn id(OpId(counter, actor): &OpId) -> ObjId {
+pub(crate) fn id(OpId(counter, actor): &OpId) -> ObjId {
     ObjId::Id(*counter, actor.clone(), 0)
 }
 
@@ -83,7 +84,7 @@ impl Graph {
         let named: BTreeMap<_, _> = named.collect();
         for number in written {
             let (register, named) = (&mut self.registers[*number], named.get(number));
-            let mut write = register.writes.pop().expect("the change has written the register");
+            let mut write = Arc::unwrap_or_clone(register.writes.pop().expect("the change has written the register"));
             let roles = || write.replaced.iter().map(|change| register.write(*change).link.role);
             let is_contested = named.is_some() || write.replaced.len() > 1 || roles().any(|role| role == Role::Blind);
             let role = match node.kind() {
@@ -105,7 +106,7 @@ impl Graph {
                 let object = &mut self.containers[object];
                 object.is_fresh &= !(base.is_object() || base.is_array() || object.kind == ObjType::Text);
             }
-            register.writes.push(write);
+            register.writes.push(Arc::new(write));
             register.is_irregular |= role != Role::Edit;
         }
     }
@@ -164,9 +165,9 @@ impl Indexer<'_> {
         };
         let may_see_twice = value.is_none() && position.is_some() && !self.node().writer.reads_tree();
         if may_see_twice && let Some(moved) = self.other_place(at, register) {
-            self.graph.operations.insert(self.own(at), moved);
+            self.graph.operations.insert(self.own(at).into(), moved);
         } else if is_restated || self.add_write(at, indexed, value) {
-            self.graph.operations.insert(self.own(at), indexed);
+            self.graph.operations.insert(self.own(at).into(), indexed);
         }
         self.graph.memory_bytes += ENTRY_MEMORY_BYTES;
     }
@@ -278,7 +279,7 @@ impl Indexer<'_> {
         let key = if node.follows_tree && (value.has_id || self.creates(made.container)) {
             value.digest
         } else if node.writer.reads_tree() {
-            let repair = if let [parent] = node.parents[..] { Some(&graph.changes[parent]) } else { None };
+            let repair = if let [parent] = node.parents[..] { Some(&*graph.changes[parent]) } else { None };
             let base = &repair.filter(|parent| parent.mark == ChangeMark::Repairs).unwrap_or(node).parents;
             let base = base.iter().map(|parent| graph.changes[*parent].hash.0).max().unwrap_or_default();
             digest(&[&value.digest, &self.value(self.operations.len()).digest, &base, &node.actor.to_bytes()[..16]])
@@ -372,13 +373,13 @@ impl Indexer<'_> {
             own.details_mut().increments.pop();
         }
         let (operation, writes) = (self.own(at), &mut self.graph.registers[register].writes);
-        replaced.extend(writes.pop_if(|write| write.link.change == change).into_iter().flat_map(|own| own.replaced));
+        replaced.extend(writes.pop_if(|write| write.link.change == change).iter().flat_map(|own| &own.replaced));
         replaced.sort_unstable();
         replaced.dedup();
         // Most registers have one write for ever.
         writes.reserve_exact(usize::from(writes.is_empty()));
         let (link, container) = (Link { change, role: Role::Edit, shown: None, continues: false }, site.container);
-        writes.push(RegisterWrite { link, operation, container, value, object, initial, replaced, base: None });
+        writes.push(RegisterWrite { link, operation, container, value, object, initial, replaced, base: None }.into());
         self.written.insert(register);
         true
     }
@@ -386,7 +387,7 @@ impl Indexer<'_> {
     /// The changes of the values that the register had before this change.
     fn seen_values(&self, Operation { site, register, .. }: Operation) -> Vec<usize> {
         let graph = &*self.graph;
-        let writes = graph.registers[register].writes.iter();
+        let writes = graph.registers[register].writes();
         let front = graph.front(writes.filter(|write| graph.sees(site, write.site(), register)));
         let stands =
             |write: &RegisterWrite| !front.iter().any(|later| graph.sees(later.site(), write.site(), register));

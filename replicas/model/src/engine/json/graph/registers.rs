@@ -18,7 +18,7 @@ pub(crate) const DOCUMENT: usize = 0;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Register {
     /// At most one for each change, in the order of the changes.
-    pub(crate) writes: Vec<RegisterWrite>,
+    pub(super) writes: Vec<Arc<RegisterWrite>>,
     /// For an item, where it was inserted and moved to.
     pub(crate) positions: Vec<usize>,
     /// The number of lists around it. A move keeps that number, so no item can get inside itself.
@@ -134,6 +134,10 @@ pub(crate) struct Operation {
 }
 
 impl Register {
+    pub(crate) fn writes(&self) -> impl DoubleEndedIterator<Item = &RegisterWrite> + ExactSizeIterator + Clone {
+        self.writes.iter().map(Arc::as_ref)
+    }
+
     pub(crate) fn write(&self, change: usize) -> &RegisterWrite {
         let found = self.writes.binary_search_by_key(&change, |write| write.link.change);
         &self.writes[found.expect("only changes of this register's writes are looked up")]

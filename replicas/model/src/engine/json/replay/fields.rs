@@ -71,7 +71,7 @@ impl<'a> Field<'a> {
             let then = field.content(write, Some(&[graph.changes[write.link.change].hash]));
             then.is_ok_and(|then| then.as_ref() != Some(&site.candidates[at].value))
         };
-        let writes = register.writes.iter().filter(|write| merger.counts_in(write.site(), &site.cell.within));
+        let writes = register.writes().filter(|write| merger.counts_in(write.site(), &site.cell.within));
         let writes = writes.filter(|write| !field.revivals.contains_key(&write.link.change));
         let links = writes.chain(field.revivals.values()).map(|write| match write.link.role {
             Role::Blind if resolver.is_none() => Link { role: Role::Edit, ..write.link },
@@ -238,7 +238,7 @@ impl<'a> Field<'a> {
         let Some(first) = earlier.find(|change| !brings_back(*change)).filter(|first| *first != own) else {
             return own;
         };
-        let mut writes = self.register.writes.iter().filter(|other| self.history.scope.contains(other.link.change));
+        let mut writes = self.register.writes().filter(|other| self.history.scope.contains(other.link.change));
         if writes.any(|other| !other.link.role.is_edit() && other.replaced.contains(&first)) { first } else { own }
     }
 

@@ -196,7 +196,9 @@ impl<'a> Whole<'a> {
             decided.document.is_some() && conflict.current.value.is_some() && conflict.incoming.value.is_some();
         for Question { path, reason } in decided.questions {
             let steps = if has_fields { document::steps(&path) } else { Vec::new() };
-            result.questions.push(self.question(&steps, reason, &conflict, histories));
+            let mut question = self.question(&steps, reason, &conflict, histories);
+            question.deletes = decided.document.is_none();
+            result.questions.push(question);
         }
         (result.document, result.calls) = (decided.document.map(Value::Object), result.calls + 1);
         result.has_delete |= conflict.current.value.is_none() || conflict.incoming.value.is_none();
@@ -273,7 +275,7 @@ impl<'a> Whole<'a> {
             let counts = |write: &&RegisterWrite| {
                 included.contains(write.link.change) && merger.counts_in(write.site(), &within)
             };
-            let writes = graph.registers[register].writes.iter().filter(counts);
+            let writes = graph.registers[register].writes().filter(counts);
             let edits =
                 graph.latest(writes.clone().filter(|write| write.link.role.is_edit()).map(|write| write.link.change));
             let is_replaced = |change: usize| edits.iter().any(|edit| *edit != change && graph.saw(*edit, change));

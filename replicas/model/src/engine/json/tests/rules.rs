@@ -222,3 +222,43 @@ proptest! {
         with_both_kinds(test);
     }
 }
+
+fn transitions(writer: &Replica, since: &Version) -> Vec<Value> {
+    let mut seen = Vec::new();
+    let mut visit = |Transition { after, is_claimed, .. }| {
+        seen.extend(after.filter(|_| !is_claimed).map(|after| json!(after.object().unwrap())));
+        Ok::<_, Error>(())
+    };
+    writer.document.for_each_transition(&[writer.document.delta(since).unwrap()], Chooser::Lww, &mut visit).unwrap();
+    seen
+}
+
+#[test]
+fn a_rule_sees_each_document_of_a_chain() {
+    let (_, mut technician) = pair(Chooser::Lww);
+    let since = technician.document.version();
+    let written = [
+        json!({"n": 1, "a/b": {"x": 1}, "parts": [{"id": 1, "n": 1}, {"id": 2, "n": 1}]}),
+        json!({"n": 2, "a/b": {"x": 2}, "parts": [{"id": 1, "n": 1}, {"id": 2, "n": 2}]}),
+        json!({"a/b": {"x": 3, "y": null}, "parts": [{"id": 1, "n": 1}, {"id": 2, "n": 3}]}),
+        json!({"n": 0.5, "a/b": {"y": "z"}, "parts": [{"id": 1, "n": 1}, {"id": 2, "n": 3}]}),
+        json!({"n": 0.5, "a/b": {"y": "z"}, "parts": [{"id": 2, "n": 3}]}),
+        json!({"n": 0.5, "a/b": {"y": "z"}, "parts": [{"id": 2, "n": 4}]}),
+        json!({"n": 0.5, "a/b": 7, "parts": [{"id": 2, "n": 4}]}),
+    ];
+    written.iter().for_each(|document| drop(technician.put(document.clone())));
+    assert_eq!(transitions(&technician, &since), written);
+}
+
+/// The rule would see the new value alone, while the old one stays a candidate.
+#[test]
+fn a_chain_ends_at_a_write_that_names_no_replaced_value() {
+    let (_, mut technician) = pair(Chooser::Lww);
+    let head = technician.document.document.get_heads()[0];
+    let Changes { chunks, .. } = Changes::decode(&technician.patch(json!({"n": 1})).unwrap()).unwrap();
+    let honest = automerge::Change::from_bytes(chunks[0].clone()).unwrap();
+    let mut forged = honest.decode();
+    forged.operations[0].pred = Vec::new().into();
+    let is_followed = |change| chain::Chain::at(&technician.document, head).unwrap().follow(&change).is_some();
+    assert_eq!([honest, forged.into()].map(is_followed), [true, false]);
+}

@@ -28,9 +28,9 @@ impl<'a> Merger<'a> {
         path: &mut Vec<PathStep>,
     ) -> Result<Option<Cell>, Error> {
         let (graph, own) = (self.graph, &self.graph.registers[register]);
-        let all: Vec<_> = own.writes.iter().filter(|write| self.counts_in(write.site(), within)).collect();
+        let all: Vec<_> = own.writes().filter(|write| self.counts_in(write.site(), within)).collect();
         let front = graph.front(all.iter().copied());
-        self.spend(own.writes.len() + all.len() * front.len())?;
+        self.spend(own.writes().len() + all.len() * front.len())?;
         let increments = own.details().increments.iter().copied().filter(|(site, _)| self.counts_in(*site, within));
         let writes = Writes { merger: self, register, all, front, increments: increments.collect() };
         let mut entries = writes.objects(path)?;

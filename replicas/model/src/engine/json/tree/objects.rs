@@ -244,7 +244,7 @@ impl<'a> Merger<'a> {
             let register = &self.graph.registers[cell.register];
             let is_written = |change: usize| match register.write(change).link.role {
                 role if role.is_edit() => is_edit(change),
-                _ => register.writes.iter().any(|write| write.value.is_some() && is_edit(write.link.change)),
+                _ => register.writes().any(|write| write.value.is_some() && is_edit(write.link.change)),
             };
             let is_edited = |content: &Content| match content {
                 Content::Object(creations, inner) => self.has_effect(removed, creations, inner),

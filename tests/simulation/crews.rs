@@ -63,7 +63,7 @@ fn random_faults_find_the_mistakes_of_feeds() {
 #[test]
 #[ignore = "it runs up to 60 seeds for each mistake"]
 fn random_faults_find_the_mistakes_of_edges() {
-    find(&[KeepsCursor, GoneDropsUnsent]);
+    find(&[KeepsCursor, ManifestByContent, AlwaysCompares, GoneDropsUnsent]);
 }
 
 #[test]

@@ -29,10 +29,12 @@ pub enum FurtherMistake {
     SameVersionStays,
     /// A new selection continues at the old cursor.
     KeepsCursor,
-
+    /// A manifest leaves out the documents that the new selection does not cover.
+    ManifestByContent,
+    /// Each pull may ask for a comparison, not only the first after a hello.
+    AlwaysCompares,
     /// A document that leaves takes its unsent changes with it.
     GoneDropsUnsent,
-
     /// The core trusts that the writer's base was covered, and does not check its own document.
     RightByBase,
     /// Anybody may create a deleted document again.

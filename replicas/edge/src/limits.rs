@@ -164,6 +164,8 @@ pub const BLOCKING_THREADS: usize = 2;
 pub const COPY_PAUSE: Duration = Duration::from_millis(100);
 /// How many deltas of one document are stored without merging them. Beyond that, they are merged.
 pub const DELTAS_APART_MAX: usize = 32;
+/// The same for a document under a resolver that is in memory, and so needs no merge for a write.
+pub(crate) const LIVE_DELTAS_APART_MAX: usize = 128;
 /// How many bytes these deltas may have.
 pub const DELTAS_APART_BYTES_MAX: usize = 64 << 10;
 /// The smallest change in the difference between the core's clock and this edge's that is stored again, in

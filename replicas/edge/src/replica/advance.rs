@@ -12,6 +12,7 @@ use crate::keys::DocumentId;
 use crate::keys::head::Head;
 use crate::keys::history::History;
 use crate::keys::provisional::Provisional;
+use crate::limits::{DELTAS_APART_MAX, LIVE_DELTAS_APART_MAX};
 use crate::scheduler::evaluate_once;
 
 pub(super) struct AdvancedDocument {
@@ -63,7 +64,7 @@ impl Replica {
                 stays = true;
             }
         }
-        let only_adds = !history.is_long();
+        let only_adds = !history.is_longer_than(arrived.plugin.map_or(DELTAS_APART_MAX, |_| LIVE_DELTAS_APART_MAX));
         let history = match (only_adds, is_provisional) {
             _ if stays != is_provisional => None,
             (true, _) => Some(history),

@@ -29,7 +29,11 @@ impl History {
 
     /// Whether there are so many unmerged deltas that they must be merged now.
     pub(super) fn is_long(&self) -> bool {
-        self.deltas.len() > limits::DELTAS_APART_MAX || self.delta_bytes() > limits::DELTAS_APART_BYTES_MAX
+        self.is_longer_than(limits::DELTAS_APART_MAX)
+    }
+
+    pub(super) fn is_longer_than(&self, deltas: usize) -> bool {
+        self.deltas.len() > deltas || self.delta_bytes() > limits::DELTAS_APART_BYTES_MAX
     }
 
     /// Whether a delta is among the unmerged ones.

@@ -323,6 +323,13 @@ impl Replica {
         // All manifests of a pull share the limit, so that the frame stays within its own limit.
         let most = (MANIFEST_ENTRIES_MAX / usize::from(home.shards.max(1))).max(1);
         let held = self.published_versions((after.as_ref(), None), most, |collection, key| {
+            if FurtherMistake::ManifestByContent.is_made()
+                && let Ok(Some(Head { view: Some(view), .. })) =
+                    self.head(&DocumentId { collection: collection.id, key: key.clone() })
+                && !self.known.selection().covers(&collection.name, key, &view)
+            {
+                return false;
+            }
             shard_of(&collection.name, key, home.shards) == shard && subscription.covers(&collection.name, key)
         })?;
         let held: Vec<_> = held.into_iter().map(|(place, version)| (place.collection, place.key, version)).collect();
@@ -465,7 +472,13 @@ impl Replica {
                 self.missing_from_copy(role, &batch, &kept)?
             }
         };
-        gone.iter().try_for_each(|place| self.drop_published(place))?;
+        let reached = batch.to.in_feed().filter(|_| !is_copy);
+        for place in &gone {
+            // A copy brings versions ahead of the feed. If such a version leaves too, a later batch says so.
+            if reached.is_none() || self.head(place)?.map(|head| head.version) <= reached {
+                self.drop_published(place)?;
+            }
+        }
         documents.into_iter().try_for_each(|document| self.install_document(document))?;
         if let Some(after) = batch.to.in_feed() {
             self.note_change_time(after.scn.millis());

@@ -8,6 +8,7 @@ use skerry_api::tasks::{Instant, sleep, timeout};
 use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions, Wholeness};
 use skerry_channel::limits::PUSH_CHANGES_MAX;
 use skerry_channel::message::{Answer, Batch, Pull, Pulled, Report, Request};
+use skerry_channel::mistake::FurtherMistake;
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::ShardId;
 
@@ -149,7 +150,8 @@ impl Exchange {
         (pull.bytes, pull.report) = (u32::try_from(pace).ok(), Some(report));
         let began = Instant::now();
         // Only once after an absence. Otherwise a busy core would make this edge compare for ever.
-        let may_compare = with.selection.is_some() && self.activity.has_returned.swap(false, Ordering::Relaxed);
+        let may_compare = with.selection.is_some()
+            && self.activity.has_returned.swap(FurtherMistake::AlwaysCompares.is_made(), Ordering::Relaxed);
         let backlog = documents.saturating_mul(limits::COMPARE_BEYOND_FACTOR).max(limits::COMPARE_BEYOND_MIN);
         let compare_beyond = u32::try_from(backlog).ok().filter(|_| may_compare);
         let request = Envelope {

@@ -1,5 +1,6 @@
 //! The articles that tills sell under the resolver `stock`: with the bundled component and with the released one, each
-//! with and without `settle`. In some worlds, both names stand for a resolver that asks a person. All worlds share the compiled components, since a node would compile them at each start.
+//! with and without `settle`. In some worlds, both names stand for a resolver that asks a person. All worlds share the compiled
+//! components, since a node would compile them at each start.
 
 use std::sync::{Arc, LazyLock};
 

@@ -212,6 +212,25 @@ fn the_continuation_of_a_dropped_document_is_asked_for_again() {
     assert!(!edge.replica().pull_request(0).unwrap().unwrap().takes_patches);
 }
 
+/// A copy brings heads, so the feed behind it can report a departure from which the document has returned already.
+#[test]
+fn an_earlier_departure_does_not_drop_a_later_version() {
+    let (mut core, mut edge) = with_a();
+    edge.replica().select(Selection::parse(["items:to=ann/a"]).unwrap()).unwrap();
+    edge.sync(&mut core);
+    let [first, mut departure, mut head] = [("ann", 1), ("bob", 2), ("ann", 3)].map(|(to, n)| {
+        core.write("a1", &put(json!({"to": to, "n": n})));
+        core.pull(&edge.replica().pull_request(0).unwrap().unwrap()).batches.remove(0)
+    });
+    (head.to, departure.from) = (first.to.clone(), first.to);
+    departure.gone = Some(departure.documents.drain(..).map(|document| (document.collection, document.key)).collect());
+    for batch in [head, departure] {
+        assert!(matches!(edge.replica().install(batch).unwrap(), super::Installed::Taken { .. }));
+    }
+    edge.replica().commit().unwrap();
+    edge.check("a1", json!({"to": "ann", "n": 3}), VersionState::Committed);
+}
+
 /// The edge would wait for their next epoch in vain.
 #[test]
 fn changes_to_ended_epochs_of_documents_outside_the_selection_are_stranded() {

@@ -30,6 +30,8 @@ use crate::checkers::jobs::{JobVersions, SECRET, Technician, check_marks, marks}
 
 /// How long the devices and the office get for each round at the end.
 const ROUND: Duration = Duration::from_millis(500);
+/// A device offers one comparison after a hello, but the line repeats and delays frames.
+const COMPARISONS_MAX: u32 = 16;
 
 #[derive(Default)]
 pub(super) struct VersionWatch {
@@ -73,6 +75,7 @@ pub(super) async fn answer(
     if request.with.rights == Some(believed.rights.digest()) {
         request.with.rights = Some(real.rights.digest());
     }
+    count_comparisons(&request, &company);
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(sync.sync_envelope(request, &sender)).await?;
@@ -92,6 +95,22 @@ pub(super) async fn answer(
         company.0.lock().wrong.get_or_insert(format!("{technician:?} has {wrong}"));
     }
     frame::encode(&answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))
+}
+
+/// A device that offers a comparison in each pull would never catch up with a busy core.
+fn count_comparisons(request: &RequestEnvelope, company: &Company) {
+    let books = &mut *company.0.lock();
+    match &request.message {
+        Request::Hello(hello) => drop(books.comparisons.remove(&hello.replica)),
+        Request::Pull(pull) if request.with.compare_beyond.is_some() => {
+            let count = books.comparisons.entry(pull.replica.clone()).or_default();
+            *count += 1;
+            if *count > COMPARISONS_MAX {
+                books.wrong.get_or_insert(format!("{} offers a comparison in each pull", pull.replica));
+            }
+        }
+        _ => {}
+    }
 }
 
 impl Crew {

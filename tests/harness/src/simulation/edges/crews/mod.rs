@@ -16,8 +16,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use skerry_api::access::{Principal, Proof, UserProof};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
-use skerry_model::Nonce;
 use skerry_model::request::Address;
+use skerry_model::{Nonce, Origin};
 
 use self::checks::VersionWatch;
 use super::super::faults::{Counts, FaultKind};
@@ -50,6 +50,8 @@ struct Books {
     wrong: Option<String>,
     /// The team of each device's user, by the name of the device.
     teams: BTreeMap<String, &'static str>,
+    /// How many pulls of each device have offered a comparison since its last hello.
+    comparisons: BTreeMap<Origin, u32>,
     counts: Counts,
 }
 

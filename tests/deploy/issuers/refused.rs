@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use skerry_edge::{Action, Address, Transaction, Write, blocking};
+use skerry_tests::ASKING_RESOLVER;
 use skerry_tests::processes::until;
 
-use super::rules::{judging, stored};
+use super::rules::{deploy, judging, stored};
 use super::selected_edges::{await_keys, open, patch, reassign, sync};
 use super::selectors::{MARKER, RIGHTS, put};
 use super::{Guarded, contains, start, users};
@@ -63,6 +64,23 @@ fn work_on_a_reassigned_order_reaches_those_who_may_write_it() {
     assert_eq!(users(&core, "orders", "1"), json!([null, null, "app:bob"]));
     await_no_stranded(&edge);
     await_keys(&edge, &[]);
+}
+
+/// The resolver asks about a field that the refused sale does not have.
+#[test]
+fn applying_answers_the_resolver_with_the_refused_write() {
+    let (core, provider) = start(1, &RIGHTS);
+    deploy(&core, "sales", ASKING_RESOLVER, &[]).unwrap();
+    core.operator(&["collection", "set-policy", "orders", "plugin:sales"]).unwrap();
+    let [ann, bob] = ["ann", "bob"].map(|name| provider.token(json!({ "sub": name })));
+    put(&core, "orders", "1", &json!({ "to": "ann", "remaining": 10 }));
+    let edge = open(&core, "ann", &ann);
+    edge.inner().set_online(false);
+    patch(&edge, "1", json!({ "remaining": 7 })).unwrap();
+    put(&core, "orders", "1", &json!({ "to": "bob", "remaining": 9 }));
+    sync(&edge);
+    assert_eq!(core.ask("POST", &format!("{}/apply", await_entry(&core, &bob)), Some(&bob)).0, 204);
+    assert_eq!(stored(&core, "orders", "1"), json!({ "to": "bob", "remaining": 6 }));
 }
 
 #[test]

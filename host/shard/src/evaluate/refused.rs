@@ -149,10 +149,15 @@ fn answered(
     let mut merged = Value::from(rebase::decided(&viewed)?);
     for path in outcome.asked() {
         let own = Value::from(rebase::decided(&late.forced_on(late.seen, engine)?)?);
-        match (merged.pointer_mut(path), own.pointer(path)) {
+        let undecided = || cannot_apply("the resolver leaves a decision about it to a person");
+        let mut steps = document::steps(path);
+        match (steps.pop(), merged.pointer_mut(&document::pointer(&steps)), own.pointer(path).cloned()) {
             _ if *late.write == Write::Delete => return Ok(None),
-            (Some(asked), Some(own)) if !path.is_empty() || asked.is_null() => *asked = own.clone(),
-            _ => return Err(cannot_apply("the resolver leaves a decision about it to a person")),
+            (None, Some(deleted @ Value::Null), Some(own)) => *deleted = own,
+            (Some(name), Some(Value::Object(fields)), Some(own)) => drop(fields.insert(name, own)),
+            (Some(name), Some(Value::Object(fields)), None) => drop(fields.remove(&name)),
+            (Some(_), _, Some(own)) => *merged.pointer_mut(path).ok_or_else(undecided)? = own,
+            _ => return Err(undecided()),
         }
     }
     Ok(if let Value::Object(merged) = merged { Some(merged) } else { None })

@@ -47,7 +47,10 @@ pub(super) async fn list(
 
 /// The rollback has succeeded, so a failure here is only a warning.
 pub(super) async fn after_rollback(client: &Client, done: &RolledBack, output: Output) {
-    let later = format!("`skerry plugin affected {}` lists the documents that a rollback cannot repair", done.name);
+    let later = format!(
+        "`skerry plugin affected {} --by {}` lists the documents that a rollback cannot repair",
+        done.name, done.replaced
+    );
     if output.is_json() {
         return output.note(&later);
     }

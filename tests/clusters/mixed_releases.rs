@@ -2,8 +2,9 @@
 
 use serde_json::json;
 use skerry_host::shard::format::Format;
+use skerry_tests::ASKING_RESOLVER;
 use skerry_tests::cities::Mesh;
-use skerry_tests::processes::{Binaries, Cluster, http, metric, until};
+use skerry_tests::processes::{Binaries, Cluster, Edge, http, metric, until};
 
 use super::divergence::check_writes_are_saved;
 use super::link_promises::{
@@ -11,6 +12,7 @@ use super::link_promises::{
 };
 use super::links::{increment, put, until_collection, until_count, until_read};
 use super::requests::{BINARIES, Load, create, read, write};
+use super::resolvers;
 
 fn previous() -> Binaries {
     Binaries::beside(&std::env::var("SKERRY_PREVIOUS").expect("SKERRY_PREVIOUS names skerry of the previous release"))
@@ -178,4 +180,19 @@ fn a_sale_that_an_older_edge_has_repeated_is_listed() {
     let _shop = move_from_removed_munich(&mesh);
     link_munich_again(&mesh);
     assert_eq!(until_stranded(&mesh).1["kind"], "repeated");
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn an_older_edge_answers_no_question() {
+    let (mut cluster, url) = resolvers::start(1, ASKING_RESOLVER);
+    cluster.set_binaries(previous());
+    let edge = Edge::start(&cluster, "van");
+    edge.synced();
+    let left = |remaining: u8| json!({ "remaining": remaining });
+    resolvers::concurrently(&url, &edge, "rope", &left(10), [left(9), left(7)]);
+    assert_eq!(read(&edge.url(), "items", "rope").unwrap()["remaining"], 6);
+    assert_eq!(write(&edge.url(), "PUT", "items", "rope", &left(5)), 200);
+    until("the sale", || read(&url, "items", "rope").filter(|rope| *rope == left(5)));
+    assert_eq!(resolvers::about(&url, "rope", "conflicts")["conflicts"][0]["question"], "Two tills have sold at once.");
 }

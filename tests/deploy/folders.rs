@@ -3,6 +3,7 @@
 mod claims;
 mod first_release;
 mod issuer;
+mod questions;
 mod refused;
 mod shops;
 mod till;
@@ -138,6 +139,7 @@ fn make_folders() {
     issuer::make(binaries, &format);
     claims::make(binaries, &format);
     refused::make(binaries, &format);
+    questions::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

@@ -46,6 +46,10 @@ pub(super) fn reassign(core: &Guarded, key: &str, to: &str) {
     put(core, "orders", key, &order);
 }
 
+fn is_stored(core: &Guarded, edge: &str, text: &str) -> bool {
+    Command::new("grep").args(["-rqa", text]).arg(core.cluster.folder().join(edge)).status().unwrap().success()
+}
+
 #[test]
 fn a_reassigned_order_leaves_one_device_and_enters_the_other() {
     let (core, provider) = start(1, &RIGHTS);
@@ -74,10 +78,7 @@ fn a_reassigned_order_leaves_one_device_and_enters_the_other() {
     assert_eq!(held(&ann)["1"], json!({ "to": "ann", "done": true }));
 
     ann.close().unwrap();
-    let is_stored = |text| {
-        Command::new("grep").args(["-rqa", text]).arg(core.cluster.folder().join("ann")).status().unwrap().success()
-    };
-    assert!(is_stored("office") && !is_stored(MARKER));
+    assert!(is_stored(&core, "ann", "office") && !is_stored(&core, "ann", MARKER));
 }
 
 #[test]
@@ -222,4 +223,28 @@ fn an_older_edge_gets_only_rights_without_selectors() {
     };
     assert_eq!(welcome("both", "read:items write:orders:to=ann"), "read:items");
     contains(welcome("selected", "write:orders:to=ann"), "upgrade it");
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn under_mixed_releases_an_edge_gets_no_foreign_document() {
+    let (mut core, previous) =
+        (Guarded::start(), processes::Binaries::beside(&std::env::var("SKERRY_PREVIOUS").unwrap()));
+    core.cluster.set_binaries(processes::Binaries { edge: previous.edge, ..BINARIES });
+    let foreign = json!({ "to": "cy", "note": MARKER });
+    put(&core, "orders", "copied", &foreign);
+    let start =
+        |name, rights| processes::Edge::start_guarded(&core.cluster, name, &[], Some(&core.token(name, rights)));
+    let [mut both, mut selected] =
+        [start("both", "read:items write:orders:to=ann"), start("selected", "write:orders:to=ann")];
+    both.synced();
+    put(&core, "orders", "later", &foreign);
+    put(&core, "items", "rope", &json!({}));
+    until("the item", || processes::run(previous.edge, &both.url(), &["get", "items", "rope"]).ok());
+    until("the refusal", || selected.status().filter(|status| status["error"].to_string().contains("upgrade it")));
+    assert_eq!([&both, &selected].map(|edge| edge.status().unwrap()["documents"].take()), [1, 0]);
+    assert!(both.process().stop() && selected.process().stop());
+    assert!(
+        is_stored(&core, "both", "rope") && !is_stored(&core, "both", MARKER) && !is_stored(&core, "selected", MARKER)
+    );
 }

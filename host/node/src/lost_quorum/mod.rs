@@ -210,7 +210,7 @@ impl StoppedNode {
             Some(_) => current,
             None => plan_on(Timeline::from_bytes(random.id()))?,
         };
-        let partial = partial::partial_transactions(&*self.log, &survivor.shards)?;
+        let partial = partial::partial_transactions(&*self.log, &*self.state, &survivor.shards)?;
         let identities = Identities::new(Arc::clone(&self.log), Arc::clone(&self.writer));
         let begun = Identity { recovering: Some(plan.sole.timeline), ..survivor.identity.clone() };
         identities.set_own(&begun).await?;

@@ -5,21 +5,33 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use skerry_model::request::Address;
-use skerry_model::{Nonce, Scn, ShardId};
-use skerry_store::LogDb;
+use skerry_model::{Nonce, Scn, ShardId, VersionId};
+use skerry_store::{Direction, Limit, LogDb, OrderedStore, StateDb};
 
 use super::{Error, Shard};
-use crate::consensus::log_store;
+use crate::consensus::{log_store, snapshot};
 use crate::shard::catalog::Catalog;
+use crate::shard::keys::feed::{self, Tie};
+use crate::shard::limits::FEED_STEP;
 use crate::shard::raft::Entry;
 use crate::shard::record::{Effect, Record};
 use crate::shard::transaction::{Part, ShardChange};
 
-/// For each such transaction, the documents that the survivor knows of. Only what is still in the logs is found.
-pub(super) fn partial_transactions(log: &dyn LogDb, shards: &[Shard]) -> Result<Vec<BTreeSet<String>>, Error> {
+/// For each such transaction, the documents that the survivor knows of. Those whose records are purged are found only in a
+/// linked cluster, where the feeds mark transactions.
+pub(super) fn partial_transactions(
+    log: &dyn LogDb,
+    state: &dyn StateDb,
+    shards: &[Shard],
+) -> Result<Vec<BTreeSet<String>>, Error> {
     let mut search = PartialSearch::new(shards.iter().map(|shard| shard.reached.scn).collect());
     for shard in shards.iter().filter(|_| shards.len() > 1) {
         let first = log_store::inspect(log, shard.id, u64::MAX)?.purged.map_or(0, |purged| purged.index + 1);
+        if let Some(rows) =
+            snapshot::current_rows(state, shard.id)?.filter(|_| shard.reached.catalog.links_transactions())
+        {
+            search.look_before_log(&*rows, first, &shard.reached.catalog)?;
+        }
         log_store::follow(log, shard.id, first, |entry: Entry| {
             if let EntryPayload::Normal(command) = entry.payload
                 && let Effect::Changes(changes) = Record::decode(&command)?.effect
@@ -29,7 +41,7 @@ pub(super) fn partial_transactions(log: &dyn LogDb, shards: &[Shard]) -> Result<
             Ok::<_, Error>(())
         })?;
     }
-    Ok(search.partial.into_values().collect())
+    Ok(search.partial.into_values().chain(search.purged.into_values()).collect())
 }
 
 struct PartialSearch {
@@ -38,15 +50,44 @@ struct PartialSearch {
     /// The attempts whose Commit may come after the end of the coordinator's log, with their written documents.
     prepared: BTreeMap<Nonce, (ShardId, BTreeSet<String>)>,
     partial: BTreeMap<Nonce, BTreeSet<String>>,
+    /// The transactions after the end of some shard whose records are purged, so that their participants are unknown.
+    purged: BTreeMap<Scn, BTreeSet<String>>,
 }
 
 impl PartialSearch {
     fn new(ends: Vec<Scn>) -> Self {
-        Self { ends, prepared: BTreeMap::new(), partial: BTreeMap::new() }
+        Self { ends, prepared: BTreeMap::new(), partial: BTreeMap::new(), purged: BTreeMap::new() }
     }
 
     fn lacks(&self, shard: ShardId, scn: Scn) -> bool {
         self.ends[usize::from(shard.get())] < scn
+    }
+
+    /// `first` is the index at which the shard's log begins.
+    fn look_before_log(
+        &mut self,
+        rows: &(impl OrderedStore + ?Sized),
+        first: u64,
+        catalog: &Catalog,
+    ) -> Result<(), Error> {
+        let mut version = VersionId::last_of(self.ends.iter().copied().min().unwrap_or(Scn::ZERO));
+        loop {
+            let entries = rows.scan(&feed::after(version), Limit::rows(FEED_STEP), Direction::Forward)?;
+            if entries.is_empty() {
+                return Ok(());
+            }
+            for (key, row) in entries {
+                version = feed::decode_key(&key)?;
+                let feed::Entry { collection, key, tie, .. } = feed::decode(&row)?;
+                if let Some((name, _)) = catalog.collection_by_id(collection)
+                    && tie == Some(Tie::Transaction)
+                    && version.ordinal.index < first
+                {
+                    let at = Address { collection: name.clone(), key };
+                    self.purged.entry(version.scn).or_default().insert(at.to_string());
+                }
+            }
+        }
     }
 
     fn look(&mut self, change: &ShardChange, catalog: &Catalog) {

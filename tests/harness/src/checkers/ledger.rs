@@ -7,8 +7,9 @@
 //! - A write may be missing if the delete of its document or collection has seen it.
 //! - A write may be missing if only clusters that lost data have acknowledged it, and no remaining node had it.
 //! - A transaction may be torn if a remaining node had only a part of it at a loss. The logs in the copy of a folder end at
-//!   different moments, and a comparison brings documents one by one. Its idempotency key can be in the lost part, so that a
-//!   repeat in another cluster doubles the rest.
+//!   different moments, and a comparison brings documents one by one.
+//!
+//! `skerry recover` lists such a part in its report. If the idempotency key was in the lost part, a repeat counts beside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +65,8 @@ struct Entry {
     witnesses: BTreeSet<Witness>,
     is_deleted: bool,
     may_be_torn: bool,
+    /// The documents that `skerry recover` has named as the part of a transaction, since this write began.
+    recovered_parts: BTreeSet<String>,
     /// The marks that a read has lacked although it saw others, and the first such reader.
     missed: BTreeMap<Mark, String>,
     /// Whether its idempotency key was sent to a second cluster, which has not answered that it knows the key.
@@ -135,6 +138,11 @@ impl Ledger {
         }
     }
 
+    /// Notes the documents of partial transactions in the report of `skerry recover`.
+    pub(crate) fn recover(&mut self, named: &BTreeSet<String>) {
+        self.entries.values_mut().for_each(|entry| entry.recovered_parts.extend(named.iter().cloned()));
+    }
+
     /// From now on, documents whose names begin with `prefix` may be listed for this cause.
     pub(crate) fn allow(&mut self, cause: ListingCause, prefix: &'static str) {
         self.causes.insert((cause, prefix));
@@ -183,13 +191,12 @@ fn check_entry(entry: &Entry, shown: &Shown, listed: &[Listing], stranded: &[Mar
     let may_be_double = entry.may_be_repeated || entry.witnesses.iter().all(|witness| *witness == Witness::Edge);
     let is_there = entry.lacking(shown).len() < entry.marks.len();
     let is_owed = !entry.witnesses.is_empty() && !entry.is_deleted;
-    let has_lost_part = entry.may_be_torn && entry.marks.iter().any(|(at, added)| times(view_of(shown, at), added) < 2);
     for mark @ (at, added) in &entry.marks {
         let wrong = match times(view_of(shown, at), added) {
             0 if is_listed(mark) => continue,
             0 if is_there && !entry.may_be_torn => "is torn: it is not",
             0 if is_owed && !stranded.contains(mark) => "is neither listed nor",
-            2 if entry.may_be_repeated && has_lost_part => continue,
+            2 if entry.may_be_repeated && entry.may_be_torn && entry.recovered_parts.contains(at) => continue,
             2.. if !(may_be_double && listed.iter().any(|listing| listing.warns_of(at))) => "counts twice",
             _ => continue,
         };
@@ -242,6 +249,17 @@ mod tests {
         refuses(&ledger(), &shown(3, 0), &[], "is torn");
         refuses(&ledger(), &shown(3, 6), &[], "twice");
         refuses(&ledger(), &shown(3, 4), &[], "not a sum");
+    }
+
+    #[test]
+    fn a_recovered_part_beside_its_repeat_must_be_reported() {
+        let mut ledger = ledger();
+        ledger.repeat(PAYMENT);
+        ledger.lose(&[Witness::Cluster(1)], &[shown(0, 3)]);
+        refuses(&ledger, &shown(3, 6), &[], "twice");
+        ledger.recover(&["b".to_owned()].into());
+        ledger.check(&shown(3, 6), &[], &[]).unwrap();
+        refuses(&ledger, &shown(6, 6), &[], "twice");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, RngExt, SeedableRng};
 use skerry_host::archive::restore::{self, Archive, Databases, Moment, Target};
 use skerry_host::env::executor::Inline;
-use skerry_host::lost_quorum::{Choices, Error, StoppedNode};
+use skerry_host::lost_quorum::{Choices, Error, Recovered, StoppedNode};
 use skerry_model::{RestorePointName, Scn};
 use skerry_store::Mode;
 use skerry_store::simulated::Disk;
@@ -266,7 +266,10 @@ impl World {
         let mut wrong = "there is none".to_owned();
         for (at, copy) in copies {
             match recover(&copy, replay, &self.machines[at].clock(), random) {
-                Ok(()) => return Ok((at, copy)),
+                Ok(report) => {
+                    self.note_partial_transactions(report.partial_transactions.into_iter().flatten());
+                    return Ok((at, copy));
+                }
                 Err(error @ (Error::NoMember { .. } | Error::NoCluster | Error::Empty { .. })) => {
                     wrong = error.to_string()
                 }
@@ -278,7 +281,12 @@ impl World {
 }
 
 /// Makes the copy the only member of its cluster, on a new timeline.
-fn recover(copy: &Disk, replay_edges: bool, clock: &SimulatedClock, random: &SimulatedRandom) -> Result<(), Error> {
+fn recover(
+    copy: &Disk,
+    replay_edges: bool,
+    clock: &SimulatedClock,
+    random: &SimulatedRandom,
+) -> Result<Recovered, Error> {
     let folder = StoppedNode::on(Arc::new(copy.log()), Arc::new(copy.state()), Mode::Inline);
     let choices = Choices { replay_edges, older_copy: true, ..Choices::default() };
     let recovered = async {
@@ -287,5 +295,5 @@ fn recover(copy: &Disk, replay_edges: bool, clock: &SimulatedClock, random: &Sim
         folder.make_sole_member(cluster, choices, clock, random).await
     };
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime without I/O needs nothing");
-    runtime.block_on(recovered).map(drop)
+    runtime.block_on(recovered)
 }

@@ -114,6 +114,12 @@ impl World {
         self.note_loss(&losers().map(|city| Witness::Cluster(city.number())).collect::<Vec<_>>());
     }
 
+    pub(in crate::simulation) fn note_partial_transactions(&self, documents: impl Iterator<Item = String>) {
+        if let Some(city) = &self.city {
+            city.customers.ledger.lock().recover(&documents.collect());
+        }
+    }
+
     pub(super) fn note_loss(&self, losers: &[Witness]) {
         if let Some(city) = &self.city {
             city.customers.ledger.lock().lose(losers, &self.nodes().map(|node| ledger_of(&node)).collect::<Vec<_>>());

@@ -31,6 +31,7 @@ fn median(mut all: Vec<f64>) -> f64 {
 /// The median of a measurement for each side.
 fn compare<T, const N: usize>(sides: &[T; N], measure: impl Fn(&T, usize) -> f64) -> [f64; N] {
     let rounds: Vec<_> = (0..ROUNDS).map(|round| sides.each_ref().map(|side| measure(side, round))).collect();
+    eprintln!("rounds: {rounds:.1?}");
     std::array::from_fn(|side| median(rounds.iter().map(|round| round[side]).collect()))
 }
 
@@ -42,6 +43,19 @@ fn millis(work: impl FnOnce()) -> f64 {
 
 fn order(number: usize, to: &str, round: usize) -> Value {
     json!({ "id": format!("{number:07}"), "to": to, "status": "open", "round": round, "note": "x".repeat(120) })
+}
+
+/// A node that checks tokens. On loopback without `--http-plain`, everybody would be its operator.
+fn guarded() -> Cluster {
+    Cluster::start_with(Binaries::release(), 1, 1, &["--http-plain"])
+}
+
+fn admin_socket(cluster: &Cluster) -> String {
+    format!("unix:{}", cluster.data(0).join("admin.sock").display())
+}
+
+fn operate(cluster: &Cluster, arguments: &[&str]) -> String {
+    cluster.cli_through(&admin_socket(cluster), arguments).unwrap()
 }
 
 /// Writes documents to a node or an edge.
@@ -70,21 +84,28 @@ struct Office {
 
 impl Office {
     fn with(orders: usize) -> Self {
-        let cluster = Cluster::start(Binaries::release(), 1, 1);
+        let cluster = guarded();
         for name in ["orders", "nothing"] {
-            cluster.cli(&["collection", "create", name, "--policy", "lww"]).unwrap();
+            operate(&cluster, &["collection", "create", name, "--policy", "lww"]);
         }
-        cluster.cli(&["index", "create", "orders", "by-to", "--fields", "to"]).unwrap();
+        operate(&cluster, &["index", "create", "orders", "by-to", "--fields", "to"]);
         let token =
-            cluster.cli(&["token", "create", "ann", "--may", "write:orders:to=ann", "--may", "read:nothing"]).unwrap();
+            operate(&cluster, &["token", "create", "ann", "--may", "write:orders:to=ann", "--may", "read:nothing"]);
         let office = Self { cluster, token: token.trim_end().to_owned(), orders };
         office.write(0..orders, 0);
+        // A warm-up, which also shows a wrong set-up before the long import.
+        office.copy("first");
         office
     }
 
     fn write(&self, numbers: impl Iterator<Item = usize>, round: usize) {
         let to = |number: usize| if number.is_multiple_of(self.orders / OWN) { "ann" } else { "others" };
-        import(&self.cluster, &self.cluster.url(0), "orders", numbers.map(|number| order(number, to(number), round)));
+        import(
+            &self.cluster,
+            &admin_socket(&self.cluster),
+            "orders",
+            numbers.map(|number| order(number, to(number), round)),
+        );
     }
 
     /// A new edge that holds the user's orders, and the time of its copy.
@@ -137,10 +158,15 @@ fn measure_own_documents() {
 /// Pulls as an edge whose selector matches no document. Counts itself once it waits.
 async fn wait(url: String, number: usize, waiting: Arc<AtomicUsize>) {
     let client = http_client().build().unwrap();
-    let exchange = async |request: RequestEnvelope| {
-        let request =
-            client.post(&url).header("content-type", frame::MEDIA_TYPE).body(frame::encode(&request).unwrap());
-        frame::decode::<AnswerEnvelope>(&request.send().await.unwrap().bytes().await.unwrap()).unwrap().message
+    let exchange = async |request: RequestEnvelope| loop {
+        let sent = client.post(&url).header("content-type", frame::MEDIA_TYPE).body(frame::encode(&request).unwrap());
+        let answer = sent.send().await.unwrap();
+        match (answer.status().as_u16(), answer.bytes().await.unwrap()) {
+            (200, body) => break frame::decode::<AnswerEnvelope>(&body).unwrap().message,
+            // All edges arrive at once. A real one obeys `Retry-After` too.
+            (429, _) => tokio::time::sleep(Duration::from_secs(1)).await,
+            (status, body) => panic!("{status}: {body:?}"),
+        }
     };
     let (replica, incarnation) =
         (format!("van-{number}").parse().unwrap(), Incarnation { number: 1, nonce: Nonce::from_bytes([1; 16]) });
@@ -201,15 +227,15 @@ fn measure_puts_beside_waiting_edges() {
 #[test]
 #[ignore = "needs a release build and an idle machine: cargo xtask load rights"]
 fn measure_pushes_under_a_rule() {
-    let cluster = Cluster::start(Binaries::release(), 1, 1);
+    let cluster = guarded();
     let file = cluster.folder().join("rule.wasm");
     std::fs::write(&file, RULE).unwrap();
-    cluster.cli(&["plugin", "deploy", "rule", file.to_str().unwrap()]).unwrap();
+    operate(&cluster, &["plugin", "deploy", "rule", file.to_str().unwrap()]);
     for name in ["free", "judged"] {
-        cluster.cli(&["collection", "create", name, "--policy", "lww"]).unwrap();
+        operate(&cluster, &["collection", "create", name, "--policy", "lww"]);
     }
-    cluster.cli(&["collection", "set-rule", "judged", "rule"]).unwrap();
-    let token = cluster.cli(&["token", "create", "ann", "--may", "write"]).unwrap();
+    operate(&cluster, &["collection", "set-rule", "judged", "rule"]);
+    let token = operate(&cluster, &["token", "create", "ann", "--may", "write"]);
     let edge = Edge::start_guarded(&cluster, "van", &["free", "judged"], Some(token.trim_end()));
     edge.synced();
     let push = |write: &dyn Fn()| {

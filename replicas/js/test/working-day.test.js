@@ -12,6 +12,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { PACKAGE, SKERRY } from "./support/index.js";
 import { playDay } from "./working-day/day.js";
+import { ACTIONS_MIN } from "./working-day/overtime.js";
 import { World } from "./working-day/world.js";
 
 const { SKERRY_SEED, SKERRY_SEEDS = 2, SKERRY_PLUGIN } = process.env;
@@ -51,7 +52,7 @@ for (const seed of seeds) {
     t.diagnostic(Object.entries(counts).map(([what, count]) => `${count} ${what}`).join(", "));
 
     // A day without these would prove little.
-    assert.ok(ledger.actions.size >= 100, "too few actions");
+    assert.ok(ledger.actions.size >= ACTIONS_MIN, "too few actions");
     for (const what of ["refusals by the rule at once", "entries applied", "counts of all parts"]) assert.ok(counts[what], `no ${what}`);
     assert.ok(users.some(({ line }) => line.unauthenticated > 0), "no token has expired");
   });

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { checkAtRest } from "./checks.js";
 import * as office from "./office.js";
+import { workOvertime } from "./overtime.js";
 import * as technicians from "./technicians.js";
 import { COMPANIES } from "./world.js";
 
@@ -48,6 +49,7 @@ export async function playDay(world, restore) {
   addKilledNode(world, random.pick([morning, afternoon]));
   await (restore ? playWithRestore(world, morning, restore) : play(world, morning));
   await play(world, afternoon);
+  await workOvertime(world);
   await endDay(world);
 }
 
@@ -85,6 +87,7 @@ async function endDay(world) {
   for (const user of world.users) await technicians.mendLine(world, user);
   for (const { device } of world.users) await device.forgetOldClaims();
   await comeToRest(world);
+  await technicians.countParts(world);
   world.counts["entries in the evening"] = (await checkAtRest(world)).size;
 
   // A retry of work that the restore has lost can be refused in turn, and then reaches the office.

@@ -16,11 +16,11 @@ export async function createOrder(world, company = world.random.pick(COMPANIES),
   const { fields } = world.ledger.orders.get(key);
   await world.officeMust(company, "PUT", documentPath("orders", key), { ...fields, status: "open", parts: {}, notes: {} });
   world.note("orders", `${key} ${company} ${JSON.stringify(owner)}`);
+  return world.ledger.orders.get(key);
 }
 
-export async function reassign(world) {
-  const order = pickOrder(world);
-  await setFields(world, "reassignments", order, pickOwner(world, order.fields.company));
+export async function reassign(world, order = pickOrder(world), owner = pickOwner(world, order.fields.company)) {
+  await setFields(world, "reassignments", order, owner);
 }
 
 export const setPrice = (world) => setFields(world, "prices", pickOrder(world), { price: 100 * (2 + world.random.below(500)) });

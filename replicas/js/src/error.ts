@@ -40,6 +40,7 @@ export interface Problem {
   outcome?: "unknown" | "not-proposed" | "here";
   path?: string;
   rule?: string;
+  reason?: string;
 }
 
 export class SkerryError extends Error {
@@ -53,14 +54,17 @@ export class SkerryError extends Error {
   declare readonly path?: string;
   /** The rule of the schema that the value breaks. */
   declare readonly rule?: string;
+  /** A finer name beside the type: `"erased"` for a write to an erased document. */
+  declare readonly reason?: string;
 
-  constructor({ type, status, detail, outcome, path, rule }: Problem) {
+  constructor({ type, status, detail, outcome, path, rule, reason }: Problem) {
     super(detail);
     this.type = type;
     this.status = status;
     if (outcome !== undefined) this.outcome = outcome;
     if (path !== undefined) this.path = path;
     if (rule !== undefined) this.rule = rule;
+    if (reason !== undefined) this.reason = reason;
   }
 }
 
@@ -83,8 +87,8 @@ export function messageOf(error: unknown): string {
 /** Converts anything that was thrown. The Rust edge throws problem documents as JSON text. */
 export function problemOf(error: unknown): Problem {
   if (error instanceof SkerryError) {
-    const { type, status, message, outcome, path, rule } = error;
-    return { type, status, detail: message, outcome, path, rule };
+    const { type, status, message, outcome, path, rule, reason } = error;
+    return { type, status, detail: message, outcome, path, rule, reason };
   }
   if (typeof error === "string" && error.startsWith("{")) {
     const document = JSON.parse(error) as Problem;

@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { defer, freePort, PACKAGE, Server, SKERRY, temporaryFolder, until } from "./support/index.js";
+import { defer, documentPath, freePort, PACKAGE, Server, SKERRY, temporaryFolder, until } from "./support/index.js";
 import { launchBrowser } from "./support/puppeteer.js";
 
 const EXAMPLE = join(PACKAGE, "examples/field-service");
@@ -118,7 +118,7 @@ test("the field-service app in Chromium", async (t) => {
   });
 
   await step("a new order reaches its technician, and a reassigned one changes the device", async () => {
-    await dee.submit("New order", "Create", { title: "Tap at the quay", price: "75" });
+    await dee.submit("New order", "Create", { title: "Tap at the quay", customer: "Jon Dahl", price: "75" });
     await dee.submit("Tap at the quay", "Assign", { to: "assignee=ann" });
     await ann.hasOrders(BOILER, PUMP, "Tap at the quay");
     await dee.submit("Tap at the quay", "Assign", { to: "assignee=bo" });
@@ -225,6 +225,39 @@ test("the field-service app in Chromium", async (t) => {
     await ann.page.bringToFront();
     await Promise.all([ann.page.waitForNavigation(), ann.page.locator('xpath///button[. = "Sign out"]').click()]);
     await ann.shows("sign-in", /Who are you\?/);
+  });
+
+  async function callAs(sub, method, path, body) {
+    const response = await fetch(`http://127.0.0.1:${PORT}/login/token/${sub}`, { method: "POST" });
+    return core.call(method, path, body, { authorization: `Bearer ${await response.text()}` });
+  }
+
+  await step("a technician cannot make an order expire", async () => {
+    await bo.submit(PUMP, "File away");
+    await bo.shows("orders", /Pump at the fish market closed, €180\.00, for team north.*Only the office.*Tap at the quay/);
+    const { body } = await callAs("bo", "PATCH", documentPath("orders", "7c1e"), { status: "closed", filed: "2000-01-01T00:00:00Z" });
+    assert.match(body.detail, /Only the office can change the filed\./);
+  });
+
+  await step("a filed order leaves the technicians, and expires after a year unless it is reopened", async () => {
+    const expiry = { field: "filed", after_seconds: 365 * 86_400 };
+    assert.deepEqual(await core.must("GET", "/v1/collections/orders/expiry"), { expiry });
+    await dee.submit(PUMP, "File away");
+    await bo.hasOrders(BOILER, "Tap at the quay");
+    await dee.shows("orders", /Pump at the fish market closed, €180\.00, filed away/);
+    const dryRun = () => core.run("collection", "set-expiry", "orders", "--field", "filed", "--after", "365d", "--dry-run");
+    assert.match(await dryRun(), /would delete 0 now and 1 later/);
+    await dee.submit(PUMP, "Reopen");
+    await until(async () => (await core.get("orders", "52b9")).status, "open", PATIENCE_MS);
+    assert.match(await dryRun(), /would delete 0 now and 0 later/);
+  });
+
+  await step("only the operator erases a customer, whose orders leave all devices of that company", async () => {
+    assert.equal((await callAs("dee", "POST", `${documentPath("orders", "52b9")}/erase`)).status, 403);
+    await core.run("erase", "orders", "--where", JSON.stringify({ company: "harbour", customer: "Jon Dahl" }), "--yes");
+    await bo.hasOrders(BOILER);
+    await dee.hasOrders(BOILER, RADIATOR);
+    assert.equal((await core.get("orders", "09af")).customer, "Jon Dahl");
   });
 });
 

@@ -17,6 +17,7 @@ const ORDER_SCHEMA = {
   required: ["company", "title", "price", "status", "parts", "notes"],
   properties: {
     title: { type: "string" },
+    customer: { type: "string" },
     price: { type: "integer", minimum: 0 },
     status: { enum: ["open", "started", "closed", "cancelled"] },
     parts: { type: "object", additionalProperties: { type: "integer" } },
@@ -24,11 +25,14 @@ const ORDER_SCHEMA = {
   },
 };
 
+/** The rule keeps technicians from writing `filed`, so they cannot make an order expire. */
+const EXPIRY = { field: "filed", after_seconds: 365 * 24 * 60 * 60 };
+
 const ORDERS = {
-  "7c1e": { company: "harbour", title: "Boiler at the ferry hall", price: 24000, assignee: "ann" },
-  "52b9": { company: "harbour", title: "Pump at the fish market", price: 18000, team: "north" },
-  e6d0: { company: "harbour", title: "Radiator at the lighthouse", price: 9000, assignee: "cy" },
-  "09af": { company: "summit", title: "Heating at the ski lift", price: 31000, team: "north" },
+  "7c1e": { company: "harbour", title: "Boiler at the ferry hall", customer: "Ida Berg", price: 24000, assignee: "ann" },
+  "52b9": { company: "harbour", title: "Pump at the fish market", customer: "Jon Dahl", price: 18000, team: "north" },
+  e6d0: { company: "harbour", title: "Radiator at the lighthouse", customer: "Kim Lund", price: 9000, assignee: "cy" },
+  "09af": { company: "summit", title: "Heating at the ski lift", customer: "Jon Dahl", price: 31000, team: "north" },
 };
 const VAN = { valve: 10, filter: 6, hose: 4 };
 
@@ -47,6 +51,7 @@ export async function setUp(core, plugin, issuer) {
   await call(core, "PUT", "collections/orders/schema", ORDER_SCHEMA);
   await call(core, "PUT", "collections/orders/indexes/by-assignee", { fields: ["company", "assignee"] });
   await call(core, "PUT", "collections/orders/indexes/by-team", { fields: ["company", "team"] });
+  await call(core, "PUT", "collections/orders/expiry", EXPIRY);
   await call(core, "PUT", "collections/stock", { policy: "counter" });
   // Users get their rights last, when the rule is in force.
   await call(core, "PUT", "issuers/app", { issuer, jwks: `${issuer}/keys`, audience: "field-service", may: RIGHTS });

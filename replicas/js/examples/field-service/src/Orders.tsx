@@ -20,6 +20,7 @@ const cents = (euros: string) => Math.round(Number(euros) * 100);
 
 export function OrderCard({ id, order, van }: { id: string; order: Order; van: Work["stock"] }) {
   const next = NEXT_STEPS[order.status];
+  const isOver = next.status === "open";
   const owner = order.assignee ? nameOf(order.assignee) : order.team ? `team ${order.team}` : "nobody yet";
 
   /** This one write takes the order off one device, and puts it on another. */
@@ -28,17 +29,27 @@ export function OrderCard({ id, order, van }: { id: string; order: Order; van: W
     return orders.patch(id, { assignee: null, team: null, [field]: value });
   }
 
+  function advance({ choice = "" }) {
+    // Without assignee and team, no technician's right selects the order.
+    if (choice === "file") return orders.patch(id, { filed: new Date().toISOString(), assignee: null, team: null });
+    if (choice === "cancel") return orders.patch(id, { status: "cancelled" });
+    // A reopened order must not expire.
+    return orders.patch(id, isOver ? { status: next.status, filed: null } : { status: next.status });
+  }
+
   return (
     <section>
       <h2>{order.title}</h2>
-      <Form run={({ cancel }) => orders.patch(id, { status: cancel ? "cancelled" : next.status })}>
+      <Form run={advance}>
         <p>
-          {order.status}, {money(order.price)}, for {owner}
+          {order.status}, {money(order.price)}, {order.filed ? "filed away" : `for ${owner}`}
           <small>Parts: {counted(Object.entries(order.parts).filter(([, count]) => count !== 0)) || "none"}</small>
+          {order.customer && <small>Customer: {order.customer}</small>}
           {Object.entries(order.notes).map(([key, note]) => <small key={key}>{note}</small>)}
         </p>
         <button className="action">{next.label}</button>
-        {next.status !== "open" && <button name="cancel" value="yes">Cancel</button>}
+        {!isOver && <button name="choice" value="cancel">Cancel</button>}
+        {isOver && !order.filed && <button name="choice" value="file">File away</button>}
       </Form>
       {van.length > 0 && (
         <Form run={({ part = "" }) => takePart(id, part)}>
@@ -66,8 +77,8 @@ export function OrderCard({ id, order, van }: { id: string; order: Order; van: W
 
 export function NewOrder() {
   /** A refused write shows that its key exists, so the key is random. */
-  function create({ title = "", price = "" }) {
-    const order: Order = { company: user.company, title, price: cents(price), status: "open", parts: {}, notes: {} };
+  function create({ title = "", customer = "", price = "" }) {
+    const order: Order = { company: user.company, title, customer, price: cents(price), status: "open", parts: {}, notes: {} };
     return orders.put(crypto.randomUUID(), order);
   }
 
@@ -76,6 +87,7 @@ export function NewOrder() {
       <h2>New order</h2>
       <Form run={create}>
         <input name="title" aria-label="Title" placeholder="What is broken, and where?" required />
+        <input name="customer" aria-label="Customer" placeholder="Customer" required />
         <input name="price" aria-label="Price" placeholder="€" type="number" min="0" step="0.01" required />
         <button className="action">Create</button>
       </Form>

@@ -35,7 +35,7 @@ export function OwnRefusedWork() {
             Your work of {new Date(entry.time).toLocaleTimeString([], { timeStyle: "short" })}
             <small>{reason(entry)}</small>
           </p>
-          <button name="choice" value="retry">Send again</button>
+          {entry.kind !== "erased" && <button name="choice" value="retry">Send again</button>}
           <button name="choice" value="discard">Withdraw</button>
         </Form>
       ))}
@@ -44,6 +44,7 @@ export function OwnRefusedWork() {
 }
 
 function reason({ kind, detail }: Stranded): string {
+  if (kind === "erased") return "The order was erased, and your work on it too.";
   return kind === "not-allowed" ? "The order was no longer yours when your work arrived." : detail;
 }
 

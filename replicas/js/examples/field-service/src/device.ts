@@ -7,10 +7,13 @@ import { PEOPLE } from "../people.js";
 export type Order = {
   company: string;
   title: string;
+  customer?: string;
   price: number;
   assignee?: string;
   team?: string;
   status: "open" | "started" | "closed" | "cancelled";
+  /** When the office filed it away, in UTC. The core deletes it a year later. */
+  filed?: string;
   /** How many of each part were used. */
   parts: Record<string, number>;
   /** By random ids, so that the notes of two people never collide. */

@@ -18,10 +18,11 @@ fn live(seed: u64) -> Result<Report, Box<Failure>> {
     run(&Setup { nodes: 1, shards: drawn.shards.max(2), spares: 0, edges: 0, transactions: false, ..drawn }.with_crew())
 }
 
-/// Each mistake must fail a seed that passes without it. The product's own assertions count too.
+/// Each mistake must fail a seed that passes without it. The product's own assertions count too. SKERRY_MISTAKE selects one.
 fn find(mistakes: &[FurtherMistake]) {
     let mut missed = Vec::new();
-    for &mistake in mistakes {
+    let only = std::env::var("SKERRY_MISTAKE").ok();
+    for &mistake in mistakes.iter().filter(|it| only.as_ref().is_none_or(|only| *only == format!("{it:?}"))) {
         FurtherMistake::make_on_this_thread(Some(mistake));
         let fails =
             |seed| catch_unwind(|| live(seed).err().map(|it| it.what)).unwrap_or(Some("an assertion".to_owned()));

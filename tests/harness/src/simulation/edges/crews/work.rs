@@ -189,7 +189,9 @@ pub(super) async fn decide_in_office(services: Services, company: Company, choic
         let marks = marks_in(listed);
         let is_wanted = !marks.iter().any(|mark| mark.starts_with(FORBIDDEN)) && choice.is_none_or(|it| it % 7 > 0);
         tracing::info!(?marks, is_wanted, "the office decides");
-        if is_wanted && services.transactions.apply_work(&office, listed.id).await.is_ok() {
+        // Two dispatchers can click at the same moment.
+        let clicks = (0..1 + choice.unwrap_or(1) % 2).map(|_| services.transactions.apply_work(&office, listed.id));
+        if is_wanted && futures::future::join_all(clicks).await.iter().any(Result::is_ok) {
             company.0.lock().counts.add(FaultKind::WorkApplied);
             // Then its device can retry the work before it hears of this.
             if let Some(write) = listed.work.writes.iter().find(|write| write.at.collection.as_str() == JOBS) {

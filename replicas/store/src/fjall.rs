@@ -31,6 +31,7 @@ mod log;
 mod options;
 mod raft_log;
 mod repair;
+mod scrub;
 mod state;
 #[cfg(test)]
 mod tests;

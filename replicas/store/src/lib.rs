@@ -135,6 +135,16 @@ pub trait LogDb: OrderedStore {
         None
     }
 
+    /// Rewrites the files, so that they keep nothing of the rows that were deleted, replaced or discarded. Blocks on the disk, perhaps for long.
+    /// Returns `false` if a snapshot or a lack of space prevents it for now. An edge's database on disk returns at once and
+    /// finishes in the background, also after a crash.
+    ///
+    /// # Errors
+    /// The files cannot be read or written.
+    fn scrub(&self) -> Result<bool, Error> {
+        Ok(true)
+    }
+
     /// Declares that these keys will never be read or written again. The database deletes their rows at any time and in
     /// any order, but a crash never keeps a deletion without the commits before this call. Call it again after a start.
     ///
@@ -216,4 +226,13 @@ pub trait Keyspace: OrderedStore {
 
     /// How much disk space the rows take, in bytes. Rows that were written last may be missing.
     fn disk_bytes(&self) -> u64;
+
+    /// Rewrites the files, so that they keep nothing of the rows that were deleted or replaced. Blocks on the disk, perhaps for long.
+    /// Returns `false` if a snapshot or a lack of space prevents it for now.
+    ///
+    /// # Errors
+    /// The files cannot be read or written.
+    fn scrub(&self) -> Result<bool, Error> {
+        Ok(true)
+    }
 }

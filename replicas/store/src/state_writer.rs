@@ -381,6 +381,12 @@ impl ShardStore {
         self.shard.keyspace.disk_bytes()
     }
 
+    /// See [`Keyspace::scrub`]. It covers only the writes that are flushed.
+    #[doc(hidden)]
+    pub fn scrub(&self) -> Result<bool, Error> {
+        self.shard.keyspace.scrub()
+    }
+
     /// The keyspace as it is now, without the overlay: a prefix of the installs, with everything before the last flush.
     /// The store keeps all old rows that the snapshot can see until it is dropped.
     #[must_use]

@@ -120,6 +120,19 @@ impl Compaction {
         Ok(())
     }
 
+    /// Drops all garbage, however little it is. Returns `false` if that must wait.
+    pub(super) fn scrub(&mut self, keyspace: &FjallKeyspace) -> lsm_tree::Result<bool> {
+        let tree = keyspace.tree();
+        if tree.get_highest_persisted_seqno() >= Some(keyspace.oldest_snapshot())
+            || !keyspace.has_room_for(tree.disk_space())
+        {
+            return Ok(false);
+        }
+        super::scrub::scrub(tree, || self.merge_all(keyspace).and_then(|()| keyspace.drop_old_versions()))?;
+        self.tombstones_skipped = 0;
+        Ok(true)
+    }
+
     /// A small keyspace is merged in one step, which excludes all other merges. A large one is merged level by level.
     fn merge_all(&self, keyspace: &FjallKeyspace) -> lsm_tree::Result<()> {
         let tree = keyspace.tree();

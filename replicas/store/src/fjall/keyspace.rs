@@ -120,6 +120,10 @@ impl FjallKeyspace {
         compaction.step(self, now).map_err(|source| self.error("compact", source))
     }
 
+    pub(super) fn scrub(&self) -> Result<bool, Error> {
+        self.compaction.lock().scrub(self).map_err(|source| self.error("compact", source))
+    }
+
     /// Whether a new table must wait for compactions.
     pub(super) fn is_behind(&self) -> bool {
         self.tree().l0_run_count() >= limits::RUNS_MAX && !self.is_deleted.load(Ordering::Relaxed)

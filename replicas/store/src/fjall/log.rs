@@ -25,6 +25,8 @@ use crate::journal::BEHIND_UNSYNCED;
 use crate::{Batch, Direction, Durability, Error, KeyRange, Limit, LogDb, OrderedStore, Row, folder, limits};
 
 const KEYSPACE: &str = "log";
+/// An empty file. It says that a scrub is unfinished.
+const SCRUB: &str = "scrub";
 
 pub struct FjallLog {
     workers: Workers,
@@ -88,6 +90,11 @@ impl FjallLog {
         let workers = Workers::start(1, stop, move || {
             if let Some(mut journal) = tidied.try_lock() {
                 journal.checkpoint_if_idle(Instant::now())?;
+                let asked = journal.scrubs_asked;
+                drop(journal);
+                if asked > 0 && compacted.scrub()? {
+                    tidied.lock().finish_scrubs(asked)?;
+                }
             }
             compacted.compact(Instant::now())
         })?;
@@ -124,6 +131,20 @@ impl LogDb for FjallLog {
         self.checkpoint_if_full()
     }
 
+    fn scrub(&self) -> Result<bool, Error> {
+        let mut journal = self.journal.lock();
+        if self.keyspace.is_behind() || !self.keyspace.has_room_for(journal.bytes as u64) {
+            return Ok(false);
+        }
+        journal.checkpoint()?;
+        let noted = std::fs::File::create(journal.folder.join(SCRUB)).and_then(|_| folder::sync(&journal.folder));
+        noted.map_err(|source| self.keyspace.error("flush", source))?;
+        journal.scrubs_asked += 1;
+        drop(journal);
+        self.workers.wake();
+        Ok(true)
+    }
+
     fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
         Some(Box::new(self.keyspace.snapshot()))
     }
@@ -140,6 +161,7 @@ pub(super) struct Journal {
     has_unsynced: bool,
     /// Of a checkpoint. fjall itself remembers a failed append.
     failure: Option<Error>,
+    scrubs_asked: u64,
 }
 
 impl Journal {
@@ -155,6 +177,7 @@ impl Journal {
             since: Instant::now(),
             has_unsynced: false,
             failure: None,
+            scrubs_asked: path.join(SCRUB).exists().into(),
         };
         if file_bytes == 0 {
             journal.begin()?;
@@ -214,6 +237,12 @@ impl Journal {
         let is_large = self.bytes >= limits::QUIET_MEMTABLE_BYTES_MAX;
         let is_due = (is_old || is_large) && self.keyspace.is_quiet(now) && !self.keyspace.is_behind();
         if is_due && self.keyspace.has_room_for(self.bytes as u64) { self.checkpoint() } else { Ok(()) }
+    }
+
+    fn finish_scrubs(&mut self, count: u64) -> Result<(), Error> {
+        self.scrubs_asked -= count;
+        let removed = if self.scrubs_asked == 0 { std::fs::remove_file(self.folder.join(SCRUB)) } else { Ok(()) };
+        removed.map_err(|source| self.keyspace.error("compact", source))
     }
 
     fn checkpoint(&mut self) -> Result<(), Error> {

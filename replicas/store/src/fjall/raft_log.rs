@@ -115,6 +115,12 @@ impl LogDb for FjallRaftLog {
         self.shared.with_files(|files| files.commit(batch, durability))
     }
 
+    fn scrub(&self) -> Result<bool, Error> {
+        self.shared.delete_discarded()?;
+        self.shared.with_files(|files| files.flush().and_then(|()| files.scrub()))?;
+        self.shared.replace_any_journal().map(|()| true)
+    }
+
     fn discard(&self, keys: Range<Bytes>) -> Result<(), Error> {
         self.shared.requested.add(keys);
         self.shared.activity.lock().has_discarded = true;
@@ -163,6 +169,10 @@ impl Shared {
         if self.with_files(LogFiles::journal_bytes)? <= limits::RAFT_LOG_QUIET_JOURNAL_BYTES_MAX {
             return Ok(());
         }
+        self.replace_any_journal()
+    }
+
+    fn replace_any_journal(&self) -> Result<(), Error> {
         let mut files = self.files.write();
         files.as_ref().map_err(Error::clone)?.flush()?;
         *files = Err(Error::Closed { writer: "the log".to_owned() });

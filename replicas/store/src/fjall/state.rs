@@ -206,6 +206,10 @@ impl Keyspace for StateKeyspace {
         Box::new(self.keyspace.snapshot())
     }
 
+    fn scrub(&self) -> Result<bool, Error> {
+        self.keyspace.scrub()
+    }
+
     fn disk_bytes(&self) -> u64 {
         self.keyspace.tree().disk_space()
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use ::fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
+use ::fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor};
 use parking_lot::{Condvar, Mutex};
 
 use crate::{Error, limits};
@@ -126,11 +126,11 @@ struct StopFilter {
 }
 
 impl CompactionFilter for StopFilter {
-    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
+    fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         self.late_rows += u32::from(self.stop.is_set());
         if self.late_rows > limits::CLOSING_ROWS_MAX {
             return Err(std::io::Error::other("the database is closing").into());
         }
-        Ok(Verdict::Keep)
+        super::scrub::keep(&row)
     }
 }

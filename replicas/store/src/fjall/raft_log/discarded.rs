@@ -43,6 +43,10 @@ impl CompactionFilter for Filter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         let key: &[u8] = item.key();
         let nearest = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
-        Ok(if nearest.is_some_and(|(_, end)| key < &end[..]) { Verdict::Destroy } else { Verdict::Keep })
+        if nearest.is_some_and(|(_, end)| key < &end[..]) {
+            Ok(Verdict::Destroy)
+        } else {
+            crate::fjall::scrub::keep(&item)
+        }
     }
 }

@@ -130,10 +130,17 @@ impl LogFiles {
         if bytes == 0 || garbage * 100 < bytes * limits::RAFT_LOG_GARBAGE_PERCENT_MAX {
             return Ok(());
         }
-        // The log has no snapshots, so no older version of a row or of the tree must stay.
-        let compact_keys = || self.keyspace.tree.major_compact(limits::RAFT_LOG_TABLE_BYTES, SeqNo::MAX);
         // fjall deletes a blob file in the compaction after the one that dropped its last key.
-        compact_keys().and_then(|()| compact_keys()).map_err(cannot("compact"))
+        self.compact_keys().and_then(|()| self.compact_keys()).map_err(cannot("compact"))
+    }
+
+    pub(super) fn scrub(&self) -> Result<(), Error> {
+        crate::fjall::scrub::scrub(&self.keyspace.tree, || self.compact_keys()).map_err(cannot("compact"))
+    }
+
+    /// The log has no snapshots, so no older version of a row or of the tree must stay.
+    fn compact_keys(&self) -> lsm_tree::Result<()> {
+        self.keyspace.tree.major_compact(limits::RAFT_LOG_TABLE_BYTES, SeqNo::MAX)
     }
 }
 

@@ -77,6 +77,15 @@ GET    /v1/collections/items/rule                       read:items
 PUT    /v1/collections/items/rule                       admin
 DELETE /v1/collections/items/rule                       admin
 POST   /v1/collections/items/rule/dry-run               admin
+GET    /v1/collections/items/expiry                     read:items
+PUT    /v1/collections/items/expiry                     admin
+DELETE /v1/collections/items/expiry                     admin
+GET    /v1/collections/items/size                       monitor
+POST   /v1/collections/items/erase                      admin
+POST   /v1/collections/items/erase-history              admin
+POST   /v1/collections/items/documents/gone/erase       admin
+POST   /v1/collections/items/documents/x/erase-history  admin
+GET    /v1/erasures                                     admin
 GET    /v1/restores                                     any
 GET    /v1/collections/items/restore                    any
 PUT    /v1/collections/items/restore                    write:items
@@ -178,8 +187,13 @@ fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &st
         let (status, kind) = guarded.ask(method, &format!("{url}{path}"), Some(token));
         let takes_parts = matches!(
             (method, path),
-            ("GET", "/v1/collections/items" | "/v1/collections/items/schema" | "/v1/collections/items/rule")
-                | ("POST", "/v1/collections/items/documents")
+            (
+                "GET",
+                "/v1/collections/items"
+                    | "/v1/collections/items/schema"
+                    | "/v1/collections/items/rule"
+                    | "/v1/collections/items/expiry"
+            ) | ("POST", "/v1/collections/items/documents")
         );
         let is_part = takes_parts && (rights.contains(needed) || rights.contains("write:items"));
         let expected = may(rights, needed) || is_part;

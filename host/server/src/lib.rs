@@ -14,5 +14,7 @@ pub mod telemetry;
 // The modules of the crates below have the same path in every part of the host.
 use skerry_host_fusion as fusion;
 use skerry_host_node::{consensus, env, membership, node};
-use skerry_host_services::{access, archive, documents, evaluator, links, plugins, queries, sync, transactions};
+use skerry_host_services::{
+    access, archive, documents, evaluator, lifecycle, links, plugins, queries, sync, transactions,
+};
 use skerry_host_shard::{evaluate, messages, shard};

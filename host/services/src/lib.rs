@@ -10,6 +10,8 @@ pub mod access;
 pub mod archive;
 pub mod documents;
 pub mod evaluator;
+#[doc(hidden)]
+pub mod lifecycle;
 pub mod links;
 pub mod plugins;
 mod proxy;

@@ -3,11 +3,15 @@
 use std::io::{self, IsTerminal, Write};
 use std::pin::pin;
 
+use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use futures::{StreamExt, TryStreamExt};
 use skerry_api::bodies::{self, CollectionSpec};
+use skerry_api::cli::transfer::bulk::BulkChange;
+use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, Table, complete, list_collections, patiently, short};
 use skerry_api::client::{self, Client};
+use skerry_api::lifecycle::{CollectionSize, ExpiryStatus};
 use skerry_api::rules::{RuleCandidate, RuleTrial};
 use skerry_model::automerge_id::Inbox;
 use skerry_model::limits::TEMPLATE_BYTES_MAX;
@@ -17,6 +21,7 @@ use skerry_model::request::Consistency;
 use skerry_model::{CollectionName, Origin, PluginName, document};
 
 use super::digest::{self, PolicyText};
+use super::{bulk, expiry};
 
 /// The most documents that are counted before a collection is deleted.
 const COUNTED_MAX: usize = 10_000;
@@ -64,6 +69,44 @@ pub(super) enum Collection {
         /// Name of the collection
         #[arg(add = complete::collections())]
         collection: CollectionName,
+    },
+    #[command(after_help = "Example:\n  skerry collection set-expiry orders --field closed_at --after 365d")]
+    SetExpiry(expiry::SetExpiry),
+    /// Remove the expiry of a collection. Its index stays
+    #[command(after_help = "Example:\n  skerry collection remove-expiry orders")]
+    RemoveExpiry {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+    },
+    /// Count the documents and bytes of collections, and the entries and bytes of their indexes
+    #[command(after_help = "Example:\n  skerry collection sizes")]
+    Sizes {
+        /// Names of the collections [default: all]
+        #[arg(add = complete::collections())]
+        collections: Vec<CollectionName>,
+    },
+    /// Delete all documents of a collection, and keep its settings
+    #[command(after_help = "Example:\n  skerry collection empty drafts --dry-run")]
+    Empty {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+        /// Write nothing: count the documents, and show the first ones
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Copy a collection with its documents, policy, schema, write rule, indexes and expiry
+    #[command(after_help = "Example:\n  skerry collection copy orders orders-test")]
+    Copy {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+        /// Name of the copy
+        to: CollectionName,
+        /// Write nothing: count the documents, and show the first ones
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Hand a collection over to a linked cluster, which then decides about it and takes its strict writes
     #[command(after_help = "Example:\n  skerry collection set-home stock munich")]
@@ -118,6 +161,8 @@ pub(super) enum Error {
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
+    Bulk(#[from] bulk::Error),
+    #[error(transparent)]
     Digest(#[from] digest::Error),
     #[error(transparent)]
     List(skerry_api::cli::Error),
@@ -154,7 +199,17 @@ impl Collection {
                     }
                     rule => rule?,
                 };
-                output.show(&Shown { collection: found, rule }, show)?;
+                let expiry = match patiently("reading", client.expiry(collection)).await {
+                    Err(error)
+                        if error.problem().is_some_and(|it| {
+                            matches!(it.kind, ProblemKind::RouteNotFound | ProblemKind::NotAllowed)
+                        }) =>
+                    {
+                        ExpiryStatus::default()
+                    }
+                    expiry => expiry?,
+                };
+                output.show(&Shown { collection: found, rule, expiry }, show)?;
             }
             Self::SetPolicy { collection, policy } => {
                 let policy = policy.resolve(client).await?;
@@ -180,6 +235,23 @@ impl Collection {
                 patiently("changing", client.remove_rule(collection)).await?;
                 let removed = serde_json::json!({ "collection": collection, "rule": null });
                 output.show(&removed, |_| format!("{collection} has no write rule"))?;
+            }
+            Self::SetExpiry(command) => command.run(client, output).await?,
+            Self::RemoveExpiry { collection } => {
+                patiently("changing", client.set_expiry(collection, None)).await?;
+                output.show(&ExpiryStatus::default(), |_| format!("{collection} has no expiry"))?;
+            }
+            Self::Sizes { collections } => {
+                output.show(&patiently("counting", sizes(client, collections)).await?, |all| show_sizes(all))?
+            }
+            Self::Empty { collection, dry_run } => {
+                let emptied = BulkChange::Delete
+                    .run(Matches { client, collection }, &serde_json::json!({}), *dry_run, output)
+                    .await;
+                emptied.map_err(bulk::Error::from)?;
+            }
+            Self::Copy { collection, to, dry_run } => {
+                bulk::copy(Matches { client, collection }, to, *dry_run, output).await?
             }
             Self::SetHome { collection, home } => {
                 let changed = patiently("changing", client.set_home(collection, home.clone())).await?;
@@ -247,15 +319,37 @@ async fn confirm(client: &Client, name: &CollectionName) -> Result<(), Error> {
         count if count > COUNTED_MAX => format!("more than {COUNTED_MAX} documents"),
         count => format!("{count} documents"),
     };
+    match is_confirmed(&format!("{name} has {documents}. Delete them for good?"))? {
+        true => Ok(()),
+        false => Err(Error::NotConfirmed { name: name.clone(), documents }),
+    }
+}
+
+/// `false` without a terminal.
+pub(super) fn is_confirmed(question: &str) -> io::Result<bool> {
     let mut answer = String::new();
     if io::stdin().is_terminal() {
-        write!(io::stderr(), "{name} has {documents}. Delete them for good? [y/N] ")?;
+        write!(io::stderr(), "{question} [y/N] ")?;
         io::stdin().read_line(&mut answer)?;
     }
-    match answer.trim() {
-        "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Error::NotConfirmed { name: name.clone(), documents }),
+    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+}
+
+async fn sizes(client: &Client, names: &[CollectionName]) -> Result<Vec<CollectionSize>, client::Error> {
+    let names = match names {
+        [] => client.collections().await?.collections.into_iter().map(|known| known.name).collect(),
+        names => names.to_vec(),
+    };
+    futures::stream::iter(&names).then(|name| client.size(name)).try_collect().await
+}
+
+fn show_sizes(all: &[CollectionSize]) -> String {
+    let mut table = Table::new(&["COLLECTION", "INDEX", "COUNT", "SIZE"]);
+    for CollectionSize { name, documents, bytes, indexes } in all {
+        table.row([name, &"-", documents, &ByteSize(*bytes)]);
+        indexes.iter().for_each(|index| table.row([name, &index.name, &index.entries, &ByteSize(index.bytes)]));
     }
+    table.to_string()
 }
 
 /// The result of a rule's dry run as text.
@@ -282,9 +376,11 @@ struct Shown {
     collection: bodies::Collection,
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<PluginName>,
+    #[serde(flatten)]
+    expiry: ExpiryStatus,
 }
 
-fn show(Shown { collection, rule }: &Shown) -> String {
+fn show(Shown { collection, rule, expiry }: &Shown) -> String {
     let mut table = Table::default();
     table.row([&"collection", &collection.name]);
     table.row([&"policy", &collection.spec.policy]);
@@ -299,6 +395,10 @@ fn show(Shown { collection, rule }: &Shown) -> String {
     }
     if let Some(rule) = rule {
         table.row([&"write rule", rule]);
+    }
+    if let Some(rule) = &expiry.expiry {
+        let paused = expiry.paused.as_ref().map(|reason| format!("; paused, because {reason}"));
+        table.row([&"expiry", &(expiry::describe(rule) + &paused.unwrap_or_default())]);
     }
     if let Some(template) = &collection.spec.template {
         table.row([&"template", &serde_json::Value::Object(template.clone())]);

@@ -3,12 +3,15 @@
 
 mod backup;
 mod bench;
+mod bulk;
 mod certificates;
 mod cluster;
 mod collection;
 mod console;
 mod dev;
 mod digest;
+mod erase;
+mod expiry;
 mod history;
 mod issuer;
 mod plugin;
@@ -80,6 +83,13 @@ enum Command {
     Import(transfer::Import),
     #[command(after_help = "Example:\n  skerry export items items.ndjson")]
     Export(transfer::Export),
+    /// Delete or patch all documents that match a filter
+    #[command(subcommand, after_help = "Example:\n  skerry bulk delete orders '{\"status\": \"draft\"}' --dry-run")]
+    Bulk(bulk::Bulk),
+    #[command(after_help = "Example:\n  skerry undo orders-20270101-140200-4711")]
+    Undo(transfer::undo::Undo),
+    #[command(after_help = "Example:\n  skerry erase customers 17")]
+    Erase(erase::Erase),
     /// Create, change and list collections
     #[command(subcommand, after_help = "Example:\n  skerry collection list")]
     Collection(collection::Collection),
@@ -149,6 +159,8 @@ enum Error {
     Command(#[from] skerry_api::cli::Error),
     #[error(transparent)]
     Client(#[from] skerry_api::client::Error),
+    #[error(transparent)]
+    Bulk(#[from] bulk::Error),
     #[error(transparent)]
     Cluster(#[from] cluster::Error),
     #[error(transparent)]
@@ -279,7 +291,10 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Find(find) => find.run(&client()?, output).await?,
         Command::Index(command) => command.run(&client()?, output).await?,
         Command::History(history) => history.run(&client()?, output).await?,
-        Command::Import(import) => import.run(&client()?, output).await?,
+        Command::Import(import) => import.run_undoable(&client()?, output).await?,
+        Command::Bulk(command) => command.run(&client()?, output).await?,
+        Command::Undo(undo) => undo.run(&client()?, output).await?,
+        Command::Erase(erase) => erase.run(&client()?, output).await?,
         Command::Export(export) => export.run(&client()?, output).await?,
         Command::Collection(command) => command.run(&client()?, output).await?,
         Command::Schema(command) => command.run(&client()?, output).await?,

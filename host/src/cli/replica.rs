@@ -92,9 +92,7 @@ impl Replica {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
         let (name, command, done) = match self {
             Self::List => {
-                let text = |listed: &AllReplicas| {
-                    table(&Vec::from_iter(listed.replicas.iter().map(|replica| replica.plain.clone()))).to_string()
-                };
+                let text = |listed: &AllReplicas| table(&listed.replicas).to_string();
                 return Ok(output.show(&patiently("listing", client.all_replicas()).await?, text)?);
             }
             Self::Show { name } => {
@@ -168,7 +166,7 @@ async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Or
 }
 
 fn show(replica: &WithSelectors<bodies::Replica>) -> String {
-    let mut lines = vec![table(std::slice::from_ref(&replica.plain)).to_string()];
+    let mut lines = vec![table(std::slice::from_ref(replica)).to_string()];
     if replica.kind == ReplicaKind::Edge {
         let may = replica.may.as_ref().map_or_else(|| "as its token says".to_owned(), |may| replica.words(may));
         lines.push(format!("may: {may}"));
@@ -200,7 +198,7 @@ fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-fn table(replicas: &[bodies::Replica]) -> Table {
+fn table(replicas: &[WithSelectors<bodies::Replica>]) -> Table {
     let mut table = Table::new(&[
         "NAME",
         "KIND",
@@ -212,6 +210,7 @@ fn table(replicas: &[bodies::Replica]) -> Table {
         "HELD",
         "DOCUMENTS",
         "VERSION",
+        "APP",
     ]);
     for replica in replicas {
         let counted = |changes| if changes == 1 { "1 change".to_owned() } else { format!("{changes} changes") };
@@ -232,6 +231,7 @@ fn table(replicas: &[bodies::Replica]) -> Table {
             &or_dash(replica.link.as_ref().map(|link| link.held)),
             &or_dash(report.map(|report| report.documents)),
             &or_dash(report.map(|report| &report.version).or(replica.release.as_ref())),
+            &or_dash(replica.app.as_ref()),
         ]);
     }
     table

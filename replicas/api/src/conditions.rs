@@ -34,6 +34,7 @@ pub(crate) fn check_supported(request: &Request) -> Result<(), Problem> {
     let is_sent = |name: &HeaderName| !method.is_safe() && request.headers().contains_key(name);
     let Some(name) = [IF_MATCH, IF_NONE_MATCH].into_iter().find(is_sent) else { return Ok(()) };
     let advice = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+        ["v1", "collections", _, "documents", _, "erase" | "erase-history"] => "an erasure concerns all versions",
         ["v1", "collections", _]
         | ["v1", "collections", _, "schema" | "rule"]
         | ["v1", "collections", _, "documents", _, ..] => return Ok(()),

@@ -23,6 +23,7 @@ use crate::access::{Admission, Principal};
 use crate::guard::Guard;
 use crate::openapi::assert_shared_status;
 use crate::problem::ProblemResponse;
+use crate::rounding;
 use crate::routes::{DOCUMENT, DocumentRoutes, QUERY, QueryHandler, queried_collection};
 use crate::serve::Client;
 
@@ -87,7 +88,11 @@ impl Dispatcher {
     pub(crate) async fn respond(&self, request: Request, client: Option<&Client>) -> Response {
         match &self.guard {
             Some(guard) => {
-                guard.check(request, client, |request, admission| self.dispatch(request, client, admission)).await
+                guard
+                    .check(request, client, |request, admission| {
+                        rounding::telling(self.dispatch(request, client, admission))
+                    })
+                    .await
             }
             None => self.route(request, client).await,
         }

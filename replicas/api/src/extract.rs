@@ -249,6 +249,9 @@ impl Body {
         json_types: &'static [&'static str],
         convert: fn(Value) -> Result<T, Problem>,
     ) -> Result<Parsed<T>, Problem> {
+        if self.named_type() != media::CBOR {
+            crate::rounding::note(&self.bytes);
+        }
         if self.bytes.len() < LARGE_REQUEST_BYTES_MIN {
             let value = self.parse(json_types)?;
             // A larger value is dropped and parsed again, so that it takes no memory while it waits.

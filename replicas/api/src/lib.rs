@@ -24,6 +24,9 @@ pub mod extract;
 #[cfg(feature = "http")]
 pub mod guard;
 pub mod issuers;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod lifecycle;
 pub mod limits;
 #[cfg(feature = "http")]
 pub mod listen;
@@ -50,6 +53,8 @@ mod refusals;
 pub mod resolvers;
 #[cfg(feature = "http")]
 pub mod respond;
+#[cfg(feature = "http")]
+mod rounding;
 #[cfg(feature = "http")]
 pub mod routes;
 #[doc(hidden)]

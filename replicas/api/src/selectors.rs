@@ -31,13 +31,16 @@ pub struct WithSelectors<T> {
     /// Only for an issuer: the claims that its tokens must have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub require: Vec<Requirement>,
+    /// Only for an edge: the name and version of its application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
 }
 
 impl<T> WithSelectors<T> {
     pub fn new(plain: T, rights: &Rights) -> Self {
         let selected = rights.list().iter().filter(|right| right.is_selected()).cloned().collect();
         let roles = rights.list().iter().filter_map(AnyRight::role).map(str::to_owned).collect();
-        Self { plain, selected, roles, require: rights.requirements().to_vec() }
+        Self { app: None, plain, selected, roles, require: rights.requirements().to_vec() }
     }
 
     /// All rights, for people.

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, forward_to_deserialize_any};
+use skerry_model::engine::Delta;
 use skerry_model::limits::COLLECTIONS_MAX;
-use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName};
+use skerry_model::request::Address;
+use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName, VersionId};
 
 use crate::bounded;
 use crate::limits::{OFFERS_MAX, REPORTED_TICKETS_MAX};
@@ -59,6 +61,26 @@ pub struct RequestAdditions {
     /// With this field, the rest of the pull says only who asks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work: Option<Arc<WorkReport>>,
+    /// With this field too, the rest of the pull says only who asks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inquiry: Option<Arc<Inquiry>>,
+    /// The name and version of the edge's application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
+}
+
+/// The documents in each list of an [`Inquiry`].
+pub const INQUIRED_MAX: usize = 256;
+
+/// Questions about documents of which the feed tells the edge nothing more.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// The edge has stranded changes to these documents, and asks whether they are erased.
+    #[serde(deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
+    pub stranded: Vec<Address>,
+    /// The edge has dropped the histories up to these deletes, and needs them again.
+    #[serde(deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
+    pub stubs: Vec<(Address, VersionId)>,
 }
 
 /// Only in a welcome, and in the answer to a pull that has additions.
@@ -84,6 +106,12 @@ pub struct AnswerAdditions {
     /// For each ticket of a report. Empty if the core cannot list work yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<FATES_MAX, _, _>")]
     pub fates: Vec<WorkFate>,
+    /// The erased ones among [`Inquiry::stranded`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
+    pub erased: Vec<Address>,
+    /// For the first of [`Inquiry::stubs`], at least one. A history is empty if the core no longer has it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
+    pub histories: Vec<Vec<Delta>>,
 }
 
 /// The write rules of a catalog. An edge asks them before it stores a write.

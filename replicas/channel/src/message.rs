@@ -300,6 +300,12 @@ pub struct Refusal {
 }
 
 impl Refusal {
+    /// The refusal of a change to an erased document.
+    #[must_use]
+    pub fn erased() -> Self {
+        Self { kind: skerry_model::problem::ERASED.to_owned(), detail: skerry_model::problem::Problem::erased().detail }
+    }
+
     /// The refusal of a [create-only](crate::change::Change::encode_create_only) change.
     #[must_use]
     pub fn already_exists() -> Self {

@@ -130,6 +130,7 @@ pub(crate) enum Action {
     DeleteCollection { collection: CollectionName, etag: ETag },
     CreateIndex { collection: CollectionName },
     DropIndex { collection: CollectionName, index: IndexName },
+    CountSize { collection: CollectionName },
     SetSchema { collection: CollectionName },
     TrySchema { collection: CollectionName, cursor: Option<String> },
     SetRule { collection: CollectionName, etag: ETag },

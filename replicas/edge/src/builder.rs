@@ -21,6 +21,7 @@ pub struct EdgeBuilder {
     pub(crate) memory: MemoryBudget,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) selection: Option<Selection>,
+    pub(crate) app: Option<String>,
 }
 
 /// How an edge executes plugins. Results and fuel are the same on all back ends.
@@ -45,6 +46,7 @@ impl Edge {
             memory,
             token_file: None,
             selection: None,
+            app: None,
         }
     }
 }
@@ -69,6 +71,11 @@ impl EdgeBuilder {
     /// Takes the place of [`EdgeOptions::subscription`]. See [`Edge::select`].
     pub fn selection(self, selection: Selection) -> Self {
         Self { selection: Some(selection), ..self }
+    }
+
+    /// The name and version of the application, such as `till 2.1`. `skerry replica list` shows its first 100 characters.
+    pub fn app(self, app: impl Into<String>) -> Self {
+        Self { app: Some(app.into()), ..self }
     }
 
     /// The memory budget, from which the sizes of caches and buffers derive. The default is 64 MiB.

@@ -164,6 +164,9 @@ struct Serve {
     /// lost. A power cut never needs this
     #[arg(long)]
     cut_damaged_journal: bool,
+    /// Name and version of the application, which `skerry replica list` shows
+    #[arg(long, value_name = "TEXT")]
+    app: Option<String>,
     /// TOML file with options under their long names, such as `data = "shop-1"`. Environment variables such as
     /// SKERRY_EDGE_DATA override it, and the command line overrides both
     #[arg(long, value_name = "FILE")]
@@ -447,6 +450,7 @@ impl Serve {
             Some(file) => builder.token_file(file.path()),
             None => builder,
         };
+        let builder = self.app.iter().fold(builder, |builder, app| builder.app(app));
         let edge = match builder.cut_damaged_journal(self.cut_damaged_journal).open().await {
             Err(error) if error.is_damaged_journal() => return Err(Error::DamagedJournal(error)),
             opened => opened?,

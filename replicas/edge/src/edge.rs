@@ -140,19 +140,28 @@ impl Edge {
     /// # Errors
     /// [`OpenError`].
     pub fn assemble(parts: Parts) -> Result<Self, OpenError> {
-        Self::assemble_selecting(parts, None)
+        Self::assemble_selecting(parts, None, None)
     }
 
-    /// The same, with a selection in place of the subscription.
+    /// Like [`Edge::assemble`], with a selection in place of the subscription, and the name of the application.
     ///
     /// # Errors
     /// [`OpenError`].
     #[doc(hidden)]
-    pub fn assemble_selecting(parts: Parts, selection: Option<Selection>) -> Result<Self, OpenError> {
-        Self::assemble_within(parts, selection, MemoryBudget::standard(ServerKind::Edge))
+    pub fn assemble_selecting(
+        parts: Parts,
+        selection: Option<Selection>,
+        app: Option<String>,
+    ) -> Result<Self, OpenError> {
+        Self::assemble_within(parts, selection, app, MemoryBudget::standard(ServerKind::Edge))
     }
 
-    fn assemble_within(parts: Parts, selection: Option<Selection>, memory: MemoryBudget) -> Result<Self, OpenError> {
+    fn assemble_within(
+        parts: Parts,
+        selection: Option<Selection>,
+        app: Option<String>,
+        memory: MemoryBudget,
+    ) -> Result<Self, OpenError> {
         let Parts { replica: options, cores, wire, runs, disk } = parts;
         let core = CoreClient::new(wire, &cores)?;
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
@@ -168,7 +177,16 @@ impl Edge {
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
         let (line, activity) = (Arc::new(LineSpeed::new(memory.bytes())), Arc::default());
         let scheduler = Scheduler::start(owner.clone(), reader.clone());
-        let exchange = Exchange { owner: owner.clone(), scheduler, core, line, activity, clock, resolvers };
+        let exchange = Exchange {
+            owner: owner.clone(),
+            scheduler,
+            core,
+            line,
+            activity,
+            clock,
+            resolvers,
+            app: app.map(Arc::from),
+        };
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
         let renewed = watch::Sender::new(());

@@ -164,7 +164,7 @@ pub const BLOCKING_THREADS: usize = 2;
 pub const COPY_PAUSE: Duration = Duration::from_millis(100);
 /// How many deltas of one document are stored without merging them. Beyond that, they are merged.
 pub const DELTAS_APART_MAX: usize = 32;
-/// The same for a document under a resolver that is in memory, and so needs no merge for a write.
+/// Unmerged deltas of a document under a resolver that is in memory, and so needs no merge for a write.
 pub(crate) const LIVE_DELTAS_APART_MAX: usize = 128;
 /// How many bytes these deltas may have.
 pub const DELTAS_APART_BYTES_MAX: usize = 64 << 10;
@@ -181,3 +181,5 @@ pub(crate) const TICKETS_PER_REPORT_PAUSE: usize = 25;
 pub(crate) const REPORT_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// The shortest time between two reports.
 pub(crate) const REPORT_DELAY: Duration = Duration::from_millis(100);
+/// The least time between two rewrites of the files after erasures, in milliseconds.
+pub(crate) const SCRUB_PAUSE_MS: u64 = 60_000;

@@ -248,6 +248,7 @@ async fn work(replica: Replica, queued: mpsc::Receiver<Message>, shared: Arc<Sha
 }
 
 async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &Shared) -> Result<(), replica::Error> {
+    replica.allow_stubs();
     let (mut upkeep, mut groups) = (true, 0);
     loop {
         if upkeep && (queue.is_empty() && !queue.is_closed() || groups >= limits::GROUPS_BETWEEN_UPKEEP_MAX) {

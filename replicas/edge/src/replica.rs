@@ -108,6 +108,7 @@ mod derived;
 mod document;
 mod dry_run;
 mod echo;
+mod erasure;
 mod feed;
 mod history;
 mod idempotency;
@@ -131,6 +132,7 @@ mod schema;
 mod shown;
 mod stored;
 mod stranded;
+mod stubs;
 mod subscribe;
 mod time;
 mod tombstones;
@@ -378,6 +380,9 @@ pub struct Replica {
     oldest_kept_ms: Option<u64>,
     /// No key in the queue of deleted documents has an earlier time. `None` if the queue is empty.
     oldest_tombstone_ms: Option<u64>,
+    /// `None` if deleted documents keep their histories.
+    stubs: Option<stubs::StubSearch>,
+    scrub: erasure::ScrubSchedule,
     kept_bytes_max: u64,
     stranded: u64,
     /// The document and the position of each stranded change.
@@ -585,6 +590,8 @@ impl Replica {
             running,
             oldest_kept_ms: Some(0),
             oldest_tombstone_ms: Some(0),
+            stubs: None,
+            scrub: erasure::ScrubSchedule::AT_START,
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
             stranded_places: Arc::default(),

@@ -1,6 +1,7 @@
 //! The requests to the core: hello, push, pull, and downloads of plugins. This module only carries messages; the
 //! replica decides what the answers mean.
 
+mod inquiry;
 mod offers;
 mod pull;
 mod push;
@@ -129,6 +130,7 @@ pub(crate) struct Exchange {
     pub(crate) activity: Arc<Activity>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) resolvers: Arc<dyn Resolvers>,
+    pub(crate) app: Option<Arc<str>>,
 }
 
 /// Coordinates the sync loop with the syncs that the application asks for.

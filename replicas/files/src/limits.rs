@@ -42,3 +42,5 @@ pub(crate) const KEY_PARTITIONS: u8 = 32;
 pub(crate) const SHOWN_MAX: usize = 20;
 /// Characters of a name or a cell that a message shows.
 pub(crate) const SHOWN_CHARS_MAX: usize = 40;
+/// Warnings of one kind about single lines. One more says that there are others.
+pub(crate) const LINE_WARNINGS_MAX: u64 = 10;

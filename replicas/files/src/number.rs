@@ -34,11 +34,10 @@ impl Numeral {
             return None;
         }
         plain.extend(fraction.into_iter().flat_map(|fraction| [".", fraction]));
-        let is_short = plain.len() <= INTEGER_DIGITS_MAX && exponent.is_none();
         plain.extend(exponent.into_iter().flat_map(|exponent| ["e", exponent]));
         let size: f64 = plain.parse().ok()?;
         document::check_value(&Value::Number(Number::from_f64(size)?), &mut Vec::new()).ok()?;
-        let is_exact = is_short || significant_digits(&plain) == significant_digits(&format!("{size:e}"));
+        let is_exact = document::has_digits_of(size, &plain);
         Some(Self { value: if text.starts_with(['-', '−']) { -size } else { size }, is_exact, is_code })
     }
 
@@ -68,6 +67,9 @@ fn ungrouped(whole: &str, group: char) -> Option<String> {
     is_grouped.then(|| whole.replace(mark, ""))
 }
 
-fn significant_digits(number: &str) -> String {
-    split(number, &['e']).0.replace('.', "").trim_matches('0').to_owned()
+/// Whether a text is like `4.00638E+12`, which is all that a spreadsheet saves of a long code.
+pub(crate) fn is_shortened(text: &str) -> bool {
+    let Some((mantissa, exponent)) = text.split_once("E+") else { return false };
+    let (whole, fraction) = split(mantissa, &['.', ',']);
+    whole.len() == 1 && exponent.len() == 2 && [whole, exponent].into_iter().chain(fraction).all(is_digits)
 }

@@ -8,7 +8,7 @@ use skerry_model::DocumentKey;
 
 use crate::input::{Input, Pass, Source};
 use crate::json::JsonReader;
-use crate::limits::{KEY_DIGEST_DIGITS, KEY_NUMBER_DIGITS};
+use crate::limits::{KEY_DIGEST_DIGITS, KEY_NUMBER_DIGITS, LINE_WARNINGS_MAX};
 use crate::scanner::Scanner;
 use crate::table::TableReader;
 use crate::{Error, Format, Keys, Options, RecordError, TableOptions, encoding, format};
@@ -53,6 +53,14 @@ pub(crate) struct Emitter<'a> {
     sink: Sink<'a>,
     prefix: &'a str,
     records: u64,
+    /// The lines with each kind of [`Loss`].
+    losses: [u64; 2],
+}
+
+/// What a document lacks of its line.
+pub(crate) enum Loss<'a> {
+    DigitsOf(&'a str),
+    Attachments,
 }
 
 impl Emitter<'_> {
@@ -64,6 +72,22 @@ impl Emitter<'_> {
             Ok((key.parse()?, document))
         });
         Ok((self.sink)(Event::Record(Record { line, bytes: bytes + self.prefix.len(), content }))?)
+    }
+
+    pub(crate) fn warn(&mut self, line: u64, loss: &Loss<'_>) -> Result<(), Error> {
+        let (count, text) = match loss {
+            Loss::DigitsOf(number) => (&mut self.losses[0], skerry_model::document::rounding_notice(number)),
+            Loss::Attachments => {
+                (&mut self.losses[1], "the export names attachments, but lacks their files".to_owned())
+            }
+        };
+        *count += 1;
+        let rest = match count.saturating_sub(LINE_WARNINGS_MAX) {
+            0 => "",
+            1 => "; further such lines are not listed",
+            _ => return Ok(()),
+        };
+        Ok((self.sink)(Event::Warning(format!("line {line}: {text}{rest}")))?)
     }
 
     pub(crate) fn skip(&self, line: u64, what: &str) -> Result<(), Error> {
@@ -105,7 +129,7 @@ pub fn read(input: Input, options: &Options, sink: Sink<'_>) -> Result<(), Error
         }
         sink(Event::KeyName(name))?;
     }
-    reader.read(source.text(Pass::Last)?, &mut Emitter { sink, prefix: &prefix, records: 0 })
+    reader.read(source.text(Pass::Last)?, &mut Emitter { sink, prefix: &prefix, records: 0, losses: [0; 2] })
 }
 
 fn reader<'a>(source: &mut Source<'_>, format: Format, options: &'a Options) -> Result<Box<dyn Reader + 'a>, Error> {
@@ -144,6 +168,6 @@ fn check_records(source: &mut Source<'_>, reader: &dyn Reader, prefix: &str) -> 
         }
         _ => Ok(()),
     };
-    reader.read(source.text(Pass::Early)?, &mut Emitter { sink: &only_invalid, prefix, records: 0 })?;
+    reader.read(source.text(Pass::Early)?, &mut Emitter { sink: &only_invalid, prefix, records: 0, losses: [0; 2] })?;
     if is_valid.get() { Ok(()) } else { Err(Error::InvalidRecords) }
 }

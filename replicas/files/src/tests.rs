@@ -1,6 +1,7 @@
 //! Whole files, and the documents or messages that they give.
 
 mod json;
+mod losses;
 mod streams;
 mod tables;
 mod writing;

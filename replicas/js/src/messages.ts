@@ -45,6 +45,7 @@ export interface Settings {
   databaseId: string | undefined;
   cores: string[];
   replica: string | undefined;
+  app: string | undefined;
   subscription: Subscription | undefined;
   online: boolean;
 }

@@ -69,13 +69,14 @@ export class Supervisor {
 
   /** Opens the database. `known` is the client's latest news about it; the options then no longer apply. */
   start(known: Service | undefined): void {
-    const { cores, replica, subscription, online = true } = this.#options;
+    const { cores, replica, app, subscription, online = true } = this.#options;
     // The copies are plain arrays, also if the application's are proxies, which `postMessage` refuses.
     const first: Settings = {
       folder: this.#folder,
       databaseId: undefined,
       cores: [...cores],
       replica,
+      app,
       subscription: subscription && asText(subscription),
       online,
     };

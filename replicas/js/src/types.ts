@@ -33,6 +33,8 @@ export interface OpenOptions {
   storage?: "disk" | "memory";
   /** The name of a new database at the core. The default is `web-` and random digits. */
   replica?: string;
+  /** The name and version of the application, such as "till 2.1". `skerry replica list` shows it. */
+  app?: string;
   /** `false` starts as after `setOnline(false)`. By default a tab joins the state of the other tabs. */
   online?: boolean;
 }

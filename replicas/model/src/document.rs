@@ -13,7 +13,7 @@ const PLAIN_DIGITS_BELOW: f64 = 1e21;
 const INTEGER_CHARS_SHOWN: usize = 40;
 /// With some of its features, serde_json gives field names with this beginning a special meaning. A program that embeds an
 /// edge or uses the client may have these features, and such a field could overflow its stack.
-const RESERVED_PREFIX: &str = "$serde_json::private::";
+pub(crate) const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Why a document was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -169,6 +169,39 @@ pub fn parse_value(text: &[u8]) -> Result<Value, Error> {
 /// The first integer of more than 64 bits in a valid JSON text. It must be found before parsing: the parsed value looks
 /// like a floating-point number such as 1e30, and those may be large.
 fn rounded_integer(text: &[u8]) -> Option<&str> {
+    first_number(text, |token| is_integer(token) && token.parse::<u64>().is_err() && token.parse::<i64>().is_err())
+}
+
+/// The beginning of the first number in a JSON text that has a fraction or an exponent, and loses digits as a double.
+#[doc(hidden)]
+#[must_use]
+pub fn rounded_fraction(text: &[u8]) -> Option<&str> {
+    let is_rounded =
+        |token: &str| !is_integer(token) && token.parse().is_ok_and(|number| !has_digits_of(number, token));
+    first_number(text, is_rounded).map(|token| &token[..token.len().min(INTEGER_CHARS_SHOWN)])
+}
+
+/// Whether a number is written with all significant digits of the text that it was read from.
+#[doc(hidden)]
+#[must_use]
+pub fn has_digits_of(number: f64, text: &str) -> bool {
+    let digits = |text: &str| {
+        text.split(['e', 'E']).next().unwrap_or_default().replace(['.', '-'], "").trim_matches('0').to_owned()
+    };
+    (text.len() <= f64::DIGITS as usize && number.is_normal()) || digits(text) == digits(&format!("{number:e}"))
+}
+
+#[doc(hidden)]
+#[must_use]
+pub fn rounding_notice(number: &str) -> String {
+    format!("{number} is rounded, because a number keeps only about 15 digits: store it as text to keep all")
+}
+
+fn is_integer(token: &str) -> bool {
+    token.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-'))
+}
+
+fn first_number(text: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<&str> {
     let mut rest = text;
     loop {
         let start = rest.iter().position(|byte| matches!(byte, b'"' | b'-' | b'0'..=b'9'))?;
@@ -186,9 +219,10 @@ fn rounded_integer(text: &[u8]) -> Option<&str> {
             rest.iter().position(|byte| !is_number(byte)).unwrap_or(rest.len())
         };
         let (token, behind) = rest.split_at(end);
-        let is_integer = token.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-'));
-        let token = str::from_utf8(token).ok()?;
-        if is_integer && token.parse::<u64>().is_err() && token.parse::<i64>().is_err() {
+        if token[0] != b'"'
+            && let Ok(token) = str::from_utf8(token)
+            && is_wanted(token)
+        {
             return Some(token);
         }
         rest = behind;

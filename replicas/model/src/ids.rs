@@ -186,6 +186,10 @@ number_id! {
 }
 
 impl Epoch {
+    /// The last epoch: the document is deleted, has no history, and takes no write again. A core node uses the two higher
+    /// numbers in the keys of other rows.
+    pub const ERASED: Self = Self(u32::MAX - 2);
+
     /// The epoch after this one.
     #[must_use]
     pub const fn next(self) -> Self {

@@ -89,6 +89,10 @@ pub enum ProblemKind {
 pub const NO_BASE: &str =
     "this collection's policy does not support a base: leave it out, or use If-Match to require the newest version";
 
+/// The finer name of [`Problem::erased`], and the kind of such a refusal at an edge.
+pub const ERASED: &str = "erased";
+const ERASED_DETAIL: &str = "the document was erased, and its key takes no write again";
+
 impl ProblemKind {
     /// The kind's name in answers. It never changes.
     #[must_use]
@@ -161,6 +165,18 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// The refusal of a write to an erased document.
+    #[must_use]
+    pub fn erased() -> Self {
+        Self::new(ProblemKind::Refused, ERASED_DETAIL)
+    }
+
+    /// Whether this is [`Self::erased`], perhaps with a subject.
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.kind == ProblemKind::Refused && self.detail.ends_with(ERASED_DETAIL)
+    }
+
     /// A problem of this kind, without an outcome.
     #[must_use]
     pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {

@@ -2,12 +2,13 @@
 //! (ARCHITECTURE.md, "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 24] = [
+const ROOMS: [&str; 25] = [
     "cli",
     "cache",
     "server",
     "api",
     "telemetry",
+    "lifecycle",
     "links",
     "sync",
     "plugins",

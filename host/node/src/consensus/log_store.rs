@@ -281,6 +281,19 @@ impl LogReader {
         self.log.read_some(start, end, bytes_max)
     }
 
+    /// All entries below this index are purged.
+    pub(crate) fn first_index(&self) -> u64 {
+        self.log.state.lock().first
+    }
+
+    /// The database of all logs, once it has the writes and purges that were submitted before this call.
+    pub(crate) async fn written_database(&self) -> Arc<dyn LogDb> {
+        let (written, is_written) = tokio::sync::oneshot::channel::<()>();
+        self.log.writer.submit(Batch::new(), Durability::Synced, move |_| drop(written)).await;
+        is_written.await.expect_err("the sender is only dropped");
+        Arc::clone(&self.log.database)
+    }
+
     /// This node's vote, and the last entry that it knew to be committed at the same moment.
     pub(super) fn vote_and_committed(&self) -> Option<(Vote, LogId)> {
         let state = self.log.state.lock();

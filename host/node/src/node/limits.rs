@@ -51,3 +51,5 @@ pub const LOW_CAMPAIGN_AFTER: Duration = Duration::from_secs(3);
 pub const DISK_HANGS_AFTER: Duration = Duration::from_secs(5);
 /// How long a request waits for intents: their deadline, an election, and some time to spare.
 pub const INTENT_WAIT_MAX: Duration = Duration::from_secs(6);
+/// How often a scrub looks whether the log is purged.
+pub(super) const PURGE_POLL: Duration = Duration::from_millis(500);

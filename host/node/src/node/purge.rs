@@ -19,7 +19,7 @@ use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::snapshot::Thresholds;
 use crate::env::executor::compute_apart;
-use crate::node::limits::{LOG_BYTES_ALLOWED_MIN, LOG_BYTES_LOW_DIVISOR, LOG_OUTGROWN_FLUSH_PAUSE};
+use crate::node::limits::{LOG_BYTES_ALLOWED_MIN, LOG_BYTES_LOW_DIVISOR, LOG_OUTGROWN_FLUSH_PAUSE, PURGE_POLL};
 use crate::shard::keys::archived;
 use crate::shard::raft::RaftMetrics;
 use crate::shard::read;
@@ -38,7 +38,7 @@ impl Node {
         let is_large = shard.log.bytes() > log_bytes_max / divisor;
         let excess = shard.log.excess(log_bytes_kept / divisor).filter(|_| is_large).unwrap_or_default();
         let needed = needed_from(&metrics, kept_for).unwrap_or(u64::MAX);
-        let excess = excess.max(outgrown.min(needed));
+        let excess = excess.max(outgrown.max(shard.unwanted.load(Ordering::Relaxed)).min(needed));
         let archived = self.archived(shard);
         let unneeded = flushed.saturating_sub(entries_kept).min(needed);
         // Entries whose effects are not flushed are never purged.
@@ -59,6 +59,27 @@ impl Node {
                 tracing::debug!(shard = %shard.id, %fatal, "the state was not flushed");
             }
         }
+    }
+
+    /// Purges all applied entries, and then rewrites this node's files without what was deleted. Waits for the archive and for
+    /// reachable nodes. Returns `false` if the files cannot be rewritten now.
+    #[doc(hidden)]
+    pub async fn scrub(&self) -> Result<bool, skerry_store::Error> {
+        for shard in self.shards() {
+            let applied = shard.state.progress().index;
+            shard.unwanted.store(applied, Ordering::Relaxed);
+            // Only entries with flushed effects are purged, so then the files have all deletes too.
+            if shard.raft.trigger().snapshot().await.is_err() {
+                return Ok(false);
+            }
+            while shard.log.first_index() <= applied {
+                tokio::time::sleep(PURGE_POLL).await;
+            }
+        }
+        let log = self.catalog_shard().log.written_database().await;
+        let stores: Vec<_> = self.shards().iter().map(|shard| shard.state.store()).collect();
+        let scrub = move || stores.iter().try_fold(log.scrub()?, |is_done, rows| Ok(is_done && rows.scrub()?));
+        compute_apart(self.readers(), scrub).await.unwrap_or(Ok(false))
     }
 
     /// If the log is larger than the state, the last entry to purge so that it is half as large.

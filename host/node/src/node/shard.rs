@@ -28,6 +28,8 @@ pub struct Shard {
     pub log: LogReader,
     /// Entries up to this index are being purged although some node still needs them.
     pub(crate) cut: Arc<AtomicU64>,
+    /// Entries up to this index may have erased content, and are purged as soon as nobody needs them.
+    pub(crate) unwanted: AtomicU64,
     /// Whether clients of this node can use the shard.
     pub(crate) service: ServiceState,
     /// Receives snapshots from the leader.
@@ -68,6 +70,7 @@ impl Shard {
             state,
             log,
             cut,
+            unwanted: AtomicU64::new(0),
             service: ServiceState::default(),
             snapshots,
             refuses_entries: AtomicBool::new(false),

@@ -13,6 +13,7 @@ mod events;
 mod history;
 mod indexes;
 mod issuers;
+mod lifecycle;
 pub mod limits;
 mod links;
 mod metrics;
@@ -51,6 +52,7 @@ use skerry_model::problem::{Outcome, Problem};
 use crate::access::AccessService;
 use crate::archive::{self, ArchiveService};
 use crate::documents::DocumentService;
+use crate::lifecycle::LifecycleService;
 use crate::links::{LinkOptions, LinkService};
 use crate::membership::MembershipService;
 use crate::node::Node;
@@ -79,6 +81,13 @@ pub struct Services {
 }
 
 impl Services {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lifecycle(&self) -> LifecycleService {
+        let Self { node, documents, queries, archive, access, sync, links, .. } = self.clone();
+        LifecycleService { node, documents, queries, archive, access, sync, links }
+    }
+
     pub(crate) fn new(
         documents: DocumentService,
         audit: AuditOptions,
@@ -156,6 +165,7 @@ pub(crate) fn dispatcher(
         .merge(restores::routes(transactions.clone()))
         .merge(schemas::routes(documents.clone()))
         .merge(rules::routes(services.clone()))
+        .merge(lifecycle::routes(services.lifecycle()))
         .merge(backups::routes(archive))
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))

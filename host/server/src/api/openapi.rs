@@ -8,7 +8,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, issuers,
-    links, metrics, plugins, replicas, restores, rights, rules, schemas, stranded, sync, tickets, tokens,
+    lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, stranded, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -32,6 +32,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     stranded::describe_routes(&mut api);
     restores::describe_routes(&mut api);
     schemas::describe_routes(&mut api);
+    lifecycle::describe_routes(&mut api);
     rules::describe_routes(&mut api);
     audit::describe_routes(&mut api);
     sync::describe_routes(&mut api);

@@ -97,21 +97,14 @@ async fn enrol(
 }
 
 async fn list(State(services): State<Services>) -> Result<Json<AllReplicas>, ProblemResponse> {
-    let (all, enrolled) = (all(&services).await?, services.access.edges().await?.into_iter().collect());
-    Ok(Json(AllReplicas { replicas: all.into_iter().map(|(_, replica)| with_selectors(replica, &enrolled)).collect() }))
+    Ok(Json(AllReplicas { replicas: all(&services).await?.into_iter().map(|(_, replica)| replica).collect() }))
 }
 
 async fn show(
     State(services): State<Services>,
     Named(name): Named<Origin>,
 ) -> Result<Json<WithSelectors<Replica>>, ProblemResponse> {
-    let (_, replica) = find(&services, &name).await?;
-    Ok(Json(with_selectors(replica, &services.access.edges().await?.into_iter().collect())))
-}
-
-fn with_selectors(replica: Replica, enrolled: &BTreeMap<Origin, StoredEdge>) -> WithSelectors<Replica> {
-    let edge = enrolled.get(&replica.name).filter(|_| replica.kind == ReplicaKind::Edge);
-    WithSelectors::new(replica, edge.map_or(&Rights::none(), |edge| &edge.rights))
+    Ok(Json(find(&services, &name).await?.1))
 }
 
 async fn link(
@@ -120,7 +113,7 @@ async fn link(
 ) -> Result<(StatusCode, Json<Replica>), ProblemResponse> {
     let cluster = services.links.link(link).await?;
     let name = services.node.catalog_shard().state.catalog().links.name_of(cluster);
-    Ok((StatusCode::CREATED, Json(find(&services, &name).await?.1)))
+    Ok((StatusCode::CREATED, Json(find(&services, &name).await?.1.plain)))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -147,7 +140,7 @@ async fn steer(
         (ReplicaId::Edge, Command::Resume) => of_edge(EdgeCommand::Resume).await,
         (ReplicaId::Edge, Command::Recopy) => of_edge(EdgeCommand::Recopy).await,
     }?;
-    Ok(Json(find(&services, &name).await?.1))
+    Ok(Json(find(&services, &name).await?.1.plain))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -170,7 +163,7 @@ async fn remove(
         Err(problem) if unlisted && problem.kind == ProblemKind::ReplicaNotFound && name != Origin::core() => {
             (ReplicaId::Edge, Replica::new(name.clone(), ReplicaKind::Edge, ReplicaState::Silent))
         }
-        found => found?,
+        found => found.map(|(id, replica)| (id, replica.plain))?,
     };
     match (found, home) {
         ((ReplicaId::Cluster(cluster), _), None) => links.step(LinkStep::Remove { cluster, home: None }).await,
@@ -201,7 +194,7 @@ async fn set_blocked(
 ) -> Result<Json<Replica>, ProblemResponse> {
     let stored = Some(access.block(name.clone(), blocked).await?);
     let control = sync.controls()?.remove(&name).unwrap_or_default();
-    Ok(Json(KnownEdge { stored, contact: None, control }.describe(name, &sync, 0)?))
+    Ok(Json(KnownEdge { stored, contact: None, control }.describe(name, &sync, 0)?.plain))
 }
 
 /// Identifies a replica in the steps that steer it.
@@ -213,19 +206,20 @@ enum ReplicaId {
 }
 
 /// If an edge has the name of a node or a cluster, this finds the node or the cluster.
-async fn find(services: &Services, name: &Origin) -> Result<(ReplicaId, Replica), Problem> {
+async fn find(services: &Services, name: &Origin) -> Result<(ReplicaId, WithSelectors<Replica>), Problem> {
     let found = all(services).await?.into_iter().find(|(_, replica)| replica.name == *name);
     let detail = || format!("no node has heard of a replica {name}: `skerry replica list` shows all");
     found.ok_or_else(|| Problem::new(ProblemKind::ReplicaNotFound, detail()))
 }
 
 /// The nodes, then the linked clusters, then the edges.
-async fn all(services: &Services) -> Result<Vec<(ReplicaId, Replica)>, Problem> {
+async fn all(services: &Services) -> Result<Vec<(ReplicaId, WithSelectors<Replica>)>, Problem> {
     let (cluster, edges) = tokio::try_join!(cluster::describe(&services.node), edges(services))?;
     let nodes = cluster.members.iter().map(|member| (ReplicaId::Node(member.id), describe_node(&cluster, member)));
     let linked = services.links.replicas().await?.into_iter();
     let linked = linked.filter_map(|other| Some((ReplicaId::Cluster(other.link.as_ref()?.id), other)));
-    Ok(nodes.chain(linked).chain(edges.into_iter().map(|edge| (ReplicaId::Edge, edge))).collect())
+    let others = nodes.chain(linked).map(|(id, replica)| (id, WithSelectors::new(replica, &Rights::none())));
+    Ok(others.chain(edges.into_iter().map(|edge| (ReplicaId::Edge, edge))).collect())
 }
 
 fn describe_node(cluster: &Cluster, member: &Member) -> Replica {
@@ -253,7 +247,7 @@ fn describe_node(cluster: &Cluster, member: &Member) -> Replica {
 }
 
 /// All edges that were enrolled or steered, or that a node has heard of since its start.
-async fn edges(Services { node, access, sync, .. }: &Services) -> Result<Vec<Replica>, Problem> {
+async fn edges(Services { node, access, sync, .. }: &Services) -> Result<Vec<WithSelectors<Replica>>, Problem> {
     let mut known: BTreeMap<Origin, KnownEdge> = BTreeMap::new();
     for (name, edge) in access.edges().await? {
         known.entry(name).or_default().stored = Some(edge);
@@ -276,8 +270,9 @@ struct KnownEdge {
 }
 
 impl KnownEdge {
-    fn describe(self, name: Origin, sync: &SyncService, now_ms: u64) -> Result<Replica, Problem> {
-        let Self { stored, contact, control } = self;
+    fn describe(self, name: Origin, sync: &SyncService, now_ms: u64) -> Result<WithSelectors<Replica>, Problem> {
+        let Self { stored, mut contact, control } = self;
+        let app = contact.as_mut().and_then(SyncService::take_app).filter(|app| !app.is_empty());
         let lag = contact.as_ref().map(|contact| sync.lag(contact)).transpose()?.flatten();
         let blocked = stored.as_ref().is_some_and(|edge| edge.blocked);
         let silence = contact.as_ref().map(|contact| Duration::from_millis(now_ms.saturating_sub(contact.at_ms)));
@@ -300,15 +295,16 @@ impl KnownEdge {
         let report = contact.and_then(|contact| contact.report);
         let has_stranded = report.as_ref().is_some_and(|report| report.stranded > 0);
         let stranded = has_stranded.then(|| "it has stranded changes: run `skerry-edge stranded` there".to_owned());
-        Ok(Replica {
+        let replica = Replica {
             enrolled: stored.as_ref().map(|edge| milliseconds(edge.enrolled_ms)),
             blocked,
-            may: stored.map(|edge| edge.rights.into()),
+            may: stored.as_ref().map(|edge| edge.rights.clone().into()),
             last_contact,
             lag_ms: lag.map(|lag| u64::try_from(lag.as_millis()).unwrap_or(u64::MAX)),
             advice: advice.into_iter().chain(stranded).collect(),
             report,
             ..Replica::new(name, ReplicaKind::Edge, state)
-        })
+        };
+        Ok(WithSelectors { app, ..WithSelectors::new(replica, &stored.map_or_else(Rights::none, |edge| edge.rights)) })
     }
 }

@@ -20,11 +20,14 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         }
         // These routes check themselves which documents an entry names.
         (_, ["v1", "stranded-documents", ..]) => return Ok(Needed::Credentials),
-        (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _]) => Right::Monitor,
+        (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _] | ["v1", "collections", _, "size"]) => {
+            Right::Monitor
+        }
         (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {
             Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))
         }
+        (true, ["v1", "collections", name, "expiry"]) => return Ok(Needed::Some(Some(name.parse()?))),
         (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),
         (true, ["v1", "plugins"] | ["v1", "sync", "events"]) => Right::Read(None),
         // Edges run the plugins of their collections.

@@ -282,6 +282,11 @@ impl PeerServer {
             Request::ReadIndex if let Some(effect) = with.effect => {
                 answer(node.log_further_here(shard, effect).await, |done| Response::Token(Box::new(done)))
             }
+            Request::ReadIndex if let Some((scope, ids)) = &with.erase => {
+                answer(self.services.lifecycle().erase_here(shard, *scope, ids).await, |done| {
+                    Response::Token(Box::new(done))
+                })
+            }
             Request::ReadIndex => reached(self.node().local_read_index(shard).await),
             Request::Reader(from, request) => match node.answer_reader(shard, ReaderId::Node(from), request).await {
                 Ok(reply) => Response::Reader(reply),

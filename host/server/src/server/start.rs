@@ -258,7 +258,7 @@ pub async fn start_with(
         votes_from: Instant::now() + wait,
     });
     let metrics = Metrics::new(node.log_counters());
-    let documents = DocumentService::new(node, evaluator, live, options.retention.renewal);
+    let documents = DocumentService::new(node, evaluator, live, options.retention.renewal).retaining(options.retention);
     let random = Arc::clone(&options.random);
     let services = Services::new(documents, options.audit, options.archive, options.links, options.answers, random);
     metrics.include(TransactionMetrics {

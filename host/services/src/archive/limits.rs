@@ -75,3 +75,5 @@ const _: () = assert!(ARCHIVE_OBJECT_BYTES_MAX > 2 * BASE_CHUNK_BYTES + RECORD_B
 const _: () = assert!(ARCHIVE_PATIENCE.as_secs() > STORE_TIMEOUT.as_secs());
 const _: () = assert!(STORE_TIMEOUT.as_secs() > DELEGATED_UPLOAD_WAIT.as_secs());
 const _: () = assert!(NODE_BULK_SILENCE_MAX.as_secs() > STORE_TIMEOUT.as_secs());
+/// Markers of erased documents in one object.
+pub(super) const MARKERS_MAX: usize = 1_000;

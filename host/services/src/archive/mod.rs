@@ -35,6 +35,7 @@ pub mod backups;
 pub mod base;
 mod delegated;
 pub mod encryption;
+mod erasures;
 pub mod folder;
 pub mod inventory;
 pub mod limits;
@@ -201,6 +202,8 @@ struct Inner {
     last_proof: Mutex<Option<u64>>,
     /// Whether the archive has a note about a damaged or lost object. Only known at the leader of shard 0.
     is_refused: AtomicBool,
+    /// For each archive and shard, the last erasure whose marker is known to be stored.
+    marked: Mutex<std::collections::BTreeMap<(String, ShardId), skerry_model::VersionId>>,
     /// Gaps that this node has logged.
     gaps: AtomicU64,
 }
@@ -212,6 +215,7 @@ impl ArchiveService {
             node,
             options,
             open: Mutex::default(),
+            marked: Mutex::default(),
             shards,
             last_base: Mutex::default(),
             last_proof: Mutex::default(),

@@ -44,6 +44,11 @@ impl Line {
         format!("{self}/refused")
     }
 
+    /// The folder with the markers of erased documents. It belongs to all timelines, and is never pruned.
+    pub(super) fn markers(&self) -> String {
+        format!("{}/erased", self.cluster)
+    }
+
     /// The folder with the restore points.
     #[must_use]
     pub fn points(&self) -> String {

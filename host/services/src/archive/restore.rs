@@ -6,7 +6,8 @@
 //!    be the same as in the cluster that wrote the archive.
 //! 3. [`StoppedNode::make_sole_member`] makes the folder a cluster of one node, on a new timeline.
 //!
-//! Access that the archive knows to have ended after the moment stays ended (`restore/access.rs`).
+//! Access that the archive knows to have ended after the moment stays ended (`restore/access.rs`), and erased
+//! documents stay erased (`erasures.rs`).
 //!
 //! All this happens in an [`UnfinishedFolder`].
 
@@ -436,6 +437,8 @@ impl Archive {
                 progress.done += segment_bytes;
                 tell(progress);
             }
+            let erased = super::erasures::erase_again(&self.store, self.line, &mut machine, &replica).await;
+            erased.map_err(|source| Error::Apply { shard: shard.shard, source })?;
             last = last.max(replica.progress().scn);
         }
         writer.flush().await?;

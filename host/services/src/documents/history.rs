@@ -16,7 +16,7 @@ use crate::env::executor::compute;
 use crate::evaluate::{etag, may_read, may_read_newest, storage_problem};
 use crate::node::steps::known;
 use crate::shard::catalog::Catalog;
-use crate::shard::keys::version;
+use crate::shard::keys::{erasure, version};
 use crate::shard::read::{self, Error};
 
 /// A request for a page of a document's versions.
@@ -92,13 +92,13 @@ impl Reader {
     fn page(&self, newest: VersionId, wanted: &HistoryRequest) -> Result<HistoryWithUsers, Error> {
         let limit = Limit { rows: wanted.limit, bytes: SCAN_BYTES_TARGET };
         let mut page = HistoryWithUsers { versions: Vec::new(), cursor: None };
-        let mut bytes = 0;
+        let (mut bytes, floor) = (0, erasure::floor(&self.rows, self.collection, &self.key)?);
         for (id, row) in read::version_rows(&self.rows, self.collection, &self.key, newest, limit)? {
-            if bytes >= SCAN_BYTES_TARGET {
+            if bytes >= SCAN_BYTES_TARGET || id < floor {
                 break;
             }
             let stored = version::decode(&row)?;
-            page.cursor = stored.previous.map(|previous| previous.to_string());
+            page.cursor = stored.previous.filter(|previous| *previous >= floor).map(|previous| previous.to_string());
             let view = match wanted.with_values || self.rights.is_some() {
                 true => read::version(&self.rows, self.collection, &self.key, id)?.view,
                 false => None,

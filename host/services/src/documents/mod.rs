@@ -14,6 +14,7 @@ mod recent;
 #[doc(hidden)]
 pub mod refused;
 pub mod requests;
+mod rewrite;
 mod roster;
 mod schemas;
 pub mod sweep;
@@ -65,7 +66,7 @@ pub struct DocumentService {
     live: Arc<LiveDocuments>,
     recent: Arc<RecentReads>,
     contacted: Arc<ContactedEdges>,
-    renewal: RenewalRule,
+    pub(crate) retention: sweep::Retention,
 }
 
 impl DocumentService {
@@ -92,8 +93,14 @@ impl DocumentService {
             live,
             recent,
             contacted: Arc::default(),
-            renewal,
+            retention: sweep::Retention { renewal, ..sweep::Retention::default() },
         }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retaining(self, retention: sweep::Retention) -> Self {
+        Self { retention, ..self }
     }
 
     pub fn node(&self) -> &Node {
@@ -134,7 +141,7 @@ impl DocumentService {
             now_ms: self.node.clock().now_ms(),
             resolvers: Arc::clone(self.evaluator.plugins()) as _,
             health: Arc::clone(self.evaluator.health()),
-            renewal: self.renewal,
+            renewal: self.retention.renewal,
         }
     }
 

@@ -152,6 +152,19 @@ impl DocumentService {
         check_horizon(shard, scn, limit)
     }
 
+    /// According to the rows of this node.
+    pub(crate) fn is_any_erased<'a>(&self, all: impl IntoIterator<Item = &'a Address>) -> Result<bool, read::Error> {
+        for at in all {
+            let state = &self.node.shard_of(&at.collection, &at.key).state;
+            if let Some(known) = state.catalog().collection(&at.collection)
+                && read::head(&state.store(), known.id, &at.key)?.is_some_and(|head| head.is_erased())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The plugin that judged the writes to a collection at a moment.
     #[doc(hidden)]
     pub async fn rule_as_of(&self, name: &CollectionName, moment: &Moment) -> Result<Option<PluginName>, Problem> {

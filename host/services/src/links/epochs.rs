@@ -16,9 +16,8 @@ use tokio::time::sleep;
 
 use super::LinkService;
 use super::limits::{LINK_POLL, PURGED_EVERY};
-use crate::documents::latches::Latching;
 use crate::documents::limits::SCAN_STEP;
-use crate::documents::write_path::{Footprint, Loader};
+use crate::documents::write_path::Loader;
 use crate::evaluate::{Context, WorkingDocument, purge_shared};
 use crate::messages::link::LinkRequest;
 use crate::node::Shard;
@@ -26,9 +25,9 @@ use crate::node::refused::Refused;
 use crate::shard::catalog::Collection;
 use crate::shard::keys::head::{self, Head};
 use crate::shard::keys::lineage;
-use crate::shard::read;
 use crate::shard::record::DocumentEffect;
 use crate::shard::transaction::earlier;
+use crate::shard::{DocumentId, read};
 
 type Renewal = fn(&Context, &Collection, WorkingDocument) -> Result<Option<DocumentEffect>, Problem>;
 
@@ -61,21 +60,15 @@ impl LinkService {
         shard: &Shard,
         at: &Address,
         renewal: Renewal,
-        due: impl FnOnce(&Head) -> bool + Send + 'static,
+        due: impl Fn(&Head) -> bool + Send + Sync + 'static,
     ) -> Result<(), Refused> {
         let id = (self.documents.collection_here(shard, &at.collection).await?, at.key.clone());
-        let footprint = Footprint::writing([id.clone()]);
-        let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
-        let attempt = write.attempt().await?;
-        let permit = attempt.permit([&id], attempt.stored_bytes([&id])?).await;
-        let renew = move |loader: &mut Loader| {
-            let (working, context) = (loader.load(&id)?, &loader.context);
-            let (_, collection) = context.catalog.collection_by_id(id.0).expect("the document was loaded from it");
-            let is_due = collection.is_home(context.cluster) && working.head().is_some_and(due);
+        let renew = move |loader: &mut Loader, id: &DocumentId, collection: &Collection| {
+            let (working, context) = (loader.load(id)?, &loader.context);
+            let is_due = collection.is_home(context.cluster) && working.head().is_some_and(&due);
             if is_due { renewal(context, collection, working) } else { Ok(None) }
         };
-        let effect = attempt.evaluate(permit, renew).await??;
-        attempt.propose(attempt.record(effect), []).await.map(drop)
+        self.documents.rewrite(shard, &[id], Arc::new(renew)).await.map(drop)
     }
 
     /// Purges the documents that were deleted before the `window`, while this node leads the shard. Runs until the node stops.
@@ -123,7 +116,7 @@ impl LinkService {
 }
 
 fn is_old_tombstone(head: &Head, before: Scn) -> bool {
-    !head.live && head.conflicts == 0 && head.version.scn < before
+    !head.live && !head.is_erased() && head.conflicts == 0 && head.version.scn < before
 }
 
 /// The documents to purge among the first heads of a range, and the rest of the range.

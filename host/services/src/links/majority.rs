@@ -24,6 +24,12 @@ pub fn is_majority(configured: &BTreeSet<ClusterId>, having: &BTreeSet<ClusterId
 }
 
 impl LinkService {
+    /// Whether a linked cluster has confirmed a version of a document.
+    pub(crate) fn is_confirmed_by(&self, cluster: ClusterId, at: &Address, version: VersionId) -> bool {
+        let shard = self.node.shard_of(&at.collection, &at.key).id;
+        self.reports.latest(cluster).shards.get(&shard).is_some_and(|report| report.has(at, version))
+    }
+
     /// This cluster and all that are linked with it, and those of them that satisfy `counts`. This one always does.
     fn clusters_where(&self, counts: impl Fn(ClusterId) -> bool) -> (BTreeSet<ClusterId>, BTreeSet<ClusterId>) {
         let own = self.own_id();

@@ -1,7 +1,7 @@
 //! Reads one document of a shared collection in the form in which linked clusters get it.
 
 use skerry_model::engine::lineage::Lineage;
-use skerry_model::engine::{Delta, state};
+use skerry_model::engine::{Delta, Version, state};
 use skerry_model::policy::EngineKind;
 use skerry_model::{CollectionId, CollectionName, DocumentKey, VersionId};
 use skerry_store::{Direction, Limit, OrderedStore};
@@ -10,7 +10,7 @@ use crate::messages::link::{LinkedContent, LinkedDocument, LinkedFacts, ViewHash
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::claims::Claims;
 use crate::shard::keys::head::Head;
-use crate::shard::keys::{change, lineage, version};
+use crate::shard::keys::{change, erasure, lineage, version};
 use crate::shard::mistake::Mistake;
 use crate::shard::read::{self, Error, VersionedView};
 
@@ -71,8 +71,12 @@ impl<'a> StoredDocument<'a> {
 
     pub(super) fn at(&self, id: VersionId) -> Result<StoredVersion, Error> {
         let Self { rows, collection, key, head, .. } = self;
+        if id != head.version && id < erasure::floor(*rows, *collection, key)? {
+            return self.at(head.version);
+        }
         let stored = read::version(*rows, *collection, key, id)?;
         let (version, whole) = match (self.engine, stored.version.ancestry.revision()) {
+            _ if head.is_erased() => (Version::default(), Some(LinkedContent::Deltas(Vec::new()))),
             (EngineKind::Json, _) => (stored.version.seen.clone().unwrap_or_default(), None),
             // Without an ancestry, only the head has the revision.
             (EngineKind::Strict, None) if id != head.version => return self.at(head.version),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
+use skerry_channel::envelope::RequestAdditions;
 use skerry_channel::message::{Pull, Report};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_model::problem::Problem;
@@ -12,13 +13,18 @@ use skerry_model::{Origin, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::SyncService;
+use super::limits::APP_CHARS_MAX;
 use crate::consensus::network::message::{Request, Response};
 use crate::evaluate::storage_problem;
 use crate::messages::sync::Contact;
+use crate::shard::format::Format;
 use crate::shard::keys::feed;
 use crate::shard::limits::VERSION_CHARS_MAX;
 use crate::shard::read;
 use crate::sync::limits::{CONTACTS_MAX, TRANSIENT_CONTACT_KEPT_MS, TRANSIENT_CONTACTS_MAX};
+
+/// A contact cannot get a further field, so the application follows the edge's version in the same text.
+const BEFORE_APP: char = '\u{1f}';
 
 /// The latest contact of each edge with this node. Of too many edges, some are forgotten.
 pub(super) struct Contacts {
@@ -34,9 +40,11 @@ impl Default for Contacts {
 }
 
 impl Contacts {
-    pub(super) fn note(&self, pull: &Pull, now_ms: u64) {
+    fn note(&self, pull: &Pull, app: Option<&str>, now_ms: u64) {
         let report = pull.report.clone().map(|report| {
-            let version = report.version.chars().take(VERSION_CHARS_MAX).collect();
+            let plain = |text: &str, most| text.chars().filter(|it| !it.is_control()).take(most).collect::<String>();
+            let mut version = plain(&report.version, VERSION_CHARS_MAX);
+            version.extend(app.map(|app| format!("{BEFORE_APP}{}", plain(app, APP_CHARS_MAX))));
             Report { version, ..report }
         });
         let read = pull.cursors.iter().map(reached).collect();
@@ -70,6 +78,22 @@ fn reached(cursor: &Cursor) -> Option<VersionId> {
 }
 
 impl SyncService {
+    pub(super) fn note_contact(&self, pull: &Pull, with: &RequestAdditions) {
+        let is_new = *with != RequestAdditions::default()
+            && self.node.catalog_shard().state.catalog().format >= Format::SELECTORS;
+        self.contacts.note(pull, is_new.then(|| with.app.as_deref().unwrap_or_default()), self.node.clock().now_ms());
+    }
+
+    /// Takes the application out of a contact. It is empty if the edge has named none, and `None` before protocol 3.
+    #[doc(hidden)]
+    pub fn take_app(contact: &mut Contact) -> Option<String> {
+        let report = contact.report.as_mut()?;
+        let (version, app) =
+            report.version.split_once(BEFORE_APP).map(|(version, app)| (version.to_owned(), app.to_owned()))?;
+        report.version = version;
+        Some(app)
+    }
+
     /// The edges that this node has heard of since its start. Of the transient ones, only the latest.
     pub fn contacts(&self) -> Vec<(Origin, Contact)> {
         self.contacts.all(self.node.clock().now_ms())

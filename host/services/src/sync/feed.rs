@@ -189,11 +189,14 @@ impl Feed<'_> {
         manifest: Option<&Manifest>,
         add: impl Fn(Option<&DocumentId>, Vec<StoredHead>) -> Result<Vec<StoredHead>, E>,
     ) -> Result<Option<Batch>, E> {
+        let copy = |position| {
+            Ok::<_, E>(self.with_erased(self.copy(from, position, subscription, manifest, add)?, subscription)?)
+        };
         match &from.position {
             Position::Start => {
                 // After the copy the receiver reads the feed from here.
                 let feed_after = self.progress.feed_end();
-                let batch = self.copy(from, (feed_after, None), subscription, manifest, add)?;
+                let batch = copy((feed_after, None))?;
                 // With a manifest not all documents are sent, so their number would say nothing about the copy's size.
                 let counted =
                     (manifest.is_none() && self.selection.is_none()).then(|| self.count(subscription)).transpose()?;
@@ -201,11 +204,34 @@ impl Feed<'_> {
             }
             // This node has applied less than the node where the copy began, so it cannot continue the copy yet.
             Position::Copy { feed_after, .. } if feed_after.ordinal.index > self.progress.index => Ok(None),
-            Position::Copy { feed_after, after } => {
-                self.copy(from, (*feed_after, Some(after)), subscription, manifest, add).map(Some)
-            }
+            Position::Copy { feed_after, after } => copy((*feed_after, Some(after))).map(Some),
             Position::Feed { after } => Ok(self.changes(from, *after, subscription)?),
         }
+    }
+
+    /// Sends the erased ones among the documents that are gone, because the receiver must do more than drop them.
+    fn with_erased(&self, mut batch: Batch, subscription: &Subscription) -> Result<Batch, Error> {
+        let Some(gone) = &mut batch.gone else { return Ok(batch) };
+        for (collection, key) in std::mem::take(gone) {
+            let may_send = self.coverage(subscription, collection, &key) != Coverage::Outside;
+            match read::stored_head(self.rows, collection, &key)?.filter(|stored| may_send && stored.head.is_erased()) {
+                Some(stored) => {
+                    batch.documents.push(self.document(&stored, stored.newest(self.rows)?, VersionId::ZERO, None)?)
+                }
+                None => gone.push((collection, key)),
+            }
+        }
+        if batch.documents.len() > PULL_DOCUMENTS_MAX
+            && let Position::Copy { feed_after, .. } | Position::Feed { after: feed_after } = batch.to.position
+        {
+            let id = |document: &Document| (document.collection, document.key.clone());
+            batch.documents.sort_by_cached_key(id);
+            batch.documents.truncate(PULL_DOCUMENTS_MAX);
+            let after = id(&batch.documents[PULL_DOCUMENTS_MAX - 1]);
+            gone.retain(|id| *id <= after);
+            batch.to.position = Position::Copy { feed_after, after };
+        }
+        Ok(batch)
     }
 
     /// Counts the live documents that a subscription covers. Stops after about [`COPY_COUNTED_MAX`] documents.

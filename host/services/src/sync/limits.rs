@@ -62,3 +62,5 @@ pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const BACKLOG_COUNTED_MAX: usize = 100_000;
 /// Pushes a day that a node takes from a user without any right to write, to shards that do not know the edge yet.
 pub(crate) const DEMOTED_FIRST_PUSHES_MAX: u32 = 256;
+/// Characters that are kept of the name of an edge's application.
+pub(super) const APP_CHARS_MAX: usize = 100;

@@ -6,6 +6,7 @@ mod control;
 pub(crate) mod cut;
 pub mod feed;
 pub mod frames;
+mod inquiry;
 mod joint;
 pub mod limits;
 pub(crate) mod link_requests;

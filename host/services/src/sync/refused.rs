@@ -72,7 +72,10 @@ impl SyncService {
         let mut by_home = BTreeMap::<_, Vec<_>>::new();
         for (ticket, work) in report.offers.iter().filter(|(_, work)| may_list(work)) {
             let home = self.node.shard_of(&work.writes[0].at.collection, &work.writes[0].at.key);
-            if self.home(ticket) == Some(home.id) && self.fate(ticket)? == WorkFate::Absent {
+            if self.home(ticket) == Some(home.id)
+                && self.fate(ticket)? == WorkFate::Absent
+                && !self.documents.is_any_erased(work.writes.iter().map(|write| &write.at))?
+            {
                 by_home.entry(home.id).or_default().push((ticket.id(), work));
             }
         }
@@ -115,7 +118,7 @@ impl SyncService {
         Ok(fate)
     }
 
-    async fn read_aside<T: Send + 'static>(
+    pub(super) async fn read_aside<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T, read::Error> + Send + 'static,
     ) -> Result<T, Problem> {

@@ -105,6 +105,9 @@ impl Feed<'_> {
         after: VersionId,
     ) -> Result<Update, Error> {
         let StoredHead { collection, key, head, .. } = stored;
+        if head.is_erased() {
+            return self.document(stored, seen, VersionId::ZERO, None).map(Update::Document);
+        }
         let gone = |version: VersionId| Ok(Update::Gone((*collection, key.clone()), version.scn));
         if !self.selects(*collection, key, seen.view.as_ref()) && !FurtherMistake::EntryDecides.is_made() {
             return gone(seen.id);
@@ -123,7 +126,7 @@ impl Feed<'_> {
     }
 
     fn selects_at(&self, id: CollectionId, key: &DocumentKey, version: VersionId) -> Result<bool, Error> {
-        let view = read::version_at(self.rows, id, key, version)?.and_then(|found| found.view);
+        let view = read::stored_version_at(self.rows, id, key, version)?.and_then(|found| found.view);
         Ok(self.selects(id, key, view.as_ref()))
     }
 

@@ -90,6 +90,13 @@ impl SyncService {
                     None,
                 ));
             }
+            message::Request::Pull(pull) if let Some(inquiry) = with.inquiry.clone() => {
+                let with = Box::pin(self.answer_inquiry(inquiry, &pull.replica, Arc::clone(&sender.rights))).await?;
+                return Ok((
+                    AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with },
+                    None,
+                ));
+            }
             message::Request::Pull(_) if with.rights.is_some_and(|known| known != sender.rights.digest()) => {
                 let detail = format!("the rights of {sender} have changed");
                 Answer::Refused(Refusal { kind: RIGHTS_CHANGED.to_owned(), detail })
@@ -110,7 +117,7 @@ impl SyncService {
                     // Then no catalog is newer.
                     pull.catalog = CatalogVersion::new(u64::MAX);
                 }
-                self.contacts.note(&pull, self.node.clock().now_ms());
+                self.note_contact(&pull, &with);
                 let (pulled, reserved) = self.pull(pull, &with).await?;
                 return Ok((if with.shows.is_some() { self.with_rules(pulled, sender) } else { pulled }, reserved));
             }

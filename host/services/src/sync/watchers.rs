@@ -254,7 +254,12 @@ impl SyncService {
 fn views(rows: &dyn OrderedStore, version: VersionId, entry: &feed::Entry) -> Option<Vec<View>> {
     let mut views = Vec::new();
     for version in entry.previous.into_iter().chain([version]) {
-        views.extend(read::version(rows, entry.collection, &entry.key, version).ok()?.view);
+        views.extend(
+            read::stored_version_at(rows, entry.collection, &entry.key, version)
+                .ok()?
+                .filter(|it| it.id == version)?
+                .view,
+        );
     }
     Some(views)
 }

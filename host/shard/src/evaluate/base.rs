@@ -13,6 +13,7 @@ use skerry_store::OrderedStore;
 
 use super::rights::{WriteRights, may_read};
 use super::{Context, WorkingDocument, chooser, schema, storage_problem};
+use crate::shard::keys::erasure;
 
 use crate::shard::read::{self, Error};
 
@@ -61,7 +62,8 @@ pub(super) fn find<'a>(
         Error::Missing { .. } => unknown(),
         error => storage_problem(&error),
     })?;
-    if !may_read(rights, &context.catalog, (collection.id, working.key()), found.view.as_ref()) {
+    let floor = erasure::floor(rows, collection.id, working.key()).map_err(|error| storage_problem(&error))?;
+    if id < floor || !may_read(rights, &context.catalog, (collection.id, working.key()), found.view.as_ref()) {
         return Err(unknown());
     }
     let past = PastVersion {

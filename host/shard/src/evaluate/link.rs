@@ -5,7 +5,6 @@ mod epochs;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use skerry_model::Timeline;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::is_other_copy;
 use skerry_model::engine::lineage::EpochId;
@@ -14,6 +13,7 @@ use skerry_model::engine::{self, Delta, MergeDocument, Version};
 use skerry_model::policy::Chooser;
 use skerry_model::policy::ConflictCount;
 use skerry_model::problem::Problem;
+use skerry_model::{Epoch, Timeline};
 use skerry_store::OrderedStore;
 
 use super::reissue::Deduplication;
@@ -26,6 +26,7 @@ use crate::evaluate::limits::{BACKLOG_AGE_MS, LINKED_EPOCH_MAX, LINKED_VERSION_B
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
 use crate::shard::catalog::Collection;
 use crate::shard::claims::Claims;
+use crate::shard::format::Format;
 use crate::shard::keys::feed::Received;
 use crate::shard::keys::reissued::{self, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
@@ -53,6 +54,13 @@ pub fn evaluate_linked_with_rows(
 ) -> LinkEvaluation {
     let held =
         |reason| LinkEvaluation { outcome: MergeOutcome::Held(reason), effect: None, working: None, notes: Vec::new() };
+    if working.epoch().max(document.epoch) == Epoch::ERASED {
+        if context.catalog.format < Format::SELECTORS {
+            return held("it is erased, and this cluster has not completed its upgrade".to_owned());
+        }
+        let effect = super::removal::erase(working.place(), working.head(), context.time_ms());
+        return LinkEvaluation { outcome: MergeOutcome::Complete, effect, working: None, notes: Vec::new() };
+    }
     let deduplication = Deduplication::new(context, collection, &working);
     let mut merge = LinkedMerge {
         context,

@@ -13,6 +13,8 @@ pub mod query;
 #[doc(hidden)]
 pub mod refused;
 mod reissue;
+#[doc(hidden)]
+pub mod removal;
 mod renew;
 mod review;
 mod rights;

@@ -10,6 +10,7 @@ use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied;
 use skerry_channel::push::receiver::Watermark;
+use skerry_model::Epoch;
 use skerry_model::engine::json::has_claims;
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
@@ -139,8 +140,11 @@ pub fn judge_documents_within(
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
         let rights = sender.to(context, collection);
-        if let Err(Problem { kind, detail, .. }) = rights.check_present(&working) {
-            let verdict = Verdict::Refused(refusal(kind, detail));
+        let refused = match working.epoch() {
+            Epoch::ERASED => Some(Refusal::erased()),
+            _ => rights.check_present(&working).err().map(|problem| refusal(problem.kind, problem.detail)),
+        };
+        if let Some(verdict) = refused.map(Verdict::Refused) {
             judged.verdicts.extend(changes.iter().map(|(at, _)| (*at, verdict.clone())));
             continue;
         }
@@ -566,7 +570,7 @@ mod tests {
             sequence: 1,
             collection: CollectionId::new(collection),
             key: DocumentKey::new("d").unwrap(),
-            epoch: skerry_model::Epoch::default(),
+            epoch: Epoch::default(),
             time_ms: 0,
             delta: Delta::default(),
             original: None,

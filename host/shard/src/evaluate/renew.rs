@@ -133,7 +133,7 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
     }
 }
 
-/// Lets a shared document begin a new epoch, however short its past is. A deleted json document loses its content.
+/// Lets a merge document begin a new epoch, however short its past is. A deleted json document loses its content.
 ///
 /// # Errors
 /// A problem if that is impossible at the moment.
@@ -167,7 +167,7 @@ pub fn purge_shared(
 }
 
 impl WorkingDocument {
-    /// Adds a version that begins the next epoch of a shared document. The present one ends with this `content`.
+    /// Adds a version that begins the next epoch. The present one ends with this `content`.
     pub(super) fn end_epoch(
         &mut self,
         context: &Context,
@@ -209,7 +209,13 @@ impl WorkingDocument {
         };
         self.push(&context.core, time_ms, new, Some(deltas));
         let next = self.merge.take().expect("it was there above");
-        self.begin_epoch(context, collection, (next, created), self.epoch, Some(self.lineage.clone()));
+        self.begin_epoch(
+            context,
+            collection,
+            (next, created),
+            self.epoch,
+            collection.shared().map(|_| self.lineage.clone()),
+        );
         Ok(())
     }
 

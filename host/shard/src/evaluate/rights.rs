@@ -59,7 +59,13 @@ pub struct Sender {
 
 impl Sender {
     pub(super) fn to<'a>(&'a self, context: &'a Context, collection: &'a Collection) -> WriteRights<'a> {
-        WriteRights { rights: self.rights.as_deref(), writer: self.writer.as_ref(), context, collection }
+        WriteRights {
+            rights: self.rights.as_deref(),
+            writer: self.writer.as_ref(),
+            is_judged: true,
+            context,
+            collection,
+        }
     }
 }
 
@@ -68,6 +74,8 @@ impl Sender {
 pub(super) struct WriteRights<'a> {
     pub(super) rights: Option<&'a Rights>,
     pub(super) writer: Option<&'a User>,
+    /// `false` for a write of the core itself, which no write rule judges.
+    pub(super) is_judged: bool,
     pub(super) context: &'a Context,
     pub(super) collection: &'a Collection,
 }

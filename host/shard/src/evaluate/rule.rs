@@ -17,7 +17,11 @@ const MISTAKES: [FurtherMistake; 3] =
 
 impl WriteRights<'_> {
     pub(super) fn has_rule(self) -> bool {
-        self.context.catalog.rule_digest(self.collection.id).is_some()
+        self.rule_digest().is_some()
+    }
+
+    fn rule_digest(self) -> Option<skerry_model::PluginDigest> {
+        self.context.catalog.rule_digest(self.collection.id).filter(|_| self.is_judged)
     }
 
     /// Judges a write whose writer saw `before`.
@@ -55,7 +59,7 @@ impl WriteRights<'_> {
     }
 
     fn ask(self, key: &DocumentKey, ask: impl FnOnce(&RuleCheck<'_>) -> Result<(), Problem>) -> Result<(), Problem> {
-        let Some(digest) = self.context.catalog.rule_digest(self.collection.id) else { return Ok(()) };
+        let Some(digest) = self.rule_digest() else { return Ok(()) };
         let Some((writer, roles)) = self.writer.map(User::as_str).zip(self.writer.and_then(User::roles)) else {
             return Err(not_now(
                 "the node that took this write does not know of write rules yet: try again".to_owned(),

@@ -121,7 +121,13 @@ impl PartBuilder<'_> {
             return Err(changed());
         }
         self.evaluation.folds.extend(fold.map(|fold| (working.place(), fold)));
-        let rights = WriteRights { rights: self.rights, writer: plan.user.as_ref(), context: self.context, collection };
+        let rights = WriteRights {
+            is_judged: true,
+            rights: self.rights,
+            writer: plan.user.as_ref(),
+            context: self.context,
+            collection,
+        };
         let change = write_all(self.rows, rights, &mut working, plan)?;
         renew_if_overgrown(self.context, collection, &mut working);
         self.add_written(plan, collection, working, change, evaluated)
@@ -258,8 +264,12 @@ pub fn try_writes_within(
 ) -> Result<Trial, Problem> {
     let (mut working, _) = load(rows, context, collection, plan, None)?;
     let seen = working.head().map(|head| head.version).into();
-    let last =
-        write_each(rows, WriteRights { rights, writer: plan.user.as_ref(), context, collection }, &mut working, plan);
+    let last = write_each(
+        rows,
+        WriteRights { is_judged: true, rights, writer: plan.user.as_ref(), context, collection },
+        &mut working,
+        plan,
+    );
     Ok(Trial { seen, result: last.map(|change| (working, change)) })
 }
 

@@ -336,7 +336,7 @@ impl WorkingDocument {
         self.exists.then(|| self.newest_etag(context))
     }
 
-    /// The same, also for a deleted document with an open question.
+    /// Like [`Self::etag`], also for a deleted document with an open question.
     pub(super) fn etag_to_settle(&self, context: &Context) -> Option<ETag> {
         (self.exists || self.conflicts.open() > 0).then(|| self.newest_etag(context))
     }

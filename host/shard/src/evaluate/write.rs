@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use skerry_model::Scn;
 use skerry_model::document::{self, View};
 use skerry_model::engine::rebase::LateMerge;
 use skerry_model::engine::{self, AssessedView, Basis, Delta, Settling, Version, Write, WriteContext};
 use skerry_model::policy::{Chooser, ConflictCount, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, DocumentChange, WriteRequest};
+use skerry_model::{Epoch, Scn};
 use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
@@ -135,6 +135,9 @@ pub(super) fn evaluate(
     request: &WriteRequest,
 ) -> Result<EvaluatedWrite, Problem> {
     let WriteRights { context, collection, .. } = rights;
+    if working.epoch() == Epoch::ERASED {
+        return Err(Problem::erased());
+    }
     if collection.policy.merges() {
         rights.check_present(working)?;
     } else if rights.rights.is_some() {

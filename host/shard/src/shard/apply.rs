@@ -4,6 +4,7 @@
 
 mod changes;
 mod documents;
+mod erasures;
 mod links;
 mod refused;
 
@@ -27,8 +28,8 @@ use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, audit, automerge, catalog, change, decision, edge, ended, feed, fold, head, horizon, issuers, lineage,
-    plugin, token, tombstone, version,
+    archived, audit, automerge, catalog, change, decision, edge, ended, erasure, feed, fold, head, horizon, issuers,
+    lineage, plugin, token, tombstone, version,
 };
 use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
@@ -272,6 +273,10 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             match &record.with {
                 Some(FurtherEffect::ListWork(offered)) => refused::list(&mut batch, rows, offered)?,
                 Some(FurtherEffect::DiscardWork(ids)) => refused::discard(&mut batch, rows, ids)?,
+                Some(FurtherEffect::HideHistory(all)) => erasures::hide_history(&mut batch, rows, all)?,
+                Some(FurtherEffect::Scrubbed(node, timeline, up_to)) => {
+                    erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn)
+                }
                 Some(FurtherEffect::Step(_)) | None => {}
             }
             true
@@ -299,7 +304,8 @@ fn forget_feed(batch: &mut Batch, shard: ShardView<'_>, up_to: Scn) -> Result<Op
 /// Deletes a feed entry that nobody reads any more. If it says that a document was deleted, also deletes all that was
 /// left of the document. Returns the number of deleted rows.
 ///
-/// Something stays of five kinds of documents:
+/// Something stays of six kinds of documents:
+/// - An erased key takes no write again.
 ///
 /// - A linked cluster may come back after any time, and must then hear of the delete.
 /// - A state shows which operations it contains only by their numbers, so a new document under the same key must go on
@@ -325,7 +331,7 @@ fn forget_entry(
     }
     // A question about the delete keeps the document until a person answers it.
     let head = read::head(rows, *id, key)?.filter(|head| head.version == version && !head.live && head.conflicts == 0);
-    let Some(head) = head else { return Ok(1) };
+    let Some(head) = head.filter(|head| !head.is_erased()) else { return Ok(1) };
     let most = Limit { rows: DOCUMENT_ROWS_FORGOTTEN, bytes: DOCUMENT_BYTES_FORGOTTEN };
     let changes = change::of_all_epochs(*id, key);
     let is_long = most.is_reached_by(&rows.scan(&changes, most, Direction::Forward)?);
@@ -450,8 +456,13 @@ fn forget_document(
             range = range.behind(last, Direction::Forward);
         }
     }
+    let erasure = erasure::of(rows, collection, key)?;
+    if erasure.is_some() {
+        batch.delete(erasure::floor_key(collection, key));
+    }
     if let Some((cluster, born_as)) = birthplace {
-        for epoch in (0..=head.epoch.get()).map(Epoch::new) {
+        let last = erasure.filter(|_| head.is_erased()).map_or(head.epoch, |erasure| erasure.epoch);
+        for epoch in (0..=last.get()).map(Epoch::new) {
             batch.delete(automerge::key(&AutomergeId::of(cluster, born_as, None, key, epoch)));
         }
     }

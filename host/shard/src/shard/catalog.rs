@@ -3,6 +3,8 @@
 //! the version that it has reached.
 
 pub mod deletions;
+#[doc(hidden)]
+pub mod expiry;
 pub mod indexes;
 pub mod links;
 mod migrated;
@@ -70,6 +72,8 @@ pub struct Catalog {
     last_index: IndexId,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     rules: BTreeMap<CollectionName, RuleEntry>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    expiries: BTreeMap<CollectionName, expiry::Expiry>,
     #[serde(skip)]
     names: NameIndex,
 }
@@ -644,6 +648,7 @@ impl Catalog {
     fn delete_collection(&mut self, name: &CollectionName) {
         self.restores.take(name, RestoreStep::Abandon);
         self.rules.remove(name);
+        self.expiries.remove(name);
         if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
             self.links.ended.insert(shared.birth, End::Deleted);
         }

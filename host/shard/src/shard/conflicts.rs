@@ -36,7 +36,7 @@ pub(super) fn update(
     Ok(())
 }
 
-/// The same from format 16 on, where the row says whether the conflicts wait. A document that begins to wait gets a new position.
+/// Like [`update`] from format 16 on, where the row says whether the conflicts wait. A document that begins to wait gets a new position.
 pub(super) fn update_count(
     batch: &mut Batch,
     rows: &dyn OrderedStore,

@@ -2,10 +2,12 @@
 //! travels beside a variant that changes nothing, and an envelope without an addition has the bytes of its content.
 
 use serde::{Deserialize, Serialize};
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, Nonce, PluginName};
+use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Nonce, PluginName, Timeline, VersionId};
 
 use super::catalog::CatalogStep;
+use super::catalog::expiry::Expiry;
 use super::format::Format;
+use super::keys::erasure::Erasure;
 use super::keys::refused::ListedWork;
 use super::keys::reissued::Reissued;
 use super::record::{Effect, LinkNote};
@@ -17,6 +19,8 @@ const NO_COLLECTION: CollectionId = CollectionId::new(0);
 pub enum FurtherStep {
     /// Sets or removes the write rule of a collection.
     SetRule { name: CollectionName, plugin: Option<PluginName> },
+    /// Sets or removes the expiry of a collection.
+    SetExpiry { name: CollectionName, expiry: Option<Expiry> },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -27,6 +31,10 @@ pub enum FurtherEffect {
     ListWork(Vec<ListedWork>),
     /// Consumes those of the ids that are listed.
     DiscardWork(Vec<Nonce>),
+    /// Hides the versions of documents before these, which have the whole content.
+    HideHistory(Vec<Erasure>),
+    /// The files of a node have no trace of this shard's erasures up to a version.
+    Scrubbed(NodeId, Timeline, VersionId),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -46,7 +54,7 @@ impl StepEnvelope {
     #[must_use]
     pub const fn collection(&self) -> Option<&CollectionName> {
         match &self.with {
-            Some(FurtherStep::SetRule { name, .. }) => Some(name),
+            Some(FurtherStep::SetRule { name, .. } | FurtherStep::SetExpiry { name, .. }) => Some(name),
             None => self.step.collection(),
         }
     }

@@ -90,3 +90,5 @@ const _: () = assert!(SHARDS_MAX as usize == skerry_channel::limits::SHARDS_MAX)
 pub const LISTED_WORK_MAX: usize = 1_000;
 /// Their bytes together.
 pub const LISTED_WORK_BYTES_MAX: usize = 16 << 20;
+/// Rows that are read at once to count the size of a collection.
+pub(super) const SIZES_STEP_ROWS: usize = 1_024;

@@ -22,6 +22,8 @@ pub mod raft;
 pub mod read;
 pub mod record;
 pub mod runtime;
+#[doc(hidden)]
+pub mod sizes;
 pub mod transaction;
 
 use skerry_model::{CollectionId, DocumentKey};

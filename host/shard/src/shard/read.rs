@@ -217,9 +217,28 @@ pub(crate) fn version_in_row(
     rows: &dyn OrderedStore,
     (collection, key, id): (CollectionId, &DocumentKey, VersionId),
 ) -> Result<VersionedView, Error> {
+    unless_erased(rows, collection, key, stored_version(rows, (collection, key, id))?)
+}
+
+fn stored_version(
+    rows: &dyn OrderedStore,
+    (collection, key, id): (CollectionId, &DocumentKey, VersionId),
+) -> Result<VersionedView, Error> {
     let missing = || Error::Missing { key: key.clone(), version: id };
     let row = rows.get(&version::key(collection, key, id))?.ok_or_else(missing)?;
     with_view(rows, (collection, key, id), &row)
+}
+
+/// A version below the floor of an erasure shows the view of that floor. So no read of the past finds erased content, and none
+/// misses a document of which only the history was erased.
+fn unless_erased(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+    found: VersionedView,
+) -> Result<VersionedView, Error> {
+    let floor = if found.view.is_some() { keys::erasure::floor(rows, collection, key)? } else { VersionId::ZERO };
+    Ok(if found.id < floor { VersionedView { id: found.id, ..version(rows, collection, key, floor)? } } else { found })
 }
 
 /// The version in a row, with its view.
@@ -242,6 +261,17 @@ fn with_view(
 /// # Errors
 /// [`Error`].
 pub fn version_at(
+    rows: &dyn OrderedStore,
+    collection: CollectionId,
+    key: &DocumentKey,
+    at: VersionId,
+) -> Result<Option<VersionedView>, Error> {
+    stored_version_at(rows, collection, key, at)?.map(|found| unless_erased(rows, collection, key, found)).transpose()
+}
+
+/// Like [`version_at`], also if the view is erased. It tells who had the document, and must not be shown.
+#[doc(hidden)]
+pub fn stored_version_at(
     rows: &dyn OrderedStore,
     collection: CollectionId,
     key: &DocumentKey,

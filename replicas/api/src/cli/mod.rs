@@ -311,6 +311,9 @@ impl Source {
     /// [`Error::Read`] also for another encoding, and for a file that is not JSON.
     pub fn read_json(&self, max: usize) -> Result<Vec<u8>, Error> {
         let bytes = self.read(max)?;
+        if let Some(number) = document::rounded_fraction(&bytes) {
+            remark(&format!("warning: {}", document::rounding_notice(number)));
+        }
         if let Self::Text(text) = self {
             if Path::new(text).is_file() && document::parse_value(&bytes).is_err() {
                 let source = io::Error::other(format!("it is not JSON; to read the file, write @{text}"));

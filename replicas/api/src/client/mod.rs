@@ -8,6 +8,7 @@ mod error;
 mod events;
 mod exchange;
 mod issuers;
+mod lifecycle;
 mod queries;
 mod replicas;
 mod resolvers;

@@ -28,6 +28,9 @@ pub(crate) struct ProblemBody {
     /// If a schema has refused the write: the keyword that the value breaks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
+    /// A finer name beside the type: `erased` for a write to an erased document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 impl From<&Problem> for ProblemBody {
@@ -40,6 +43,7 @@ impl From<&Problem> for ProblemBody {
             status: status(problem.kind),
             detail: problem.detail.clone(),
             outcome: problem.outcome,
+            reason: problem.is_erased().then(|| skerry_model::problem::ERASED.to_owned()),
             path,
             rule,
         }

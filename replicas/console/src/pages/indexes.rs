@@ -1,8 +1,9 @@
-//! Lists, creates and drops the indexes of a collection.
+//! Lists, creates and drops the indexes of a collection, and shows the sizes of both.
 
 use axum::http::Method;
 use bytes::Bytes;
 use maud::{Markup, html};
+use skerry_api::lifecycle::CollectionSize;
 use skerry_model::limits::NAME_CHARS_MAX;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionName, IndexName};
@@ -11,7 +12,7 @@ use skerry_query::{IndexList, IndexState, IndexStatus};
 use super::collections::{self, Tab};
 use super::filter::{list, list_text};
 use crate::api::{Api, json};
-use crate::html::{Form, button, count, done, table, text};
+use crate::html::{Form, button, count, done, size, table, text};
 use crate::links::Action;
 
 pub(super) fn path(collection: &CollectionName) -> String {
@@ -45,6 +46,12 @@ pub(super) fn page(api: &Api, name: &CollectionName) -> Result<Markup, Problem> 
             }
             @if api.core().is_none() { p class="quiet" { "Create and drop indexes at the core." } }
         }
+        @if api.core().is_some() && api.may(Method::GET, &size_path(name)) {
+            section class="card" data-key="sizes" {
+                h2 { "Sizes" }
+                (button(&Action::CountSize { collection: name.clone() }, "Count documents and bytes", &[]))
+            }
+        }
         @if may_change {
             section class="card" data-key="new-index" {
                 h2 { "New index" }
@@ -60,6 +67,24 @@ pub(super) fn page(api: &Api, name: &CollectionName) -> Result<Markup, Problem> 
             }
         }
     })
+}
+
+fn size_path(collection: &CollectionName) -> String {
+    format!("/v1/collections/{collection}/size")
+}
+
+/// Only on request, because it reads the whole collection.
+pub(super) fn count_size(api: &Api, collection: &CollectionName) -> Result<Markup, Problem> {
+    let CollectionSize { documents, bytes, indexes, .. } = api.get(&size_path(collection))?;
+    Ok(done(table(
+        &["Part", "Count", "Size"],
+        html! {
+            tr { th scope="row" { "Documents" } td { (documents) } td { (size(bytes)) } }
+            @for index in &indexes {
+                tr { th scope="row" { "Index " (index.name) } td { (index.entries) } td { (size(index.bytes)) } }
+            }
+        },
+    )))
 }
 
 fn state(index: &IndexStatus) -> Markup {

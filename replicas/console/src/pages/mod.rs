@@ -111,6 +111,7 @@ pub(crate) fn carry_out(api: &Api, action: Action, form: &[u8]) -> Markup {
         Action::DeleteCollection { collection, etag } => collections::delete(api, &collection, &etag, &form),
         Action::CreateIndex { collection } => indexes::create(api, &collection, &form),
         Action::DropIndex { collection, index } => indexes::remove(api, collection, &index, &form),
+        Action::CountSize { collection } => indexes::count_size(api, &collection),
         Action::SetSchema { collection } => schema::set(api, collection, &form),
         Action::TrySchema { collection, cursor } => schema::dry_run(api, collection, cursor, &form),
         Action::SetRule { collection, etag } => rule::set(api, &collection, &etag, &form),

@@ -60,12 +60,13 @@ impl Edge {
 
     pub(crate) async fn open_on(builder: EdgeBuilder, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
         let disk = Arc::new(DiskMonitor::new(space));
+        let app = builder.app.clone();
         let (looking, selection, memory) = (Arc::clone(&disk), builder.selection.clone(), builder.memory);
         // This reads the database and compiles stored plugins, so it may block.
         let opening = tokio::task::spawn_blocking(move || {
             let parts = parts(builder, Arc::clone(&looking))?;
             looking.look();
-            Self::assemble_within(parts, selection, memory)
+            Self::assemble_within(parts, selection, app, memory)
         });
         let edge = opening.await.map_err(|_| OpenError::Stopping)??;
         tokio::spawn(watch_disk(disk, edge.owner.clone()));
@@ -116,7 +117,7 @@ pub(crate) fn check_folder(data: &Path) -> Result<(), OpenError> {
 
 /// The parts of an edge on a real machine.
 fn parts(builder: EdgeBuilder, disk: Arc<DiskMonitor>) -> Result<Parts, OpenError> {
-    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory, token_file, selection: _ } = builder;
+    let EdgeBuilder { options, plugin_backend, cut_damaged_journal, memory, token_file, .. } = builder;
     let EdgeOptions { replica, cores, data, subscription, trust } = options;
     skerry_store::folder::create(&data).map_err(|source| OpenError::Folder { path: data.clone(), source })?;
     if cut_damaged_journal {

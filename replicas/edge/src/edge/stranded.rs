@@ -4,7 +4,7 @@ use serde_json::Value;
 use skerry_api::bodies::{
     StrandedAction, StrandedDone, StrandedEntries, StrandedEntry, StrandedOutcome, StrandedWork, Wanted,
 };
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::{ERASED, Problem, ProblemKind};
 use skerry_model::request::Address;
 
 use super::Edge;
@@ -129,6 +129,7 @@ fn described(change: StrandedChange) -> Result<StrandedWork, Problem> {
     let wanted = match operation {
         Operation::Put { document, .. } => Wanted::Put(json(document.bytes())?),
         Operation::Patch { patch, .. } => Wanted::Patch(json(&patch)?),
+        Operation::Nothing if refusal.kind == ERASED => Wanted::Patch(serde_json::json!({})),
         Operation::Delete | Operation::Nothing => Wanted::Delete,
         Operation::Operate { operation, .. } => Wanted::Operation(json(&operation)?),
         Operation::Settle { settlement, .. } => Wanted::Settle(json(&settlement)?),

@@ -8,6 +8,7 @@ pub(crate) mod change_log;
 pub(crate) mod cursor;
 pub(crate) mod deltas;
 pub(crate) mod document;
+pub(crate) mod erased;
 pub(crate) mod head;
 pub(crate) mod heard;
 pub(crate) mod history;
@@ -20,6 +21,7 @@ pub(crate) mod outbox;
 pub(crate) mod pending;
 pub(crate) mod plugin;
 pub(crate) mod provisional;
+pub(crate) mod recreation;
 pub(crate) mod response;
 pub(crate) mod stranded;
 pub(crate) mod subscription;
@@ -69,6 +71,8 @@ enum RowKind {
     Document = 0x35,
     Unsettled = 0x36,
     Tombstone = 0x37,
+    Recreation = 0x38,
+    Erased = 0x39,
     LegacyWaiting = 0x40,
     LegacyAccepted = 0x41,
     Stranded = 0x42,

@@ -126,7 +126,7 @@ impl Ties {
 pub(crate) enum Outdated {
     /// The change is stranded with its transaction. This copy only keeps the hash chain free of gaps.
     Placeholder,
-    /// The change builds on a member of a stranded transaction, or on a misfit.
+    /// The change builds on a member of a stranded transaction, on a misfit, or on a stub.
     Dependent,
 }
 

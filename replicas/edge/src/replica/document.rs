@@ -284,6 +284,9 @@ impl Replica {
         mut stored: StoredDocument,
         mut document: Box<dyn MergeDocument>,
     ) -> Result<(), Error> {
+        if stored.is_erased() {
+            return Ok(());
+        }
         // A document with unsent changes keeps its view until all of a restored core's content has arrived. Then the
         // changes are reapplied, and the view is computed again.
         let is_held = self.is_held(place);

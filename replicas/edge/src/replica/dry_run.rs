@@ -50,6 +50,7 @@ impl Replica {
             stranded_places: Arc::clone(&self.stranded_places),
             components: self.components.clone(),
             leaving: None,
+            stubs: None,
             broken: BTreeSet::new(),
             indexes: Indexes::default(),
             stale: BTreeSet::new(),
@@ -100,7 +101,7 @@ impl Replica {
         Ok(())
     }
 
-    fn place_of(&self, at: &Address) -> Option<DocumentId> {
+    pub(super) fn place_of(&self, at: &Address) -> Option<DocumentId> {
         Some(DocumentId { collection: self.known.collection(&at.collection).ok()?.id, key: at.key.clone() })
     }
 }

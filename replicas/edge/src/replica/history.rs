@@ -126,7 +126,7 @@ impl Replica {
         }
     }
 
-    fn forget_history(&mut self, place: &DocumentId, stored: &mut StoredDocument) {
+    pub(super) fn forget_history(&mut self, place: &DocumentId, stored: &mut StoredDocument) {
         if let (HistoryPlace::OwnRows, Some(head)) = (std::mem::take(&mut stored.history), &stored.head) {
             self.table.delete(keys::history::ROWS.key(place.at_epoch(head.epoch)));
             self.table.delete(keys::deltas::ROWS.key(place.at_epoch(head.epoch)));

@@ -19,6 +19,7 @@ use skerry_model::{ClusterId, CollectionId, Epoch, ShardId, Timeline};
 use super::advance::AdvancedDocument;
 use super::echo::PendingDeltas;
 use super::stored::StoredDocument;
+use super::stubs::StubSearch;
 use super::{ChangeId, Error, Findings, PendingChange, PendingPhase, Replica, stored_value};
 use crate::keys::cursor::{CopyMode, CursorRole, FeedPosition, Tear};
 use crate::keys::head::Head;
@@ -460,6 +461,7 @@ impl Replica {
             return Ok(StagedBatch { shard: id, ends_copy: false, reapplies: false });
         };
         self.needs_whole_states.remove(&id);
+        self.stubs.iter_mut().for_each(StubSearch::look_again);
         let gone = match (is_copy, standing.copying, &batch.gone) {
             (false, _, None) | (true, CopyMode::First, _) => Vec::new(),
             (false, _, Some(gone)) | (true, CopyMode::Compared, Some(gone)) => {
@@ -782,7 +784,9 @@ impl Replica {
         self.withhold(&place, withheld);
         // Unsent changes to a document that the core has never sent are of the first epoch.
         let begins_epoch = stored.head.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
-        if begins_epoch {
+        if begins_epoch && head.epoch == Epoch::ERASED {
+            self.erase(&place)?;
+        } else if begins_epoch {
             self.note_guessed_view(&place);
             self.leave_epoch(&collection, &place, head.view.as_ref(), |engine| content.load(engine))?;
         }

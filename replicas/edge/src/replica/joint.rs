@@ -27,6 +27,12 @@ impl Replica {
         }))
     }
 
+    /// Whether the [ready](Self::ready_transaction) write or transaction cannot be sent as it is.
+    pub(crate) fn is_next_outdated(&self) -> Result<bool, Error> {
+        let members = self.ready_transaction()?.map(|ready| self.outbox.waiting_at(ready)).unwrap_or_default();
+        Ok(members.into_iter().any(|member| self.outbox.is_outdated(member)))
+    }
+
     /// The next transactions, of about `bytes`. Send them only after [`Replica::commit`] has returned. `None` if each
     /// transaction must wait for earlier changes or for a batch in flight.
     ///

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::push::joint::TRANSACTION_REFUSED;
 use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::{ERASED, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, ShardId};
 use skerry_store::{Direction, Limit};
 
@@ -164,7 +164,7 @@ impl Replica {
     }
 
     /// An edge that has moved can have rows of shards that its cluster lacks.
-    fn shards_with_stranded(&self) -> Result<Vec<ShardId>, Error> {
+    pub(super) fn shards_with_stranded(&self) -> Result<Vec<ShardId>, Error> {
         let (rows, mut shards) = (keys::stranded::ROWS, Vec::new());
         let mut range = rows.all();
         while let Some((key, _)) = self.table.scan(&range, Limit::rows(1))?.pop() {
@@ -311,11 +311,11 @@ impl Replica {
             .transpose()?
             .is_some_and(|last| last.operation == Operation::Delete);
         let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false, is_deleted };
-        Arc::make_mut(&mut self.stranded_places).insert((place, slot.position));
+        Arc::make_mut(&mut self.stranded_places).insert((place.clone(), slot.position));
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
         self.stranded += 1;
         self.offer_again();
-        Ok(())
+        if stranded.refusal.kind == ERASED || self.stored(&place)?.is_erased() { self.erase(&place) } else { Ok(()) }
     }
 
     /// Sets [`OutboxEntry::lost_creation`] in the changes from `position` up to the next create-only write.

@@ -154,6 +154,9 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn upkeep(&mut self) -> Result<bool, Error> {
+        if self.scrub_if_due()? {
+            return Ok(true);
+        }
         for _ in 0..limits::UPKEEP_STEPS_MAX {
             let Some(place) = self.stale.pop_first() else { break };
             self.rebuild(&place)?;
@@ -165,7 +168,7 @@ impl Replica {
         }
         let (kept, leaving) = (self.delete_old_kept()?, self.delete_unwanted()?);
         let responses = self.delete_old_responses()?;
-        let tombstones = self.forget_old_tombstones()?;
+        let tombstones = self.forget_old_tombstones()? | self.make_stubs()?;
         let indexes = self.indexes.upkeep(&mut self.table)?;
         Ok(!self.stale.is_empty() || !self.vanished.is_empty() || kept || leaving || responses || tombstones || indexes)
     }

@@ -111,6 +111,9 @@ impl Replica {
     ) -> Result<PreparedWrite, RequestError> {
         let target = self.target(at)?;
         let stored = self.stored(&target.place)?;
+        if stored.is_erased() {
+            return Err(Problem::erased().into());
+        }
         let shown = stored.shown();
         let etag = shown.as_ref().and_then(|shown| shown.etag(&self.known));
         let to_settle = shown.as_ref().filter(|_| matches!(request.write, Write::Settle(_)));
@@ -329,7 +332,7 @@ impl Replica {
         if entry.operation == Operation::Delete {
             self.mark_deleted(&target.place, target.shard)?;
         }
-        self.enqueue(target.shard, &target.place, entry, transaction);
+        self.enqueue(target.shard, &target.place, entry, transaction)?;
         let provisional = self.put_provisional(&target.place, stored, version, outcome);
         match cached {
             Some(document) => self.live.keep(target.place, document),
@@ -381,15 +384,18 @@ impl Replica {
         &mut self,
         shard: ShardId,
         place: &DocumentId,
-        entry: OutboxEntry,
+        mut entry: OutboxEntry,
         transaction: Option<Positions>,
-    ) {
+    ) -> Result<(), Error> {
         let slot = OutboxSlot { shard, position: self.tally.next_position };
         self.tally.next_position += 1;
         self.use_sequence(shard);
         let transaction = transaction.filter(|positions| positions.first != positions.last);
         let outdated = self.outbox.outdates_next(place).then_some(Outdated::Dependent);
-        self.put_waiting(place, slot, &OutboxEntry { ties: Ties { transaction, outdated, is_misfit: false }, ..entry });
+        entry.ties = Ties { transaction, outdated, is_misfit: false };
+        self.outdate_over_stub(place, &mut entry)?;
+        self.put_waiting(place, slot, &entry);
+        Ok(())
     }
 
     /// The open conflicts of a document, with what its view shows for each.

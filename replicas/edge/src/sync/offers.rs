@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skerry_channel::envelope::{Envelope, RequestAdditions};
+use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions};
 use skerry_channel::message::{Answer, Pull, Request};
 use skerry_channel::refused::WorkReport;
 use skerry_channel::subscription::Subscription;
@@ -32,6 +32,7 @@ impl Exchange {
     }
 
     async fn send_reports(&self) -> Result<usize, Error> {
+        self.ask_for_erasures().await?;
         let (mut after, mut listed) = (None, 0);
         while let Some((report, last)) = self.owner.run(move |replica| replica.earlier_offers(after)).await? {
             (after, listed) = (Some(last), listed + self.report(report).await?);
@@ -49,6 +50,14 @@ impl Exchange {
         if count == 0 {
             return Ok(0);
         }
+        let with = RequestAdditions { work: Some(Arc::clone(&report)), ..RequestAdditions::default() };
+        let fates = self.ask_beside_feed(with).await?.fates;
+        self.owner.run(move |replica| replica.take_fates(&report, &fates)).await?;
+        Ok(count)
+    }
+
+    /// Sends the additions of an empty pull.
+    pub(super) async fn ask_beside_feed(&self, with: RequestAdditions) -> Result<AnswerAdditions, Error> {
         let pull = Pull {
             replica: self.owner.run(|replica| Ok(replica.hello().replica)).await?,
             subscription: Subscription::All,
@@ -63,16 +72,12 @@ impl Exchange {
             takes_compact: false,
             report: None,
         };
-        let with = RequestAdditions { work: Some(Arc::clone(&report)), ..RequestAdditions::default() };
         match self
             .core
             .exchange_envelope(Envelope { message: Request::Pull(pull), with }, std::time::Duration::ZERO)
             .await?
         {
-            Envelope { message: Answer::Pulled(_), with } => {
-                self.owner.run(move |replica| replica.take_fates(&report, &with.fates)).await?;
-                Ok(count)
-            }
+            Envelope { message: Answer::Pulled(_), with } => Ok(with),
             Envelope { message: Answer::Refused(refusal), .. } => Err(Error::Refused(refusal)),
             _ => Err(Error::OutOfPlace { question: "report" }),
         }

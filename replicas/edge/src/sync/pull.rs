@@ -154,9 +154,10 @@ impl Exchange {
             && self.activity.has_returned.swap(FurtherMistake::AlwaysCompares.is_made(), Ordering::Relaxed);
         let backlog = documents.saturating_mul(limits::COMPARE_BEYOND_FACTOR).max(limits::COMPARE_BEYOND_MIN);
         let compare_beyond = u32::try_from(backlog).ok().filter(|_| may_compare);
+        let app = self.app.as_deref().filter(|_| self.core.has_envelopes()).map(str::to_owned);
         let request = Envelope {
             message: Request::Pull(pull.clone()),
-            with: RequestAdditions { compare_beyond, ..with.clone() },
+            with: RequestAdditions { compare_beyond, app, ..with.clone() },
         };
         let answer = self.core.exchange_envelope(request, waiting).await;
         let Envelope { message, with } = answer.inspect_err(|_| self.line.down.slow_down(pace))?;

@@ -55,11 +55,14 @@ impl Exchange {
         let next = self.owner.run(move |replica| {
             // The task before this one may have been cancelled.
             replica.connection_lost();
-            answer_of(replica.next_joint_push(pace))
+            Ok((answer_of(replica.next_joint_push(pace))?, replica.is_next_outdated()?))
         });
-        let next =
-            next.await?.map_err(|it| Error::Refused(Refusal { kind: it.kind.name().to_owned(), detail: it.detail }));
-        let Some(push) = next? else { return Ok(()) };
+        let (next, is_outdated) = next.await?;
+        let next = next.map_err(|it| Error::Refused(Refusal { kind: it.kind.name().to_owned(), detail: it.detail }));
+        let Some(push) = next? else {
+            drop(turns);
+            return if is_outdated { self.fetch_histories().await } else { Ok(()) };
+        };
         let shards: Vec<_> = push.parts.iter().map(|part| part.shard).collect();
         // Other shards go on meanwhile.
         let _turns: Vec<_> = (0..).zip(turns).filter(|(id, _)| shards.contains(&ShardId::new(*id))).collect();

@@ -6,7 +6,7 @@ use skerry_model::document;
 
 use crate::error::{listed, shown};
 use crate::number::Numeral;
-use crate::read::Content;
+use crate::read::{Content, Document};
 use crate::{DecimalMark, Format, Keys, Options, RecordError};
 
 /// The fields of a document in the output of `export`, `scan --json` and `find --json`.
@@ -47,12 +47,20 @@ pub(super) fn interpret(mut value: Value, Options { keys, format, .. }: &Options
         (Some(id), true) if id.starts_with("_design/") => {
             return Meaning::Skipped(format!("the design document {}", shown(id)));
         }
+        (Some(id), true) if value["_deleted"] == true => {
+            return Meaning::Skipped(format!("the deleted document {}", shown(id)));
+        }
         (_, false) if value.get("_id").is_some() => simplify(&mut value),
         _ => {}
     }
     // `id` is the name that the user sees first in such a row.
     let is_row_id = row_id.is_some() && keys.field() == Some("id") && value.get("id").is_none();
     Meaning::Document(keyed(value, row_id, if is_row_id { &Keys::Exported } else { keys }))
+}
+
+/// CouchDB exports only a stub of each attachment, unless it is asked for more.
+pub(super) fn lacks_attachments(document: &Document) -> bool {
+    document.get("_attachments").and_then(Value::as_object).is_some_and(|all| all.values().any(|it| it["stub"] == true))
 }
 
 fn has_only(value: &Value, names: &[&str]) -> bool {
@@ -85,6 +93,12 @@ fn keyed(value: Value, exported_key: Option<String>, keys: &Keys) -> Content {
 /// Turns the ids, dates and numbers of MongoDB's Extended JSON into plain values, which queries can compare.
 fn simplify(value: &mut Value) {
     match value {
+        // The relaxed form has no `$numberLong`.
+        Value::Number(number)
+            if number.as_i64().is_some_and(|it| document::check_value(&it.into(), &mut Vec::new()).is_err()) =>
+        {
+            *value = number.to_string().into();
+        }
         Value::Array(items) => items.iter_mut().for_each(simplify),
         Value::Object(fields) => {
             fields.values_mut().for_each(simplify);
@@ -100,8 +114,15 @@ fn simplify(value: &mut Value) {
 
 fn plain_value(name: &str, inner: &Value) -> Option<Value> {
     match (name, inner) {
+        // Texts sort like their times only if all have the same number of decimals.
+        ("$date", Value::String(text))
+            if let Ok(time) = text.parse::<jiff::Timestamp>()
+                && time.subsec_nanosecond() % 1_000_000 == 0 =>
+        {
+            Some(format!("{time:.3}").into())
+        }
         ("$oid" | "$date" | "$uuid", Value::String(_)) => Some(inner.clone()),
-        ("$date", _) => Some(jiff::Timestamp::from_millisecond(inner.as_i64()?).ok()?.to_string().into()),
+        ("$date", _) => Some(format!("{:.3}", jiff::Timestamp::from_millisecond(inner.as_i64()?).ok()?).into()),
         ("$numberInt" | "$numberLong" | "$numberDouble" | "$numberDecimal", Value::String(text)) => {
             let number = Numeral::parse(text, DecimalMark::Point);
             let number = number.filter(|number| number.is_exact || name == "$numberDouble");

@@ -40,6 +40,8 @@ pub(super) struct Parsed {
     pub(super) line: u64,
     pub(super) bytes: usize,
     pub(super) value: Result<Value, RecordError>,
+    /// The first number that has lost digits.
+    pub(super) rounded: Option<String>,
 }
 
 impl Frame {
@@ -82,7 +84,7 @@ impl Frame {
     pub(super) fn parse(&self, text: &Scanner<'_>) -> Parsed {
         let (bytes, mut line) = (&text.ahead()[..self.length], self.line);
         if self.is_too_long {
-            return Parsed { line, bytes: 0, value: Err(RecordError::TooLong) };
+            return Parsed { line, bytes: 0, value: Err(RecordError::TooLong), rounded: None };
         }
         let value = document::parse_value(bytes).map_err(|error| {
             let document::Error::Syntax(error) = error else { return error.into() };
@@ -102,7 +104,7 @@ impl Frame {
             let reason = reason.or(general.split_once(": ").map(|(_, reason)| reason)).unwrap_or(&general);
             RecordError::Syntax { column: column + 1, reason: reason.to_owned() }
         });
-        Parsed { line, bytes: self.length, value }
+        Parsed { line, bytes: self.length, value, rounded: document::rounded_fraction(bytes).map(str::to_owned) }
     }
 
     fn find_complete(text: &mut Scanner<'_>) -> Result<Self, Error> {

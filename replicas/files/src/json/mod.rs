@@ -9,7 +9,7 @@ mod wrapper;
 pub use self::frame::json_text;
 use self::frame::{Frame, Parsed, each_item, unexpected};
 use crate::input::{Pass, Source};
-use crate::read::{Emitter, Reader};
+use crate::read::{Emitter, Loss, Reader};
 use crate::scanner::{Scanner, is_line_end};
 use crate::{Error, Event, Format, Options, RecordError};
 
@@ -63,9 +63,20 @@ impl<'a> JsonReader<'a> {
         Ok(())
     }
 
-    fn emit(&self, Parsed { line, bytes, value }: Parsed, emitter: &mut Emitter<'_>) -> Result<(), Error> {
+    fn emit(&self, Parsed { line, bytes, value, rounded }: Parsed, emitter: &mut Emitter<'_>) -> Result<(), Error> {
         match value.map(|value| exports::interpret(value, self.options)) {
-            Ok(exports::Meaning::Document(content)) => emitter.record(line, bytes, content),
+            Ok(exports::Meaning::Document(content)) => {
+                if let Ok((_, document)) = &content {
+                    let stubs = exports::lacks_attachments(document).then_some(Loss::Attachments);
+                    rounded
+                        .as_deref()
+                        .map(Loss::DigitsOf)
+                        .iter()
+                        .chain(&stubs)
+                        .try_for_each(|loss| emitter.warn(line, loss))?;
+                }
+                emitter.record(line, bytes, content)
+            }
             Ok(exports::Meaning::Skipped(what)) => emitter.skip(line, &what),
             Ok(exports::Meaning::RowWithoutDocument) => Err(Error::NoCouchDocument { line }),
             Err(error) => emitter.record(line, bytes, Err(error)),
@@ -119,10 +130,10 @@ fn next_object(text: &mut Scanner<'_>, indentation: usize) -> Result<Parsed, Err
     frame.length = text.find(0, is_line_end)?.min(frame.length);
     let first_line = frame.parse(text);
     let last = skip_damage(text, indentation)?;
-    let Parsed { line, bytes, value } = if last == first { first_line } else { whole };
+    let Parsed { line, bytes, value, .. } = if last == first { first_line } else { whole };
     let source = value.err().unwrap_or_else(|| unexpected(text, "the end of the object"));
     let error = if last == first { source } else { RecordError::Lines { first, last, source: Box::new(source) } };
-    Ok(Parsed { line, bytes, value: Err(error) })
+    Ok(Parsed { line, bytes, value: Err(error), rounded: None })
 }
 
 /// Skips to the next line that begins an object, and is neither indented further nor an item of a list. Returns the last

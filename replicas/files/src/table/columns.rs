@@ -6,8 +6,9 @@ use serde_json::Value;
 use skerry_model::document;
 
 use super::escape::{GUARD, unescape};
-use super::types::boolean;
+use super::types::{MARKS, boolean};
 use crate::error::{listed, shown};
+use crate::limits::INTEGER_DIGITS_MAX;
 use crate::number::Numeral;
 use crate::{ColumnType, DecimalMark, Error, RecordError};
 
@@ -20,6 +21,8 @@ pub(super) struct Column {
     pub(super) kind: Option<ColumnType>,
     /// `None` if it is uncertain.
     pub(super) mark: Option<DecimalMark>,
+    /// Whether a cell like `4.00638E+12` is a damaged code.
+    pub(super) has_codes: bool,
 }
 
 /// Gives each column from `first_field` on a name of its own.
@@ -31,7 +34,7 @@ pub(super) fn named(headings: &[String], is_export: bool, first_field: usize) ->
             Some((name, kind)) => (unescape(name), Some(kind)),
             None => (unescape(heading), None),
         };
-        Column { name: heading.clone(), heading, kind, mark: None }
+        Column { name: heading.clone(), heading, kind, mark: None, has_codes: false }
     };
     let mut columns: Vec<_> = headings.iter().map(column).collect();
     let mut taken: BTreeSet<_> = columns.iter().map(|column| column.name.clone()).collect();
@@ -74,6 +77,21 @@ pub(super) fn object_id(cell: &str) -> Option<&str> {
 }
 
 impl Column {
+    /// The number in a cell that loses digits.
+    pub(super) fn rounded<'a>(&self, cell: &'a str) -> Option<&'a str> {
+        let is_rounded = |mark| {
+            self.mark.is_none_or(|own| own == mark) && Numeral::parse(cell.trim(), mark).is_some_and(|it| !it.is_exact)
+        };
+        match self.kind? {
+            // Most cells are too short for that.
+            ColumnType::Number if cell.len() > INTEGER_DIGITS_MAX || cell.contains(['e', 'E']) => {
+                MARKS.into_iter().any(is_rounded).then(|| cell.trim())
+            }
+            ColumnType::Json => document::rounded_fraction(cell.as_bytes()).filter(|_| is_json(cell)),
+            _ => None,
+        }
+    }
+
     pub(super) fn value(&self, cell: String, is_export: bool) -> Result<Value, RecordError> {
         let is_guarded = is_export && cell.starts_with(GUARD);
         let cell = if is_export { unescape(&cell) } else { cell };

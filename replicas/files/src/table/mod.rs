@@ -23,9 +23,13 @@ use self::types::Profile;
 use crate::error::{listed, shown};
 use crate::input::{Pass, Source};
 use crate::limits::TOTALS_MAX;
-use crate::read::{Content, Emitter, Reader};
+use crate::number::is_shortened;
+use crate::read::{Content, Emitter, Loss, Reader};
 use crate::scanner::Scanner;
 use crate::{ColumnType, DecimalMark, Document, Error, Event, Keys, Options, RecordError, Separator, TableOptions};
+
+const SHORTENED: &str =
+    "of a code: a spreadsheet has dropped its last digits. Export the column as text, or accept the cell with --type";
 
 pub(crate) struct TableReader<'a> {
     options: &'a TableOptions,
@@ -68,6 +72,10 @@ impl<'a> TableReader<'a> {
             }
             Keys::Field(name) => Some(columns::find(&columns, name, "--key-field")?),
         };
+        for (at, column) in columns.iter_mut().enumerate().filter(|_| !is_export) {
+            let is_typed = options.types.iter().any(|(name, _)| name.eq_ignore_ascii_case(&column.name));
+            column.has_codes = !is_typed && (key_column == Some(at) || types::names_codes(&column.name));
+        }
         let (total_lines, summary, mut warnings) = (BTreeSet::new(), Vec::new(), Vec::new());
         warnings.extend(header.title.iter().map(|title| {
             format!("skipped the title above the header in line {}: {}", header.line, listed(title.filled()))
@@ -121,8 +129,13 @@ impl<'a> TableReader<'a> {
             Some(extra) => self.header.usual_width == Some(found) && extra.iter().all(|cell| cell.trim().is_empty()),
             None => self.columns[found..].iter().all(|column| column.heading.is_empty()),
         };
+        let damaged =
+            self.columns.iter().zip(&row.cells).find(|(column, cell)| column.has_codes && is_shortened(cell.trim()));
         match self.key_column {
             _ if !fits => Err(RecordError::Width { found, expected }),
+            _ if let Some((column, cell)) = damaged => {
+                Err(RecordError::Cell { column: shown(&column.name), cell: shown(cell), expected: SHORTENED })
+            }
             Some(at) if row.cells.get(at).is_none_or(|cell| self.is_empty(cell)) => {
                 Err(RecordError::EmptyKey { column: shown(&self.columns[at].name) })
             }
@@ -202,6 +215,15 @@ impl<'a> TableReader<'a> {
                     kind == ColumnType::Number && column.mark == Some(DecimalMark::Comma) && profile.has_comma;
                 let mark = if has_comma { " with a decimal comma" } else { "" };
                 self.summary.push(format!("{} ({}{mark})", column.name, kind.name()));
+                let is_path =
+                    column.name.split_once('.').is_some_and(|(_, inner)| inner.starts_with(char::is_alphanumeric))
+                        && !column.name.contains(' ');
+                if is_path && !self.is_export {
+                    self.warnings.push(format!(
+                        "the column {} becomes one field with a dot in its name, and no nested field",
+                        shown(&column.name)
+                    ));
+                }
                 if column.name != column.heading {
                     self.warnings
                         .push(format!("a column with an empty or repeated name becomes {}", shown(&column.name)));
@@ -248,6 +270,11 @@ impl Reader for TableReader<'_> {
             } else if self.is_header(&row) {
                 emitter.skip(row.line, "a repeated header")?;
             } else {
+                if let Some(number) =
+                    self.columns.iter().zip(&row.cells).find_map(|(column, cell)| column.rounded(cell))
+                {
+                    emitter.warn(row.line, &Loss::DigitsOf(&shown(number)))?;
+                }
                 emitter.record(row.line, row.bytes + names_bytes, self.content(row))?;
             }
         }

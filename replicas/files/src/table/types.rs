@@ -135,6 +135,14 @@ impl Profile {
     }
 }
 
+/// Whether the name of a column says that it has codes or ids, whatever its cells are.
+pub(super) fn names_codes(name: &str) -> bool {
+    let words = words(name);
+    let is_code =
+        |last: &String| CODE_NAMES.contains(&&**last) || (ID_SUFFIXES.contains(&&**last) && words != ["number"]);
+    words.last().is_some_and(is_code) && !words.iter().any(|word| word == "per")
+}
+
 /// Whether a cell is like `$3.50`, `12 kg` or `(7)`.
 fn has_unit(cell: &str) -> bool {
     let digits = cell.trim_start_matches(['$', '€', '£', '¥', '(', '-', ' ']);

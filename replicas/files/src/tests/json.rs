@@ -107,7 +107,7 @@ fn values_of_mongodb_become_plain() {
         "u": {"$binary": {"base64": "AAECAwQFBgcICQoLDA0ODw==", "subType": "04"}},
     });
     let plain = json!([{
-        "_id": "0123", "at": "1969-12-31T00:00:00Z", "n": [7, 1.5, "9007199254740993", {"$minKey": 1}],
+        "_id": "0123", "at": "1969-12-31T00:00:00.000Z", "n": [7, 1.5, "9007199254740993", {"$minKey": 1}],
         "u": "00010203-0405-0607-0809-0a0b0c0d0e0f",
     }]);
     assert_eq!(check(format!("[{exported}]"), &by("_id"), &plain).keys(), ["0123"]);

@@ -118,9 +118,9 @@ export class Server {
       trapped: (error) => this.crash(error),
     });
     this.#host = host;
-    const { cores, replica, subscription, online } = tenure.settings;
+    const { cores, replica, app, subscription, online } = tenure.settings;
     try {
-      const database = await open(host, JSON.stringify({ cores, replica, subscription, online, full }));
+      const database = await open(host, JSON.stringify({ cores, replica, app, subscription, online, full }));
       if (host.fileError === undefined) {
         this.#serve(tenure, host, database, full);
         return;

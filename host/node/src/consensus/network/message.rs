@@ -29,10 +29,12 @@ use crate::messages::link::{LinkReply, LinkRequest};
 use crate::messages::plugin::Deployment;
 use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
 use crate::messages::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
+use crate::shard::DocumentId;
 use crate::shard::catalog::CatalogStep;
 use crate::shard::envelope::{FurtherEffect, FurtherStep};
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::audit::AuditEntry;
+use crate::shard::keys::erasure::ErasureScope;
 use crate::shard::keys::token::StoredToken;
 use crate::shard::raft::{LogId, NodeAddress};
 
@@ -73,6 +75,9 @@ pub struct RequestAdditions {
     /// For [`Request::ReadIndex`]: the leader logs this, which may be repeated. It answers like [`Request::Token`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<FurtherEffect>,
+    /// For [`Request::ReadIndex`]: the leader erases these documents. It answers like [`Request::Token`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase: Option<(ErasureScope, Vec<DocumentId>)>,
 }
 
 impl RequestAdditions {

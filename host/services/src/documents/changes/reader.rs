@@ -19,7 +19,7 @@ use crate::evaluate::etag;
 use crate::node::Shard;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
-use crate::shard::keys::{catalog, feed, head};
+use crate::shard::keys::{catalog, erasure, feed, head};
 use crate::shard::limits::FEED_STEP;
 use crate::shard::read::{self, Error};
 
@@ -113,7 +113,9 @@ impl Reader {
         let is_wanted = key.as_str().starts_with(&self.filter.prefix);
         let name = self.name_at(collection, id.scn)?;
         let Some(name) = name.filter(|name| is_wanted && self.filter.covers(name)) else { return Ok(()) };
-        let read::VersionedView { version, view, .. } = read::version(&self.rows, collection, &key, id)?;
+        let found = read::stored_version_at(&self.rows, collection, &key, id)?.filter(|found| found.id == id);
+        let read::VersionedView { version, view, .. } =
+            found.ok_or_else(|| Error::Missing { key: key.clone(), version: id })?;
         let at = (&name, collection, &key);
         let has_left = !self.may_read(at, view.as_ref());
         // Whoever has lost a document cannot read its past. The version that took it away tells the reader.
@@ -123,6 +125,9 @@ impl Reader {
         }
         let unsubscribed = has_left && view.is_some();
         let view = view.filter(|_| !has_left);
+        if view.is_some() && id < erasure::floor(&self.rows, collection, &key)? {
+            return Ok(());
+        }
         self.found.bytes += LINE_BYTES + view.as_ref().map_or(0, |view| view.bytes().len());
         self.found.lines.push(Line::Change(Box::new(Change {
             collection: name,
@@ -148,7 +153,7 @@ impl Reader {
 
     /// Whether the reader may read the newest version up to this one.
     fn may_read_at(&self, at @ (_, id, key): Document<'_>, version: VersionId) -> Result<bool, Error> {
-        let view = || read::version_at(&self.rows, id, key, version).map(|found| found?.view);
+        let view = || read::stored_version_at(&self.rows, id, key, version).map(|found| found?.view);
         Ok(self.may_read(at, None) || self.may_read(at, view()?.as_ref()))
     }
 

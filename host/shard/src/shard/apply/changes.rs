@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::refused::WorkFate;
 use skerry_model::problem::Problem;
-use skerry_model::{CollectionId, DocumentKey, Nonce, Ordinal, Origin, Scn, VersionId};
+use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, Ordinal, Origin, Scn, VersionId};
 use skerry_store::{Batch, Direction, Limit, OrderedStore};
 
-use super::documents::{count_conflicts, heads_if_unchanged, index_conflicts, install_documents};
+use super::documents::{count_conflicts, heads_if_unchanged, index_conflicts, install_documents, unerased};
 use super::{Application, Error, ShardView};
-use crate::shard::finished::FinishedChange;
+use crate::shard::finished::{FinishedChange, FinishedDocument};
 use crate::shard::format::Format;
 use crate::shard::indexes::IndexUpdater;
 use crate::shard::intents::{Access, StandingIntents};
@@ -103,8 +103,12 @@ impl<'a> ChangeInstaller<'a> {
 
     /// The heads of the written documents. `None` if a precondition does not hold.
     fn check(&self, writes: &FinishedChange, reads: &[ReadVersion]) -> Result<Option<Heads>, Error> {
+        let may_write = |effect: &FinishedDocument| match effect.epoch {
+            Epoch::ERASED => !self.written.contains(&(effect.collection, &effect.key)),
+            _ => self.is_free(effect.collection, &effect.key, Access::Write),
+        };
         let is_current = writes.catalog == self.shard.catalog.version
-            && writes.documents.iter().all(|effect| self.is_free(effect.collection, &effect.key, Access::Write))
+            && writes.documents.iter().all(may_write)
             && writes.push.iter().flat_map(|push| push.replicas()).all(|replica| self.is_chain_free(replica));
         if !is_current {
             return Ok(None);
@@ -220,12 +224,12 @@ impl<'a> ChangeInstaller<'a> {
         first: VersionId,
         tie: Option<Tie>,
     ) -> Result<(), Error> {
-        let rises = heads.iter().flatten().all(|stored| stored.head.version < first);
+        let rises = heads.iter().flatten().all(|stored| stored.head.version < first || stored.head.is_erased());
         assert!(rises || Mistake::IntentsUnchecked.is_made(), "the versions of a document only rise");
         let tie = if documents.notes.contains(&LinkNote::Piece) { Some(Tie::Piece) } else { tie };
         documents.notes.iter().try_for_each(|note| self.install_note(note))?;
         let (Application { batch, conflicts, .. }, rows) = (&mut self.application, self.shard.rows);
-        conflicts.extend(documents.documents.iter().zip(heads).filter_map(count_conflicts));
+        conflicts.extend(unerased(documents, heads).filter_map(count_conflicts));
         install_documents(batch, self.shard, documents, heads, (first, tie))?;
         if self.shard.catalog.format >= Format::CONSOLE {
             index_conflicts(batch, (rows, self.shard.catalog.format), documents, heads, first.scn)?;
@@ -233,7 +237,7 @@ impl<'a> ChangeInstaller<'a> {
         if Mistake::IntentsUnindexed.is_made() && first.scn < self.next.scn {
             return Ok(());
         }
-        for (document, head) in documents.documents.iter().zip(heads) {
+        for (document, head) in unerased(documents, heads) {
             self.indexes.update(batch, self.shard, document, head.as_ref())?;
         }
         Ok(())

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use skerry_channel::push::reapplied::after;
-use skerry_model::{CollectionId, Scn, VersionId};
+use skerry_model::{CollectionId, Epoch, Scn, VersionId};
 use skerry_store::{Batch, OrderedStore};
 
 use super::{ConflictCounts, Error, ShardView};
@@ -21,6 +21,18 @@ use crate::shard::limits::INLINE_VERSION_BYTES_MAX;
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{PushEffect, SharedVersion};
 
+/// The documents of a change with their heads, without the erased ones. A restore erases also under the intent of a transaction.
+pub(super) fn unerased<'a>(
+    change: &'a FinishedChange,
+    heads: &'a [Option<StoredHead>],
+) -> impl Iterator<Item = (&'a FinishedDocument, &'a Option<StoredHead>)> {
+    change.documents.iter().zip(heads).filter(|(_, head)| !is_erased(head.as_ref()))
+}
+
+fn is_erased(head: Option<&StoredHead>) -> bool {
+    head.is_some_and(|stored| stored.head.is_erased())
+}
+
 pub(super) fn index_conflicts(
     batch: &mut Batch,
     (rows, format): (&dyn OrderedStore, Format),
@@ -28,7 +40,7 @@ pub(super) fn index_conflicts(
     heads: &[Option<StoredHead>],
     scn: Scn,
 ) -> Result<(), Error> {
-    for (effect, head) in change.documents.iter().zip(heads) {
+    for (effect, head) in unerased(change, heads) {
         let before = head.as_ref().map_or(0, |stored| stored.head.conflicts);
         let id = (effect.collection, &effect.key);
         match effect.versions.last() {
@@ -65,7 +77,7 @@ pub(super) fn heads_if_unchanged(
     let mut heads = Vec::with_capacity(documents.documents.len());
     for effect in &documents.documents {
         let head = read::stored_head(rows, effect.collection, &effect.key)?;
-        if head.as_ref().map(|stored| stored.head.version) != effect.expected {
+        if head.as_ref().map(|stored| stored.head.version) != effect.expected || is_erased(head.as_ref()) {
             return Ok(None);
         }
         heads.push(head);
@@ -82,12 +94,19 @@ pub(super) fn heads_if_unchanged(
 
 pub(super) fn install_documents(
     batch: &mut Batch,
-    ShardView { catalog, rows, .. }: ShardView<'_>,
+    shard @ ShardView { catalog, rows, .. }: ShardView<'_>,
     documents: &FinishedChange,
     heads: &[Option<StoredHead>],
     (mut next, tie): (VersionId, Option<Tie>),
 ) -> Result<(), Error> {
     for (effect, head) in documents.documents.iter().zip(heads) {
+        if is_erased(head.as_ref()) {
+            next.ordinal.position += u32::try_from(effect.versions.len()).expect("a record has few versions");
+            continue;
+        }
+        if effect.epoch == Epoch::ERASED {
+            super::erasures::erase(batch, shard, effect, head.as_ref(), next)?;
+        }
         install_document(batch, catalog.format, effect, head.as_ref(), &mut next, tie);
     }
     if let Some(PushEffect { replica, watermark: moved, reapplied: spans, .. }) = documents.push.as_deref() {

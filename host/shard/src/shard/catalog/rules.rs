@@ -83,6 +83,7 @@ impl Catalog {
     pub fn check_envelope(&self, StepEnvelope { step, with }: &StepEnvelope) -> Result<bool, Problem> {
         match with {
             Some(FurtherStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref()),
+            Some(FurtherStep::SetExpiry { name, expiry }) => self.check_expiry(name, expiry.as_ref()),
             None => Ok(self.check(step)?),
         }
     }
@@ -96,6 +97,9 @@ impl Catalog {
         {
             let entry = next.rules.entry(name.clone()).or_default();
             *entry = RuleEntry { revision: entry.revision.saturating_add(1), plugin: plugin.clone() };
+        }
+        if let Some(FurtherStep::SetExpiry { name, expiry }) = with {
+            next.set_expiry(name, expiry.as_ref());
         }
         next
     }

@@ -37,6 +37,11 @@ pub struct Head {
 }
 
 impl Head {
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.epoch == Epoch::ERASED
+    }
+
     /// The revision of a strict document for linked clusters. A version from before the first link has none, so its SCN counts.
     #[must_use]
     pub const fn linked_revision(&self) -> u64 {

@@ -21,6 +21,8 @@ pub mod decision;
 pub mod edge;
 pub mod edge_control;
 pub mod ended;
+#[doc(hidden)]
+pub mod erasure;
 pub mod feed;
 pub mod fold;
 pub mod head;
@@ -72,11 +74,14 @@ pub(super) enum RowKind {
     ConflictsIndexed = 0x17,
     AutomergeIndexed = 0x18,
     Tombstone = 0x19,
+    ErasureFloor = 0x1b,
     Feed = 0x20,
     FeedFloor = 0x21,
     Horizon = 0x22,
     Archived = 0x23,
     Ended = 0x24,
+    Erasure = 0x25,
+    Scrubbed = 0x26,
     Watermark = 0x30,
     Reapplied = 0x31,
     Intent = 0x40,

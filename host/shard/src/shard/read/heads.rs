@@ -11,7 +11,7 @@ use skerry_model::document::View;
 use skerry_model::{CollectionId, DocumentKey, PluginDigest, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
 
-use super::{Error, VersionedView, version_in_row, with_view};
+use super::{Error, VersionedView, stored_version, with_view};
 use crate::shard::keys::head::{self, Head};
 use crate::shard::keys::version::{self, StoredView};
 use crate::shard::keys::{feed, tombstone};
@@ -47,7 +47,7 @@ impl StoredHead {
     /// [`Error`].
     pub fn newest(&self, rows: &dyn OrderedStore) -> Result<VersionedView, Error> {
         let version = (self.collection, &self.key, self.head.version);
-        self.inline.as_ref().map_or_else(|| version_in_row(rows, version), |row| with_view(rows, version, row))
+        self.inline.as_ref().map_or_else(|| stored_version(rows, version), |row| with_view(rows, version, row))
     }
 
     /// The newest view. `None` if the document is deleted.

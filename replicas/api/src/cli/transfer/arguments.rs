@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use jiff::tz::TimeZone;
 use skerry_files::{ColumnType, DecimalMark, Encoding, Format, Keys, Options, Separator, TableOptions};
+
+use super::dates::DateColumns;
 
 const TABLES: &str = "Options for tables";
 
@@ -43,6 +46,12 @@ pub(super) struct FileArguments {
     /// The type of a column: text, number, boolean or json. Repeat the option for more [default: recognized]
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = typed_column, help_heading = TABLES)]
     types: Vec<(String, ColumnType)>,
+    /// A column of dates and their spelling, such as sold=%d.%m.%Y or 'at=%m/%d/%y %H:%M'. Repeat the option for more
+    #[arg(long = "date", value_name = "COLUMN=SPELLING", value_parser = date_column, help_heading = TABLES)]
+    dates: Vec<(String, String)>,
+    /// The zone of those dates, such as Europe/Berlin or UTC. They become times in UTC
+    #[arg(long, value_name = "NAME", value_parser = TimeZone::get, requires = "dates", help_heading = TABLES)]
+    time_zone: Option<TimeZone>,
     /// A text that counts as an empty cell, such as n/a. Repeat the option for more
     #[arg(long, value_name = "TEXT", help_heading = TABLES)]
     missing: Vec<String>,
@@ -59,11 +68,24 @@ fn typed_column(text: &str) -> Result<(String, ColumnType), &'static str> {
     Ok((name.to_owned(), kind.parse()?))
 }
 
+fn date_column(text: &str) -> Result<(String, String), &'static str> {
+    let parts = text.rsplit_once('=').filter(|(_, spelling)| spelling.contains('%'));
+    parts
+        .map(|(name, spelling)| (name.to_owned(), spelling.to_owned()))
+        .ok_or("write the column and its spelling, such as sold=%d.%m.%Y")
+}
+
 impl FileArguments {
+    pub(super) fn dates(&self) -> DateColumns {
+        DateColumns { spellings: self.dates.clone(), zone: self.time_zone.clone() }
+    }
+
     pub(super) fn options(self, field_types: BTreeMap<String, ColumnType>) -> Options {
-        let Self { format, encoding, list, separator, decimal, header_line, columns, types, missing, all_rows, .. } =
-            self;
+        let Self {
+            format, encoding, list, separator, decimal, header_line, columns, mut types, missing, all_rows, ..
+        } = self;
         let keys = self.key_field.map(Keys::Field).or(self.generate_keys.map(Keys::Generated)).unwrap_or_default();
+        types.extend(self.dates.into_iter().map(|(name, _)| (name, ColumnType::Text)));
         let skipped_lines = self.skip_line;
         let table = TableOptions { separator, decimal, header_line, columns, types, missing, skipped_lines, all_rows };
         Options { keys, key_prefix: self.key_prefix.unwrap_or_default(), format, encoding, list, field_types, table }

@@ -5,15 +5,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use serde_json::{Map, Value};
 use skerry_files::{Record, RecordError};
 use skerry_model::DocumentKey;
 
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_LINES_MIN, BATCH_TIME_TARGET, BATCHES_IN_FLIGHT_MAX, IN_FLIGHT_BYTES_MAX, REFUSED_MAX,
 };
+use super::plan::{PlannedWrite, Seen};
 use crate::limits::BULK_WRITES_MAX;
-use crate::transactions::WriteBody;
 
 /// Consecutive lines of the input.
 #[derive(Default)]
@@ -21,7 +20,7 @@ pub(super) struct Batch {
     /// The number of each line, and its key if it is valid.
     pub(super) lines: Vec<(u64, Result<DocumentKey, RecordError>)>,
     /// A put for each valid line.
-    pub(super) writes: Vec<WriteBody>,
+    pub(super) writes: Vec<PlannedWrite>,
 }
 
 #[derive(Default)]
@@ -70,7 +69,7 @@ impl Batcher {
             let Record { line, content, .. } = self.waiting.pop_front().expect("it is the front");
             self.invalid += u64::from(content.is_err());
             let key = content.map(|(key, document)| {
-                batch.writes.push(put(&key, document));
+                batch.writes.push(PlannedWrite::new(key.clone(), Seen::Anything, Some(document)));
                 key
             });
             batch.lines.push((line, key));
@@ -92,10 +91,6 @@ impl Batcher {
     }
 }
 
-fn put(key: &DocumentKey, document: Map<String, Value>) -> WriteBody {
-    WriteBody { put: Some(key.as_str().to_owned()), value: Some(Value::Object(document)), ..WriteBody::default() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,7 +102,7 @@ mod tests {
     }
 
     fn document(id: usize, bytes: usize) -> Record {
-        Record { line: 1, bytes, content: Ok((id.to_string().parse().unwrap(), Map::new())) }
+        Record { line: 1, bytes, content: Ok((id.to_string().parse().unwrap(), serde_json::Map::new())) }
     }
 
     /// The numbers of lines in all batches that may be sent now.
@@ -121,7 +116,7 @@ mod tests {
         let first = batcher.take().unwrap();
         assert!(first.lines.len() == 2 && batcher.take().is_none());
         batcher.finish(&first, Duration::ZERO);
-        let keys: Vec<_> = batcher.take().unwrap().writes.into_iter().filter_map(|write| write.put).collect();
+        let keys: Vec<_> = batcher.take().unwrap().writes.into_iter().map(|write| write.key.to_string()).collect();
         assert_eq!(keys, ["1", "3"]);
     }
 

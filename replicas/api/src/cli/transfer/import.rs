@@ -1,8 +1,10 @@
 //! The command `import`. A thread reads the records, [`Batcher`] groups them, and [`BatchWriter`] sends a few batches at
 //! a time. Their results are reported in the order of the lines.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 
 use clap::Args;
@@ -10,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
-use skerry_files::{Input, Record};
+use skerry_files::{Document, Input, Record};
 use skerry_model::CollectionName;
 use skerry_model::document::View;
 use skerry_model::policy::EngineKind;
@@ -20,14 +22,18 @@ use tokio::time::Instant;
 use super::Error;
 use super::arguments::FileArguments;
 use super::batches::Batcher;
-use super::field_types::field_types;
+use super::bulk::{begin_journal, finish_journal};
+use super::field_types::{field_types, text_fields};
 use super::input::{Chunks, read_records};
+use super::journal::Journal;
 use super::limits::{PREVIEW_CHARS_MAX, PREVIEW_DOCUMENTS};
+use super::matches::Matches;
+use super::plan::{self, PlannedWrite, Seen};
 use super::tally::{Tally, documents};
 use super::writer::BatchWriter;
 use crate::cli::output::SPINNER_TICK;
 use crate::cli::{Output, complete, patiently, plain};
-use crate::client::Client;
+use crate::client::{self, Client};
 
 /// Import documents from a CSV or JSON file
 ///
@@ -43,6 +49,9 @@ pub struct Import {
     /// Write nothing: check the whole file, also against the schema of the collection, and show the first documents
     #[arg(long)]
     dry_run: bool,
+    /// Change only the fields that the file has, and keep the others (JSON merge patch, RFC 7396)
+    #[arg(long)]
+    patch: bool,
     #[command(flatten)]
     reading: FileArguments,
 }
@@ -54,6 +63,41 @@ impl Import {
     /// # Errors
     /// [`Error`], also if only some lines were refused.
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+        self.run_with(client, output, None).await
+    }
+
+    /// Like [`Self::run`], and prints the command that undoes the import.
+    #[doc(hidden)]
+    pub async fn run_undoable(&self, client: &Client, output: Output) -> Result<(), Error> {
+        // An edge has no history.
+        if self.dry_run || client.sync_status().await.is_ok() {
+            return self.run(client, output).await;
+        }
+        let journal = begin_journal(&self.collection);
+        self.run_with(
+            client,
+            output,
+            journal.inspect_err(|error| output.warn(&format!("no undo is possible: {error}"))).ok(),
+        )
+        .await
+    }
+
+    async fn run_with(&self, client: &Client, output: Output, journal: Option<Journal>) -> Result<(), Error> {
+        let writer = BatchWriter::new(client, &self.collection, journal);
+        let count = self.import(client, &writer, output).await;
+        let undo = finish_journal(&writer, output);
+        let count = count?;
+        let (mut report, verb) = match self.dry_run {
+            true => (json!({ "imported": 0, "would_import": count }), "would import"),
+            false => (json!({ "imported": count }), "imported"),
+        };
+        if let Some(undo) = undo {
+            report["undo"] = undo.into();
+        }
+        output.show(&report, |_| format!("{verb} {} into {}", documents(count), self.collection)).map_err(Error::Output)
+    }
+
+    async fn import(&self, client: &Client, writer: &BatchWriter<'_>, output: Output) -> Result<u64, Error> {
         let (from, input) = match self.file.to_str() {
             Some("-") => ("standard input".to_owned(), Ok(Input::pipe(io::stdin()))),
             _ => (self.file.display().to_string(), Input::open(&self.file)),
@@ -73,20 +117,28 @@ impl Import {
                 (None, None)
             }
         };
+        // The writes report why it cannot be read.
+        let template =
+            client.collection(&self.collection).await.ok().and_then(|known| known.spec.template).unwrap_or_default();
+        let planner =
+            Planner { template, patched: self.patch.then_some(Matches { client, collection: &self.collection }) };
+        let mut known_types = BTreeMap::new();
+        if let Some(matches) = planner.patched {
+            // The writes report why they cannot be read.
+            let sample = pin!(matches.pages(&json!({}), None)).next().await.and_then(Result::ok);
+            known_types = text_fields(sample.iter().flatten().map(plan::content));
+        }
+        known_types.extend(types.unwrap_or_default());
         let bar = progress_bar(input.bytes());
-        let chunks = read_records(input, self.reading.clone().options(types.unwrap_or_default()), bar.clone(), output);
+        let chunks =
+            read_records(input, self.reading.clone().options(known_types), self.reading.dates(), bar.clone(), output);
         let mut tally = Tally::new(output, bar);
         if self.dry_run {
-            check(chunks, schema.as_deref(), &mut tally).await;
+            check(chunks, &planner, schema.as_deref(), &mut tally).await?;
         } else {
-            self.write(chunks, client, &mut tally).await;
+            Self::write(chunks, (&planner, writer), &mut tally).await?;
         }
-        let count = tally.finish(from, self.dry_run)?;
-        let (report, verb) = match self.dry_run {
-            true => (json!({ "imported": 0, "would_import": count }), "would import"),
-            false => (json!({ "imported": count }), "imported"),
-        };
-        output.show(&report, |_| format!("{verb} {} into {}", documents(count), self.collection)).map_err(Error::Output)
+        tally.finish(from, self.dry_run, if self.patch { "patches" } else { "replaces" })
     }
 
     async fn schema(&self, client: &Client) -> Result<Option<(Arc<Schema>, Value)>, String> {
@@ -109,8 +161,11 @@ impl Import {
     }
 
     /// After an error it still waits for the batches in flight, so that it can tell how many documents were imported.
-    async fn write(&self, mut chunks: Chunks, client: &Client, tally: &mut Tally) {
-        let writer = &BatchWriter::new(client, &self.collection);
+    async fn write(
+        mut chunks: Chunks,
+        (planner, writer): (&Planner<'_>, &BatchWriter<'_>),
+        tally: &mut Tally,
+    ) -> Result<(), Error> {
         let (mut batcher, mut in_flight) = (Batcher::new(), FuturesOrdered::new());
         loop {
             // Lines that are at hand join the batch. It does not wait for others, because the input may pause.
@@ -120,11 +175,14 @@ impl Import {
                 batcher.add(tally.open(chunk));
             }
             if !tally.has_stopped()
-                && let Some(batch) = batcher.take()
+                && let Some(mut batch) = batcher.take()
             {
                 in_flight.push_back(async move {
                     let began = Instant::now();
-                    let results = writer.write(&batch.writes).await;
+                    let results = match planner.plan(std::mem::take(&mut batch.writes)).await {
+                        Ok(writes) => writer.write(writes).await,
+                        Err(error) => Err(error.into()),
+                    };
                     (batch, results, began.elapsed())
                 });
                 continue;
@@ -133,22 +191,67 @@ impl Import {
                 biased;
                 Some((batch, results, took)) = in_flight.next() => {
                     batcher.finish(&batch, took);
-                    tally.add(batch, results);
+                    tally.add(batch, results?);
                 }
                 Some(chunk) = chunks.recv(), if !tally.has_stopped() && batcher.wants_lines() => {
                     batcher.add(tally.open(chunk));
                 }
-                else => break,
+                else => return Ok(()),
             }
         }
     }
 }
 
+/// Turns the documents of a file into writes.
+struct Planner<'a> {
+    /// A second import must not remove what the first one got from here.
+    template: Document,
+    /// With `--patch`: the present documents.
+    patched: Option<Matches<'a>>,
+}
+
+impl Planner<'_> {
+    async fn plan(&self, mut writes: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, client::Error> {
+        if let Some(matches) = self.patched {
+            let mut found = matches.look_up(&Vec::from_iter(writes.iter().map(|write| &write.key))).await?;
+            let patch = |it: PlannedWrite| {
+                let write = PlannedWrite::patching(it.key.clone(), found.get(&it.key), it.result.unwrap_or_default());
+                // In a dry run, a later line may have the same key.
+                if let (Some(found), Some(Ok(view))) = (found.get_mut(&it.key), write.result.as_ref().map(View::of)) {
+                    found.view = view;
+                }
+                write
+            };
+            writes = writes.into_iter().map(patch).collect();
+        }
+        for document in
+            writes.iter_mut().filter(|it| !matches!(it.seen, Seen::Version(_))).flat_map(|it| &mut it.result)
+        {
+            plan::complete(document, &self.template);
+        }
+        Ok(writes)
+    }
+}
+
 /// The dry run.
-async fn check(mut chunks: Chunks, schema: Option<&Schema>, tally: &mut Tally) {
+async fn check(
+    mut chunks: Chunks,
+    planner: &Planner<'_>,
+    schema: Option<&Schema>,
+    tally: &mut Tally,
+) -> Result<(), Error> {
+    let mut created = 0;
     while let Some(chunk) = chunks.recv().await {
-        for Record { line, content, .. } in tally.open(chunk) {
-            let checked = content.map_err(|error| error.to_string()).and_then(|(key, document)| {
+        let mut records = tally.open(chunk);
+        let valid = records.iter_mut().flat_map(|record| &mut record.content);
+        let writes =
+            valid.map(|(key, document)| PlannedWrite::new(key.clone(), Seen::Anything, Some(std::mem::take(document))));
+        let writes = planner.plan(writes.collect()).await?;
+        created += writes.iter().filter(|write| write.seen == Seen::NoDocument).count();
+        let mut results = writes.into_iter().flat_map(|write| write.result);
+        for Record { line, content, .. } in records {
+            let checked = content.map_err(|error| error.to_string()).and_then(|(key, _)| {
+                let document = results.next().expect("each valid record has a write");
                 let view = View::of(&document).map_err(|error| error.to_string())?;
                 schema
                     .map_or(Ok(()), |schema| schema.check_write(None, Some(&view)))
@@ -164,11 +267,15 @@ async fn check(mut chunks: Chunks, schema: Option<&Schema>, tally: &mut Tally) {
                 Err(reason) => tally.refuse(line, &reason),
             }
             if tally.has_stopped() {
-                return;
+                return Ok(());
             }
         }
         tally.show_progress();
     }
+    if created > 0 {
+        tally.note(&format!("lines without a document to patch, which would create one: {created}"));
+    }
+    Ok(())
 }
 
 fn progress_bar(bytes: Option<u64>) -> ProgressBar {

@@ -8,6 +8,7 @@ use indicatif::ProgressBar;
 use skerry_files::{Error, Event, Input, Options, Record};
 use tokio::sync::mpsc;
 
+use super::dates::DateColumns;
 use super::limits::{CHUNK_BYTES, CHUNKS_AHEAD};
 use crate::cli::{Output, plain};
 
@@ -22,17 +23,30 @@ pub(super) enum Chunk {
 pub(super) type Chunks = mpsc::Receiver<Chunk>;
 
 /// The thread ends when the receiver is dropped.
-pub(super) fn read_records(input: Input, options: Options, bar: ProgressBar, output: Output) -> Chunks {
+pub(super) fn read_records(
+    input: Input,
+    options: Options,
+    dates: DateColumns,
+    bar: ProgressBar,
+    output: Output,
+) -> Chunks {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     std::thread::spawn(move || {
-        let sender = RefCell::new(ChunkSender { chunks, records: Vec::new(), bytes: 0, bar, output });
+        let sender = RefCell::new(ChunkSender { chunks, records: Vec::new(), bytes: 0, dates, bar, output });
         let read = || skerry_files::read(input, &options, &|event| sender.borrow_mut().take(event));
         // A panic must not look like the end of the file.
         let ended = catch_unwind(AssertUnwindSafe(read));
         let ended = ended.unwrap_or_else(|_| Err(io::Error::other("the reader has failed").into()));
         let mut sender = sender.into_inner();
         sender.flush()?;
-        ended.or_else(|error| sender.send(Chunk::Failed(error)))
+        ended.or_else(|mut error| {
+            if let Error::NoColumn { name, option, .. } = &mut error
+                && sender.dates.spellings.iter().any(|(date, _)| date == name)
+            {
+                *option = "--date";
+            }
+            sender.send(Chunk::Failed(error))
+        })
     });
     receiver
 }
@@ -41,6 +55,7 @@ struct ChunkSender {
     chunks: mpsc::Sender<Chunk>,
     records: Vec<Record>,
     bytes: usize,
+    dates: DateColumns,
     bar: ProgressBar,
     output: Output,
 }
@@ -55,7 +70,12 @@ impl ChunkSender {
             Event::Note(text) => self.bar.suspend(|| self.output.note(&plain(&text))),
             Event::Warning(text) => self.bar.suspend(|| self.output.warn(&plain(&text))),
             Event::KeyName(name) => self.send(Chunk::KeyName(name))?,
-            Event::Record(record) => {
+            Event::Record(mut record) => {
+                if let Ok((_, document)) = &mut record.content
+                    && let Err(error) = self.dates.convert(document)
+                {
+                    record.content = Err(error);
+                }
                 self.bytes += record.bytes.max(size_of::<Record>());
                 self.records.push(record);
                 if self.bytes >= CHUNK_BYTES {

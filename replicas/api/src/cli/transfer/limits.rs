@@ -25,3 +25,11 @@ pub(super) const PREVIEW_DOCUMENTS: u64 = 3;
 pub(super) const PREVIEW_CHARS_MAX: usize = 400;
 /// Number of invalid lines at which the import stops.
 pub(super) const REFUSED_MAX: u64 = 20;
+/// Keys that one query looks up. Even the longest ones then fit into a filter.
+pub(super) const LOOKED_UP_KEYS_MAX: usize = 60;
+/// Documents that an undo reads before it writes them.
+pub(super) const UNDONE_AT_ONCE_MAX: usize = 250;
+/// How long the journal of a change is kept. It is of use only while the core has the old versions.
+pub(super) const JOURNAL_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// Later versions of a document among which an undo looks for its own.
+pub(super) const UNDO_VERSIONS_MAX: usize = 128;

@@ -1,13 +1,23 @@
 //! The commands `import` and `export`, the same for core and edge. The crate `skerry_files` knows the formats.
+//! The bulk changes of the core share their writer with `import`, and `undo` takes back both.
 
 mod arguments;
 mod batches;
+#[doc(hidden)]
+pub mod bulk;
+mod dates;
 mod export;
 mod field_types;
 mod import;
 mod input;
+mod journal;
 mod limits;
+#[doc(hidden)]
+pub mod matches;
+mod plan;
 mod tally;
+#[doc(hidden)]
+pub mod undo;
 mod writer;
 
 use std::io;
@@ -44,6 +54,8 @@ pub enum Error {
     Incomplete { exported: u64, source: client::Error },
     #[error("{collection} takes no import: {reason}")]
     Policy { collection: CollectionName, reason: &'static str },
+    #[error("documents that were left as they are: {count}; see the messages above")]
+    LeftOut { count: u64 },
     #[error("cannot write the output: {0}")]
     Output(#[source] io::Error),
 }

@@ -57,7 +57,7 @@ impl Tally {
         let mut results = results.into_iter();
         for (line, key) in batch.lines {
             match key.map(|key| (key, results.next().flatten())) {
-                Ok((key, Some(Ok(())))) => self.accept(line, &key),
+                Ok((key, Some(Ok(_)))) => self.accept(line, &key),
                 _ if self.has_stopped() => {}
                 Err(error) => self.refuse(line, &error.to_string()),
                 Ok((_, Some(Err(error)))) if is_about_the_document(&error) => self.refuse(line, &error.to_string()),
@@ -95,13 +95,13 @@ impl Tally {
         }
     }
 
-    /// Returns the number of documents.
-    pub(super) fn finish(self, from: String, is_dry_run: bool) -> Result<u64, Error> {
+    /// Returns the number of documents. `effect` is what a line does to the document of its key.
+    pub(super) fn finish(self, from: String, is_dry_run: bool, effect: &str) -> Result<u64, Error> {
         let Self { output, bar, accepted, refused, keys, key_name, unreadable, stop } = self;
         bar.set_message("looking for repeated keys");
         let repeats = keys.and_then(RepeatFinder::finish);
         bar.finish_and_clear();
-        let imported = accepted - report_repeats(repeats, output);
+        let imported = accepted - report_repeats(repeats, effect, output);
         if let Some(name) = key_name.filter(|_| refused > 0 && imported > 0 && !is_dry_run) {
             output
                 .warn(&format!("import the corrected file with --generate-keys={name}, so that no row is added twice"));
@@ -123,14 +123,14 @@ impl Tally {
 }
 
 /// Returns the number of lines that have replaced an earlier one.
-fn report_repeats(repeats: io::Result<Repeats>, output: Output) -> u64 {
+fn report_repeats(repeats: io::Result<Repeats>, effect: &str, output: Output) -> u64 {
     let Repeats { count, first } = repeats.unwrap_or_else(|error| {
         output.warn(&format!("the count includes any lines with a repeated key: {error}"));
         Repeats::default()
     });
     for Repeat { line, earlier_line, key } in first {
         output
-            .warn(&format!("line {line}: repeats the key {key:?} of line {earlier_line}, and replaces that document"));
+            .warn(&format!("line {line}: repeats the key {key:?} of line {earlier_line}, and {effect} that document"));
     }
     if count > 0 {
         output.warn(&format!("lines with a repeated key: {count}. --generate-keys keeps each line as a document"));

@@ -8,6 +8,7 @@
 //! | move | the edge syncs with a linked cluster | `moving`, then `timeline` |
 //! | ended epoch | the document has begun a new history | `history` |
 //! | purged tombstone | the core has forgotten the deleted document that a new one builds on | `history` |
+//! | stub | a creation lacks the history of the deleted document | `../stubs.rs`, `whole` |
 //! | stranded transaction | later changes build on its members | `whole` |
 //! | retry | a person retries a stranded change | `retry` |
 //!
@@ -162,7 +163,8 @@ impl Replica {
             earlier.lost_creation.take_if(|_| entry.create_only);
             entry.lost_creation = entry.lost_creation.or(earlier.lost_creation);
             match self.reapply_if_missing(&place, slot, &entry, earlier)? {
-                ReapplyResult::Made(document, made) => {
+                ReapplyResult::Made(document, mut made) => {
+                    self.outdate_over_stub(&place, &mut made)?;
                     again += 1;
                     earlier.add(document, &entry.change()?.delta, &made.change()?.delta);
                     self.put_waiting(&place, slot, &made);
@@ -182,7 +184,7 @@ impl Replica {
                 *earlier = EarlierChanges::default();
             }
         }
-        documents.into_keys().try_for_each(|place| self.rebuild(&place))?;
+        documents.into_keys().try_for_each(|place| self.end_recreation(&place).and_then(|()| self.rebuild(&place)))?;
         Ok(PushOutcome::Reapplied { again, stranded })
     }
 

@@ -5,7 +5,7 @@
 //! [offer](crate::replica::offers) of the work, so that nobody at the core applies that too.
 
 use skerry_channel::refused::with_ticket;
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::{ERASED, Problem, ProblemKind};
 use skerry_model::request::Address;
 
 use super::classify::{Evidence, Fate, classify};
@@ -27,6 +27,9 @@ impl Replica {
     /// [`RequestError`].
     pub fn retry_stranded(&mut self, id: StrandedId) -> Result<Retried, RequestError> {
         let (positions, members) = self.stranded_with(id)?;
+        if members.iter().any(|(_, row)| row.refusal.kind == ERASED) {
+            return Err(Problem::erased().into());
+        }
         let is_transaction = positions.first != positions.last;
         if is_transaction && self.size_of(positions)?.is_none() {
             return Err(cannot_retry("the edge no longer has all changes of its transaction: export the others"));
@@ -57,7 +60,7 @@ impl Replica {
         })?;
         let new = self.begin_transaction(made.len())?;
         for (shard, place, entry) in made {
-            self.enqueue(shard, &place, entry, new);
+            self.enqueue(shard, &place, entry, new)?;
             self.rebuild(&place)?;
         }
         // A placeholder still needs the row of its slot.

@@ -76,6 +76,8 @@ struct RebaseTarget<'a> {
     document: Box<dyn MergeDocument>,
     epoch: Epoch,
     exists: bool,
+    /// The delete that a creation over a stub has seen.
+    stub: Option<Version>,
 }
 
 impl Replica {
@@ -106,7 +108,11 @@ impl Replica {
         let (entry, head) = (local.entry, self.head(place)?);
         let present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
         let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
-        let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some() };
+        if epoch == Epoch::ERASED {
+            return Ok(ReapplyResult::Stranded(Refusal::erased()));
+        }
+        let stub = if entry.recreates { self.recreated_after(place)? } else { None };
+        let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some(), stub };
         // The core may have the document, and then this would be a second creation.
         if !target.exists && head.is_none() && !saw_no_document(entry) && self.is_selected_by_content(place) {
             return Ok(ReapplyResult::Stranded(left_selection()));
@@ -205,7 +211,18 @@ impl Replica {
 
         // After a restore, the document may consist of changes that other edges have made to this very creation.
         let is_recreation = entry.recreates && saw_no_document(entry) && !entry.replayed;
+        let seen_at = |base: &Version| {
+            self.outcome_of(target.collection, &change.key, &|chooser| {
+                target.document.view_at(base, chooser).map(Into::into)
+            })
+        };
         if is_recreation && target.exists {
+            // A late edit has brought the deleted document back.
+            if let Some(delete) = target.stub.as_ref().filter(|_| earlier.document.is_none() && !entry.create_only)
+                && let Ok(seen) = seen_at(delete)
+            {
+                return Ok(Strategy::AtBase(delete.clone(), seen));
+            }
             let detail = "the document was created anew here, but the core has another one with this key";
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
@@ -226,9 +243,7 @@ impl Replica {
         let Some(base) = target.document.built_on(&change.delta, &earlier.versions) else {
             return Ok(Strategy::ByContent);
         };
-        let seen = self.outcome_of(target.collection, &change.key, &|chooser| {
-            target.document.view_at(&base, chooser).map(Into::into)
-        });
+        let seen = seen_at(&base);
         // Earlier changes may have been reapplied to other content than their writer saw.
         let is_as_seen = |view: &Option<View>| {
             may_have_seen(&entry.operation, view.as_ref()) && (entry.seen.is_none() || entry.seen == *view)

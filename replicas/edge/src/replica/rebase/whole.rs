@@ -23,7 +23,7 @@ use crate::replica::{Error, PendingPhase, Replica, Shard};
 
 impl Replica {
     /// Must end every step that can strand a change or take one out of the outbox.
-    pub(in crate::replica) fn keep_transactions_whole(&mut self) -> Result<(), Error> {
+    pub(crate) fn keep_transactions_whole(&mut self) -> Result<(), Error> {
         loop {
             let mut touched = BTreeSet::new();
             while let Some(transaction) = self.broken.first().copied() {
@@ -43,14 +43,20 @@ impl Replica {
         }
     }
 
-    /// A shard whose next write or transaction has an outdated change there.
+    /// A shard whose next write or transaction has an outdated change there, and none that waits for the history of a stub.
     fn outdated_shard(&self) -> Result<Option<ShardId>, Error> {
         for id in self.shards.keys().copied().filter(|id| self.may_send(*id)) {
             let Some(first) = self.outbox.first_waiting(id).filter(|slot| !self.outbox.is_plain(*slot)) else {
                 continue;
             };
             let next = self.outbox.waiting_at(self.positions_of(first)?);
-            if next.into_iter().any(|slot| slot.shard == id && self.outbox.is_outdated(slot)) {
+            let (mut is_outdated, mut must_wait) = (false, false);
+            for slot in next.into_iter().filter(|slot| slot.shard == id && self.outbox.is_outdated(*slot)) {
+                let entry = self.outbox.entry(&self.table, slot)?;
+                is_outdated = true;
+                must_wait |= !entry.is_placeholder() && self.awaits_history(&entry.place()?)?;
+            }
+            if is_outdated && !must_wait {
                 return Ok(Some(id));
             }
         }

@@ -47,6 +47,7 @@ use crate::watch::Watch;
 struct Options {
     cores: Vec<String>,
     replica: Option<Origin>,
+    app: Option<String>,
     subscription: Option<Holds>,
     online: Option<bool>,
     /// Whether the storage has refused to grow. Then the edge only reads and pushes.
@@ -69,7 +70,7 @@ pub async fn open(host: Host, options: String) -> Result<Database, JsValue> {
 
 async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
     diagnostics::report_to(host.clone());
-    let Options { cores, replica, subscription, online, full } = requests::parse("the options", options)?;
+    let Options { cores, replica, app, subscription, online, full } = requests::parse("the options", options)?;
     let selection = subscription.map(Holds::selection).transpose()?;
     let storage = Arc::new(Storage::open(host.clone(), full).map_err(unusable)?);
     let replica = name(&storage, replica)?;
@@ -90,7 +91,7 @@ async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
     };
     let wire = Arc::new(JsWire::new(Arc::clone(&tokens), modules.clone()));
     let parts = Parts { replica, cores, wire, runs: RunsOn::InTask, disk };
-    let edge = Edge::assemble_selecting(parts, selection).map_err(|error| match error {
+    let edge = Edge::assemble_selecting(parts, selection, app).map_err(|error| match error {
         skerry_edge::OpenError::Core(error) => Problem::new(ProblemKind::Malformed, error.to_string()),
         error => unusable(error),
     })?;

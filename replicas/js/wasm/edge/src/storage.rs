@@ -25,6 +25,10 @@ type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
 const ROWS: Table = Table::new("rows");
 const SETTINGS: Table = Table::new("settings");
 const RESERVE: Table = Table::new("reserve");
+/// Has rows only during a scrub.
+const SPARE: Table = Table::new("spare");
+/// A value that takes one page of 4 KiB for itself.
+const FILLER: [u8; 3 << 10] = [0; 3 << 10];
 const NAME: &str = "the edge's database";
 
 /// A value that a native edge has in a file or in its options. The numbers are stored.
@@ -33,6 +37,7 @@ pub(crate) enum Setting {
     Replica = 1,
     Account = 2,
     HasPlugins = 3,
+    UnfinishedScrubs = 4,
 }
 
 pub(crate) struct Storage {
@@ -40,6 +45,9 @@ pub(crate) struct Storage {
     database: Mutex<Option<redb::Database>>,
     /// The rows of the last commit, if they have been read. Opening them for each read would take longer than the read.
     committed: Mutex<Option<Snapshot>>,
+    /// Each snapshot has a clone.
+    readers: Arc<()>,
+    file: File,
     pub(crate) is_full: bool,
 }
 
@@ -48,8 +56,14 @@ impl Storage {
         let file = File(host);
         file.clear_if_unfinished().map_err(unreadable)?;
         let database =
-            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(unreadable)?;
-        let opened = Self { database: Mutex::new(Some(database)), committed: Mutex::default(), is_full };
+            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file.clone()).map_err(unreadable)?;
+        let opened = Self {
+            database: Mutex::new(Some(database)),
+            committed: Mutex::default(),
+            readers: Arc::default(),
+            file,
+            is_full,
+        };
         opened.write(0, 0, |transaction| {
             drop((transaction.open_table(ROWS)?, transaction.open_table(SETTINGS)?));
             let mut reserve = transaction.open_table(RESERVE)?;
@@ -84,7 +98,10 @@ impl Storage {
 
     fn read_table(&self, table: Table) -> Result<Snapshot, Error> {
         let transaction = self.database.lock().as_ref().ok_or_else(closed)?.begin_read().map_err(unreadable)?;
-        Ok(Snapshot(Arc::new(transaction.open_table(table).map_err(unreadable)?)))
+        Ok(Snapshot {
+            rows: Arc::new(transaction.open_table(table).map_err(unreadable)?),
+            _reader: Arc::clone(&self.readers),
+        })
     }
 
     fn rows(&self) -> Result<Snapshot, Error> {
@@ -136,9 +153,51 @@ impl LogDb for Storage {
         })
     }
 
+    /// A page keeps the bytes of deleted rows, whether it is free or in use. So this moves all rows to new pages, and then fills
+    /// the free ones with zeros.
+    fn scrub(&self) -> Result<bool, Error> {
+        self.committed.lock().take();
+        if self.is_full || Arc::strong_count(&self.readers) > 1 {
+            return Ok(false);
+        }
+        // A scrub that exceeds the quota stops the edge, which must not happen at each start.
+        let unfinished: u32 = self.setting(Setting::UnfinishedScrubs)?.unwrap_or(0) + 1;
+        self.set(Setting::UnfinishedScrubs, &unfinished)?;
+        if !unfinished.is_power_of_two() {
+            return Ok(false);
+        }
+        let step = |change: &dyn Fn(&WriteTransaction) -> Result<(), redb::Error>| self.write(0, 0, change);
+        step(&|all| {
+            [(SPARE, None), (ROWS, Some(SPARE)), (SPARE, Some(ROWS))].into_iter().try_for_each(|it| drain(all, it))
+        })?;
+        // The old pages are free after two further commits.
+        step(&|_| Ok(())).and_then(|()| step(&|_| Ok(())))?;
+        step(&|transaction| {
+            let (mut spare, size) = (transaction.open_table(SPARE)?, self.file.len().ok());
+            for number in (0..u32::MAX).take_while(|_| size.is_some() && self.file.len().ok() == size) {
+                spare.insert(&number.to_be_bytes()[..], &FILLER[..])?;
+            }
+            Ok(())
+        })?;
+        step(&|transaction| drain(transaction, (SPARE, None)))?;
+        self.set(Setting::UnfinishedScrubs, &0_u32).map(|()| true)
+    }
+
     fn snapshot(&self) -> Option<Box<dyn OrderedStore>> {
         Some(Box::new(self.rows().ok()?))
     }
+}
+
+/// Takes all rows out of a table, and perhaps puts them into another one.
+fn drain(transaction: &WriteTransaction, (from, into): (Table, Option<Table>)) -> Result<(), redb::Error> {
+    let (mut from, mut into) =
+        (transaction.open_table(from)?, into.map(|into| transaction.open_table(into)).transpose()?);
+    while let Some((key, value)) = from.pop_first()? {
+        if let Some(into) = &mut into {
+            into.insert(key.value(), value.value())?;
+        }
+    }
+    Ok(())
 }
 
 impl DiskProbe for Storage {
@@ -149,11 +208,14 @@ impl DiskProbe for Storage {
 }
 
 #[derive(Clone)]
-struct Snapshot(Arc<ReadOnlyTable<&'static [u8], &'static [u8]>>);
+struct Snapshot {
+    rows: Arc<ReadOnlyTable<&'static [u8], &'static [u8]>>,
+    _reader: Arc<()>,
+}
 
 impl OrderedStore for Snapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.0.get(key).map_err(unreadable)?.map(|value| Bytes::copy_from_slice(value.value())))
+        Ok(self.rows.get(key).map_err(unreadable)?.map(|value| Bytes::copy_from_slice(value.value())))
     }
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
@@ -161,7 +223,7 @@ impl OrderedStore for Snapshot {
         if range.is_empty() {
             return Ok(rows);
         }
-        let mut found = self.0.range(range.bounds()).map_err(unreadable)?;
+        let mut found = self.rows.range(range.bounds()).map_err(unreadable)?;
         while rows.len() < limit.rows && bytes < limit.bytes {
             let next = if direction == Direction::Forward { found.next() } else { found.next_back() };
             let Some((key, value)) = next.transpose().map_err(unreadable)? else { break };
@@ -172,7 +234,7 @@ impl OrderedStore for Snapshot {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct File(SharedHost);
 
 impl File {

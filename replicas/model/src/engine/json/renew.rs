@@ -69,6 +69,25 @@ impl JsonDocument {
         is_long && self.is_overgrown(content, least)
     }
 
+    /// Whether a change that an `earlier` copy lacks has removed or replaced a value, other than one of the template.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_removals_since(&self, earlier: &Self) -> bool {
+        let removes = |operation: &automerge::legacy::Op| {
+            let is_hidden = matches!(&operation.key, automerge::legacy::Key::Map(name) if name.starts_with(document::RESERVED_PREFIX));
+            !is_hidden && operation.pred.iter().any(|replaced| ActorKind::of(replaced.actor()) != ActorKind::Genesis)
+        };
+        let changes = self.document.get_changes(&earlier.document.get_heads());
+        changes.iter().any(|change| change.decode().operations.iter().any(removes))
+    }
+
+    /// Whether an Automerge client has written in this epoch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_client_changes(&self) -> bool {
+        self.document.get_changes_meta(&[]).iter().any(|change| ActorKind::of(&change.actor) == ActorKind::Client)
+    }
+
     /// The document in a new epoch, and the delta that creates it there. `None` if its history would not be much shorter,
     /// or if its conflicts have too many candidates.
     ///

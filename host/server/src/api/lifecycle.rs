@@ -1,0 +1,121 @@
+//! The routes for erasure, expiry and sizes.
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use skerry_api::extract::{AtDocument, Named, Parameters};
+use skerry_api::lifecycle::{CollectionSize, ErasedKeys, ErasureStatus, ExpiryRule, ExpiryStatus};
+use skerry_api::limits::BULK_WRITES_MAX;
+use skerry_api::openapi::OpenApi;
+use skerry_api::payload::JsonBody;
+use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Address;
+use skerry_model::{CollectionName, DocumentKey};
+
+use crate::lifecycle::LifecycleService;
+use crate::shard::keys::erasure::ErasureScope;
+
+const ERASE_ONE: &str = "/v1/collections/{collection}/documents/{key}/erase";
+const ERASE_MANY: &str = "/v1/collections/{collection}/erase";
+const ERASE_HISTORY: &str = "/v1/collections/{collection}/documents/{key}/erase-history";
+const ERASE_HISTORIES: &str = "/v1/collections/{collection}/erase-history";
+const ERASURES: &str = "/v1/erasures";
+const EXPIRY: &str = "/v1/collections/{collection}/expiry";
+const SIZE: &str = "/v1/collections/{collection}/size";
+
+type Done = Result<StatusCode, ProblemResponse>;
+
+pub(super) fn routes(lifecycle: LifecycleService) -> Router {
+    let one = |scope| post(move |service, AtDocument(at)| erase(service, at.collection, vec![at.key], scope));
+    let many =
+        |scope| post(move |service, Named(name), JsonBody(ErasedKeys { keys })| erase(service, name, keys, scope));
+    let set = |service, Named(name), JsonBody(rule)| set_expiry(service, name, Some(rule));
+    Router::new()
+        .route(ERASE_ONE, one(ErasureScope::Document))
+        .route(ERASE_MANY, many(ErasureScope::Document))
+        .route(ERASE_HISTORY, one(ErasureScope::History))
+        .route(ERASE_HISTORIES, many(ErasureScope::History))
+        .route(ERASURES, get(status))
+        .route(EXPIRY, get(expiry).put(set).delete(|service, Named(name)| set_expiry(service, name, None)))
+        .route(SIZE, get(size))
+        .with_state(lifecycle)
+}
+
+pub(super) fn describe_routes(api: &mut OpenApi) {
+    use ProblemKind::{CollectionNotFound, DocumentNotFound, NotWritableHere};
+    const OF_HISTORY: &[ProblemKind] = &[CollectionNotFound, DocumentNotFound, NotWritableHere];
+    api.post(ERASE_ONE, "Erases a document for good").answers_empty(204).problems(&[CollectionNotFound]);
+    api.post(ERASE_MANY, "Erases documents for good")
+        .takes::<ErasedKeys>()
+        .answers_empty(204)
+        .problems(&[CollectionNotFound]);
+    api.post(ERASE_HISTORY, "Erases the old values of a document").answers_empty(204).problems(OF_HISTORY);
+    api.post(ERASE_HISTORIES, "Erases the old values of documents")
+        .takes::<ErasedKeys>()
+        .answers_empty(204)
+        .problems(OF_HISTORY);
+    let mut status = api.get(ERASURES, "Says where copies of erased content may remain");
+    status.query::<StatusParameters>().answers::<ErasureStatus>(200).problems(&[DocumentNotFound]);
+    api.get(EXPIRY, "Shows the expiry of a collection").answers::<ExpiryStatus>(200).problems(&[CollectionNotFound]);
+    let mut set = api.put(EXPIRY, "Deletes each document some time after the moment in one of its fields");
+    set.takes::<ExpiryRule>().answers_empty(204).problems(&[CollectionNotFound, NotWritableHere]);
+    api.delete(EXPIRY, "Removes the expiry").answers_empty(204).problems(&[CollectionNotFound]);
+    api.get(SIZE, "Counts the documents, index entries and bytes")
+        .answers::<CollectionSize>(200)
+        .problems(&[CollectionNotFound]);
+}
+
+async fn erase(
+    State(service): State<LifecycleService>,
+    name: CollectionName,
+    keys: Vec<DocumentKey>,
+    scope: ErasureScope,
+) -> Done {
+    if keys.len() > BULK_WRITES_MAX {
+        let detail = format!("the request has {} keys, the limit is {BULK_WRITES_MAX}", keys.len());
+        return Err(Problem::new(ProblemKind::TooLarge, detail).into());
+    }
+    service.erase(&name, keys.into_iter().collect(), scope).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct StatusParameters {
+    collection: Option<CollectionName>,
+    key: Option<DocumentKey>,
+}
+
+async fn status(
+    State(service): State<LifecycleService>,
+    Parameters(StatusParameters { collection, key }): Parameters<StatusParameters>,
+) -> Result<Json<ErasureStatus>, ProblemResponse> {
+    if collection.is_some() != key.is_some() {
+        return Err(Problem::new(ProblemKind::Malformed, "give both collection and key, or neither").into());
+    }
+    Ok(Json(service.erasure_status(collection.zip(key).map(|(collection, key)| Address { collection, key })).await?))
+}
+
+async fn expiry(
+    State(service): State<LifecycleService>,
+    Named(name): Named<CollectionName>,
+) -> Result<Json<ExpiryStatus>, ProblemResponse> {
+    Ok(Json(service.expiry(&name).await?))
+}
+
+async fn set_expiry(State(service): State<LifecycleService>, name: CollectionName, rule: Option<ExpiryRule>) -> Done {
+    service.set_expiry(name, rule).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn size(
+    State(service): State<LifecycleService>,
+    Named(name): Named<CollectionName>,
+) -> Result<Json<CollectionSize>, ProblemResponse> {
+    Ok(Json(service.size(name).await?))
+}

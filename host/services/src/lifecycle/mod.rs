@@ -1,0 +1,76 @@
+//! How data leaves: by erasure, by expiry, and by the fading of removed values. Also counts how much there is.
+//!
+//! An erasure has four stages:
+//!
+//! 1. One version moves the document to [`Epoch::ERASED`](skerry_model::Epoch::ERASED). No read shows its earlier versions, and its
+//!    key takes no write again. Edges and linked clusters get that epoch like any other, and the highest epoch always wins.
+//! 2. The archive gets a marker, and the lists of stranded work lose their entries (`erase.rs`).
+//! 3. Garbage collection deletes the old versions after the history window.
+//! 4. Each node purges its logs and rewrites its files, and logs that it has (`scrub.rs`).
+
+mod erase;
+mod expiry;
+mod fade;
+mod limits;
+mod scrub;
+mod sizes;
+mod status;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use skerry_model::problem::Problem;
+
+use crate::access::AccessService;
+use crate::archive::ArchiveService;
+use crate::documents::DocumentService;
+use crate::documents::sweep::Retention;
+use crate::documents::write_path::panicked;
+use crate::env::executor::compute;
+use crate::evaluate::storage_problem;
+use crate::links::LinkService;
+use crate::node::Node;
+use crate::queries::QueryService;
+use crate::shard::read;
+use crate::sync::SyncService;
+
+/// Has no state of its own.
+#[derive(Clone)]
+pub struct LifecycleService {
+    pub node: Node,
+    pub documents: DocumentService,
+    pub queries: QueryService,
+    pub archive: ArchiveService,
+    pub access: AccessService,
+    pub sync: SyncService,
+    pub links: LinkService,
+}
+
+impl LifecycleService {
+    /// The background tasks of a node. They run until it stops.
+    #[must_use]
+    pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
+        let mut all: Vec<BoxFuture<'static, ()>> =
+            vec![Box::pin(self.clone().follow_erasures()), Box::pin(self.clone().scrub_files())];
+        for shard in self.node.shards() {
+            all.push(Box::pin(self.clone().delete_expired(Arc::clone(shard))));
+            all.push(Box::pin(self.clone().fade_removed_values(Arc::clone(shard))));
+        }
+        all
+    }
+
+    fn retention(&self) -> Retention {
+        self.documents.retention
+    }
+
+    async fn read_aside<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Self) -> Result<T, read::Error> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let service = self.clone();
+        compute(self.node.readers(), move || read(&service))
+            .await
+            .ok_or_else(panicked)?
+            .map_err(|error| storage_problem(&error))
+    }
+}

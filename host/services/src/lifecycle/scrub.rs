@@ -1,0 +1,99 @@
+//! Rewrites this node's files once garbage collection has deleted the rows of erased content.
+
+use std::sync::Arc;
+
+use skerry_model::problem::Problem;
+use skerry_model::{NodeId, Scn, Timeline, VersionId};
+use skerry_store::{Direction, Limit, OrderedStore};
+use tokio::time::sleep;
+
+use super::LifecycleService;
+use super::limits::{ERASURE_POLL, SCRUB_REST_MAX, SCRUB_RETRY_MAX};
+use crate::documents::limits::SCAN_STEP;
+use crate::evaluate::storage_problem;
+use crate::node::Shard;
+use crate::shard::envelope::FurtherEffect;
+use crate::shard::format::Format;
+use crate::shard::keys::{answer, erasure, horizon};
+use crate::shard::read::{self, Error};
+
+impl LifecycleService {
+    pub(super) async fn scrub_files(self) {
+        let (node, timeline) = (self.node.id(), self.node.timeline());
+        loop {
+            sleep(ERASURE_POLL).await;
+            let mut due = Vec::new();
+            for shard in self.node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::SELECTORS) {
+                match shard.state.store().read(move |rows| collected(rows, node, timeline)).await {
+                    Ok(version) => due.extend(version.map(|version| (shard, version))),
+                    Err(error) => tracing::warn!(%error, "the erasures cannot be read"),
+                }
+            }
+            if due.is_empty() {
+                continue;
+            }
+            let is_done = self.scrub(&due).await.unwrap_or_else(|problem| {
+                tracing::warn!(%problem, "erased content is still in the files of this node; trying again later");
+                false
+            });
+            sleep(self.retention().history.min(if is_done { SCRUB_REST_MAX } else { SCRUB_RETRY_MAX })).await;
+        }
+    }
+
+    /// Any shard can have the content, in stranded work or in the answer to a transaction. Returns `false` if it must wait.
+    async fn scrub(&self, due: &[(&Arc<Shard>, VersionId)]) -> Result<bool, Problem> {
+        let last = due.iter().map(|(_, version)| version.scn).max().unwrap_or_default();
+        for shard in self.node.shards() {
+            self.node.read_index(shard).await?;
+            self.discard_erased_work(shard).await?;
+            if self.has_answers_with_erased(shard, last).await? {
+                return Ok(false);
+            }
+        }
+        if !self.node.scrub().await.map_err(|error| storage_problem(&error.into()))? {
+            tracing::info!("a snapshot or a lack of disk space keeps erased content in the files; trying again later");
+            return Ok(false);
+        }
+        for (shard, up_to) in due {
+            self.node.log_further(shard, FurtherEffect::Scrubbed(self.node.id(), self.node.timeline(), *up_to)).await?;
+        }
+        Ok(true)
+    }
+
+    /// Whether an answer that is kept under an idempotency key shows content which was erased up to an SCN.
+    async fn has_answers_with_erased(&self, shard: &Shard, up_to: Scn) -> Result<bool, Problem> {
+        let mut rest = Some(answer::stored_between(Scn::ZERO, up_to));
+        while let Some(range) = rest {
+            let rows = shard.state.store();
+            let step = move |service: &Self| {
+                let page = rows.scan(&range, Limit::rows(SCAN_STEP), Direction::Forward)?;
+                for (key, row) in &page {
+                    let (scn, name, _) = answer::decode_age(key, row)?;
+                    let stored = answer::read::<Error>(&rows, name)?.and_then(|stored| stored.result.ok());
+                    for shown in stored.iter().flat_map(|answer| &answer.documents).filter(|it| it.view.is_some()) {
+                        if service.erasure_of(&shown.at)?.is_some_and(|it| (scn..=up_to).contains(&it.version.scn)) {
+                            return Ok((true, None));
+                        }
+                    }
+                }
+                Ok((false, page.last().map(|(last, _)| range.behind(last.clone(), Direction::Forward))))
+            };
+            let (false, next) = self.read_aside(step).await? else { return Ok(true) };
+            rest = next;
+        }
+        Ok(false)
+    }
+}
+
+/// The last erasure whose versions and changes are deleted, unless the node has scrubbed its files since.
+fn collected(rows: &dyn OrderedStore, node: NodeId, timeline: Timeline) -> Result<Option<VersionId>, Error> {
+    let horizon = horizon::read::<Error>(rows)?.deleted;
+    let last = |scn| -> Result<_, Error> {
+        let last = erasure::last(rows, VersionId::last_of(scn))?;
+        Ok((last > VersionId::ZERO && erasure::first_scrub(rows, (node, timeline), last)?.is_none()).then_some(last))
+    };
+    if last(horizon)?.is_none() {
+        return Ok(None);
+    }
+    last(read::ended_epoch(rows)?.map_or(horizon, |end| horizon.min(Scn::from_bits(end.scn.bits() - 1))))
+}

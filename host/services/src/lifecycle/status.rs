@@ -1,0 +1,198 @@
+//! Says where copies of erased content may remain.
+
+use std::collections::BTreeMap;
+
+use skerry_api::lifecycle::{ErasedDocument, ErasureStatus, Holder, RemainingCopy};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Address;
+use skerry_model::{Origin, Scn, ShardId, VersionId};
+use skerry_store::{Direction, Limit};
+
+use super::LifecycleService;
+use super::limits::{EDGES_LISTED, ERASURES_LISTED};
+use crate::documents::limits::SCAN_STEP;
+use crate::node::steps::known;
+use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
+use crate::shard::keys::{catalog, watermark};
+use crate::shard::read::Error;
+use crate::sync::SyncService;
+
+/// The last erasure in question of each shard that has one. Whoever has it, has the earlier ones.
+type Newest = BTreeMap<ShardId, (Address, VersionId)>;
+
+impl LifecycleService {
+    /// For one document, or for all.
+    pub async fn erasure_status(&self, at: Option<Address>) -> Result<ErasureStatus, Problem> {
+        for shard in self.node.shards() {
+            self.node.read_index(shard).await?;
+        }
+        if let Some(at) = &at {
+            known(&*self.node.newest_catalog().await?, &at.collection)?;
+        }
+        let asked = at.clone();
+        let all = self.read_aside(move |service| service.last_erasures(asked)).await?;
+        let Some(last) = all.last().map(|(_, erasure)| erasure.version.scn) else {
+            let unknown =
+                |at| Err(Problem::new(ProblemKind::DocumentNotFound, format!("{at} was not erased in this cluster")));
+            return at.map_or_else(|| Ok(ErasureStatus::default()), unknown);
+        };
+        let newest: Newest = all
+            .iter()
+            .map(|(at, it)| (self.node.shard_of(&at.collection, &at.key).id, (at.clone(), it.version)))
+            .collect();
+        let of_nodes = newest.clone();
+        let (mut copies, clean_since) = self.read_aside(move |service| service.at_nodes(&of_nodes, last)).await?;
+        copies.extend(self.in_archive(clean_since).await);
+        let doubt = all.iter().find_map(|(_, erasure)| self.doubt_about(erasure));
+        copies.extend(self.at_clusters(&newest, at.as_ref(), doubt));
+        let edges = self.at_edges(&newest, doubt).await?;
+        let further_edges = edges.len().saturating_sub(EDGES_LISTED);
+        copies.extend(edges.into_iter().take(EDGES_LISTED));
+        let describe = |(Address { collection, key }, it): (Address, Erasure)| ErasedDocument {
+            collection,
+            key,
+            history_only: it.scope == ErasureScope::History,
+            time: i64::try_from(it.version.scn.millis()).unwrap_or(i64::MAX),
+        };
+        Ok(ErasureStatus {
+            erased: all.into_iter().rev().take(ERASURES_LISTED).map(describe).collect(),
+            copies,
+            further_edges,
+        })
+    }
+
+    pub(super) fn erasure_of(&self, at: &Address) -> Result<Option<Erasure>, Error> {
+        let state = &self.node.shard_of(&at.collection, &at.key).state;
+        state
+            .catalog()
+            .collection(&at.collection)
+            .map_or(Ok(None), |known| erasure::of(&state.store(), known.id, &at.key))
+    }
+
+    /// Why an edge or a cluster may keep content although it has read past an erasure.
+    fn doubt_about(&self, erasure: &Erasure) -> Option<&'static str> {
+        if self.node.catalog_shard().state.catalog().collection_by_id(erasure.collection).is_none() {
+            return Some("the collection was deleted, perhaps before the erasure arrived there");
+        }
+        (erasure.scope == ErasureScope::History).then_some("an erasure of history leaves old values in its files")
+    }
+
+    /// The oldest first.
+    fn last_erasures(&self, at: Option<Address>) -> Result<Vec<(Address, Erasure)>, Error> {
+        if let Some(at) = at {
+            return Ok(Vec::from_iter(self.erasure_of(&at)?.map(|erasure| (at, erasure))));
+        }
+        let mut all = Vec::new();
+        for shard in self.node.shards() {
+            let (rows, span) = (shard.state.store(), (VersionId::ZERO, VersionId::last_of(shard.state.progress().scn)));
+            for erasure in erasure::between(&rows, span, ERASURES_LISTED, Direction::Backward)? {
+                let name = catalog::name_of::<Error>(&rows, erasure.collection)?;
+                all.extend(name.map(|collection| (Address { collection, key: erasure.key.clone() }, erasure)));
+            }
+        }
+        all.sort_by_key(|(_, erasure)| erasure.version);
+        Ok(all)
+    }
+
+    /// Also returns an SCN from which on the rows, and so the base backups, lack the content.
+    fn at_nodes(&self, newest: &Newest, last: Scn) -> Result<(Vec<RemainingCopy>, Option<Scn>), Error> {
+        let (retention, mut copies, mut clean) = (self.retention(), Vec::new(), Vec::new());
+        let kept_ms = u64::try_from(retention.history.saturating_add(retention.read).as_millis()).unwrap_or(u64::MAX);
+        let reason = format!(
+            "in its files: it rewrites them within a day after {}, if it runs and has room",
+            utc(last.millis().saturating_add(kept_ms))
+        );
+        for node in self.node.members_now().into_keys() {
+            let mut since = Some(Scn::ZERO);
+            for shard in self.node.shards() {
+                let Some((_, version)) = newest.get(&shard.id) else { continue };
+                let scrubbed = erasure::first_scrub(&shard.state.store(), (node, self.node.timeline()), *version)?;
+                since = since.zip(scrubbed).map(|(one, other)| one.max(other));
+            }
+            clean.extend(since);
+            copies.extend(since.is_none().then(|| RemainingCopy::new(Holder::Node, format!("node-{node}"), &reason)));
+        }
+        Ok((copies, clean.into_iter().min()))
+    }
+
+    async fn in_archive(&self, clean_since: Option<Scn>) -> Option<RemainingCopy> {
+        let url = self.node.catalog_shard().state.catalog().archive.clone()?;
+        let reason = match clean_since {
+            None => "in all backups, also in new ones until a node has rewritten its files".to_owned(),
+            Some(since) => match self.archive.oldest_backup().await {
+                Ok(oldest) if oldest > Some(since) => return None,
+                Ok(_) => {
+                    format!("in the backups up to {}, until `skerry backup prune` deletes them", utc(since.millis()))
+                }
+                Err(problem) => format!("it cannot be read: {problem}"),
+            },
+        };
+        Some(RemainingCopy::new(Holder::Archive, url, &reason))
+    }
+
+    fn at_clusters(&self, newest: &Newest, asked: Option<&Address>, doubt: Option<&str>) -> Vec<RemainingCopy> {
+        let (catalog, own) = (self.node.catalog_shard().state.catalog(), self.node.peers().founding().cluster);
+        let is_shared = |at: &Address| catalog.collection(&at.collection).is_none_or(|known| known.shared().is_some());
+        let others = catalog.links.members.iter().filter(|(id, _)| **id != own && asked.is_none_or(is_shared));
+        let copies = others.map(|(id, member)| {
+            let reason = if !member.is_linked() {
+                "it is no longer linked"
+            } else if let Some(doubt) = doubt {
+                doubt
+            } else if newest.values().all(|(at, version)| self.links.is_confirmed_by(*id, at, *version)) {
+                "it has the erasure: ask it about its own nodes, edges and archive"
+            } else {
+                "it has not confirmed the erasure"
+            };
+            RemainingCopy::new(Holder::Cluster, member.description.name.to_string(), reason)
+        });
+        copies.collect()
+    }
+
+    /// Nothing is stored about who has a document, so this names every edge that is not known to have heard of the erasure.
+    async fn at_edges(&self, newest: &Newest, doubt: Option<&str>) -> Result<Vec<RemainingCopy>, Problem> {
+        const NOT_SYNCED: &str = "it is not known to have synced since";
+        let enrolled = self.access.edges().await?.into_iter().map(|(name, _)| name);
+        let known = self
+            .read_aside(Self::writing_edges)
+            .await?
+            .into_iter()
+            .chain(enrolled)
+            .chain(self.sync.controls()?.into_keys());
+        let mut reasons: BTreeMap<_, _> = known.map(|name| (name, NOT_SYNCED)).collect();
+        for (name, mut contact) in self.sync.contacts_of_all().await {
+            let read = |shard: &ShardId| contact.read.get(usize::from(shard.get())).copied().flatten();
+            if newest.iter().any(|(shard, (_, version))| read(shard) < Some(*version)) {
+                reasons.insert(name, NOT_SYNCED);
+            } else if SyncService::take_app(&mut contact).is_none() {
+                reasons.insert(name, "its release is older, and keeps content in its files and its stranded changes");
+            } else if let Some(doubt) = doubt {
+                reasons.insert(name, doubt);
+            } else {
+                reasons.remove(&name);
+            }
+        }
+        Ok(reasons
+            .into_iter()
+            .map(|(name, reason)| RemainingCopy::new(Holder::Edge, name.to_string(), reason))
+            .collect())
+    }
+
+    fn writing_edges(&self) -> Result<Vec<Origin>, Error> {
+        let mut names = Vec::new();
+        for shard in self.node.shards() {
+            let (rows, mut rest) = (shard.state.store(), Some(watermark::all()));
+            while let Some(range) = rest {
+                let page = rows.scan(&range, Limit::rows(SCAN_STEP), Direction::Forward)?;
+                names.extend(page.iter().filter_map(|(key, _)| watermark::replica_of(key)));
+                rest = page.last().map(|(last, _)| range.behind(last.clone(), Direction::Forward));
+            }
+        }
+        Ok(names)
+    }
+}
+
+fn utc(millis: u64) -> String {
+    let time = i64::try_from(millis).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
+    format!("{:.0}", time.unwrap_or(jiff::Timestamp::MAX))
+}

@@ -1,0 +1,46 @@
+//! Requests about erasure, expiry and sizes.
+
+use axum::http::Method;
+use skerry_model::request::Address;
+use skerry_model::{CollectionName, DocumentKey};
+
+use super::exchange::Request;
+use super::{CATALOG_TIMEOUT, Client, Error, collection_path, document_path, escaped};
+use crate::lifecycle::{CollectionSize, ErasedKeys, ErasureStatus, ExpiryRule, ExpiryStatus};
+
+#[doc(hidden)]
+impl Client {
+    pub async fn erase(
+        &self,
+        collection: &CollectionName,
+        keys: Vec<DocumentKey>,
+        history_only: bool,
+    ) -> Result<(), Error> {
+        let post =
+            |path| Request::new(Method::POST, format!("{path}/erase{}", if history_only { "-history" } else { "" }));
+        let request = match &keys[..] {
+            // The audit log has the path, and so the key.
+            [key] => post(document_path(&Address { collection: collection.clone(), key: key.clone() })),
+            _ => post(collection_path(collection)).json(&ErasedKeys { keys }),
+        };
+        self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
+    }
+
+    pub async fn erasure_status(&self, at: Option<&Address>) -> Result<ErasureStatus, Error> {
+        let query = at.map(|at| format!("?collection={}&key={}", at.collection, escaped(at.key.as_str())));
+        self.send(Request::get(format!("/v1/erasures{}", query.unwrap_or_default()))).await?.json()
+    }
+
+    pub async fn expiry(&self, collection: &CollectionName) -> Result<ExpiryStatus, Error> {
+        self.send(Request::get(format!("{}/expiry", collection_path(collection)))).await?.json()
+    }
+
+    pub async fn set_expiry(&self, collection: &CollectionName, rule: Option<&ExpiryRule>) -> Result<(), Error> {
+        let request = |method| Request::new(method, format!("{}/expiry", collection_path(collection)));
+        self.send(rule.map_or_else(|| request(Method::DELETE), |rule| request(Method::PUT).json(rule))).await.map(drop)
+    }
+
+    pub async fn size(&self, collection: &CollectionName) -> Result<CollectionSize, Error> {
+        self.send(Request::get(format!("{}/size", collection_path(collection))).timeout(CATALOG_TIMEOUT)).await?.json()
+    }
+}

@@ -8,6 +8,8 @@ mod authors;
 #[cfg(test)]
 mod browsers;
 #[cfg(test)]
+mod bulk_changes;
+#[cfg(test)]
 mod caches;
 #[cfg(test)]
 mod changes;
@@ -46,6 +48,7 @@ mod hostile;
 mod indexes;
 #[cfg(test)]
 mod keys;
+mod lifecycle;
 #[cfg(test)]
 mod lines;
 #[cfg(test)]
@@ -72,7 +75,6 @@ mod network;
 mod past;
 #[cfg(test)]
 mod plugins;
-#[cfg(test)]
 mod questions;
 #[cfg(test)]
 mod recover;

@@ -57,7 +57,7 @@ impl Reader {
         let path = std::env::var("PATH").expect("the tests have a PATH");
         shell.env("PATH", format!("{}:{path}", programs.display())).env("REAL_CARGO", env!("CARGO"));
         // For the tests this names a folder with test data, for `skerry serve` its data folder.
-        shell.env_remove("SKERRY_DATA");
+        shell.env_remove("SKERRY_DATA").env("XDG_STATE_HOME", folder.path().join("state"));
         // What a page compiles stays for the next run. Its packages are there, because Skerry needs them too.
         shell.env("CARGO_TARGET_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/docs"));
         // These builds are as large as those of the tests, and nobody debugs them.

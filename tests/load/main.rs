@@ -47,8 +47,9 @@ mod pouchdb;
 #[cfg(test)]
 mod processor;
 #[cfg(test)]
-mod restore;
+mod removals;
 #[cfg(test)]
+mod restore;
 mod rights;
 #[cfg(test)]
 mod speed;

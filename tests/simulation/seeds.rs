@@ -40,17 +40,18 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 
 /// Runs the world of a seed. One in three has linked clusters, or all with SKERRY_LINKED. With SKERRY_ARCHIVED each has one
 /// cluster with an archive. One in five has technicians, or all with SKERRY_CREWS. One in four has questions, or
-/// all with SKERRY_QUESTIONS.
+/// all with SKERRY_QUESTIONS. Three in seven have erasures and an expiry, or all with SKERRY_REMOVALS.
 fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let is_set = |variable| std::env::var_os(variable).is_some();
     let company = (is_set("SKERRY_CREWS") || seed.is_multiple_of(5)).then(Company::default);
     let has_questions = is_set("SKERRY_QUESTIONS") || seed % 4 == 3;
+    let has_removals = is_set("SKERRY_REMOVALS") || seed % 7 < 3;
     if is_set("SKERRY_ARCHIVED") {
-        run(&Setup { company, has_questions, ..Setup::archived(seed) })
+        run(&Setup { company, has_questions, has_removals, ..Setup::archived(seed) })
     } else if is_set("SKERRY_LINKED") || seed % 3 == 1 {
-        cities::run_with(seed, company, has_questions)
+        cities::run_with(seed, company, has_questions, has_removals)
     } else {
-        run(&Setup { company, has_questions, ..Setup::of(seed) })
+        run(&Setup { company, has_questions, has_removals, ..Setup::of(seed) })
     }
 }
 

@@ -629,6 +629,8 @@ pub fn run(program: &str, url: &str, arguments: &[&str]) -> Result<String, Strin
 fn run_as(program: &str, url: &str, arguments: &[&str], access: &Access) -> Result<String, String> {
     let mut command = Command::new(program);
     command.args(arguments).args(["--url", url]).envs(access.variables());
+    // For the journals of imports.
+    command.env("XDG_STATE_HOME", std::env::temp_dir().join("skerry-tests"));
     let ran = command.output().expect("it was built");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("it prints text");
     if ran.status.success() { Ok(text(ran.stdout)) } else { Err(text(ran.stderr)) }

@@ -47,6 +47,7 @@ mod lines;
 pub mod machine;
 pub mod network;
 mod queries;
+mod removals;
 mod restore;
 mod setup;
 mod stock;
@@ -193,6 +194,7 @@ pub struct World {
     clients: Clients,
     list_clients: ListClients,
     query_clients: QueryClients,
+    removals: Option<removals::Removals>,
     /// `None` while no transactions run.
     versions: Option<Versions>,
     edges: Edges,
@@ -261,6 +263,7 @@ impl World {
             clients: Clients::new(random.random(), REGISTERS.map(|(name, _)| name).as_slice()),
             list_clients: ListClients::new(!setup.seed),
             query_clients: QueryClients::new(setup.seed),
+            removals: setup.has_removals.then(|| removals::Removals::new(setup)),
             versions: setup.transactions.then(Versions::default),
             edges: Edges::new(random.random(), setup, cores),
             checkers_of_core: checkers::of_core(),
@@ -334,6 +337,7 @@ impl World {
             city.customers.ask(self);
         }
         self.query_clients.ask(&self.machines, &self.edges);
+        self.removals.iter_mut().for_each(|it| it.ask(&self.machines, &self.edges));
         self.edges.live(self.now_us, &self.machines, &mut self.faults);
     }
 
@@ -388,6 +392,9 @@ impl World {
         // Linked clusters get the articles from the first one.
         if !self.edges.is_empty() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.stock_up()?;
+        }
+        if self.removals.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
+            self.create_people()?;
         }
         if self.edges.crew.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.found_company()?;
@@ -591,6 +598,7 @@ impl World {
         self.edges.tick(self.now_us, TICK, &self.machines, &self.runs);
         self.clients.hear();
         self.query_clients.check()?;
+        self.removals.iter().try_for_each(removals::Removals::check)?;
         if let Some(versions) = &mut self.versions {
             self.list_clients.go_on(&self.machines, self.now_us)?;
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| versions.look(&node))?;
@@ -803,6 +811,7 @@ impl World {
                 checkers::conflict_index::check(&shard.state.store())?;
             }
         }
+        self.check_removals()?;
         self.check_queries()
     }
 

@@ -45,6 +45,8 @@ pub struct Setup {
     pub company: Option<Company>,
     /// Whether the resolver of the articles asks a person, and is rolled back now and then.
     pub has_questions: bool,
+    /// Whether documents are erased and expire.
+    pub has_removals: bool,
 }
 
 impl Setup {
@@ -80,6 +82,7 @@ impl Setup {
             city: None,
             company: None,
             has_questions: false,
+            has_removals: false,
         }
     }
 
@@ -118,6 +121,7 @@ impl Setup {
             city: None,
             company: None,
             has_questions: false,
+            has_removals: false,
         }
     }
 }

@@ -83,14 +83,19 @@ impl City {
 /// # Errors
 /// The first check that failed.
 pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
-    run_with(seed, None, false)
+    run_with(seed, None, false, false)
 }
 
 /// The same, with the technicians of a company in each cluster, or with a resolver that asks.
 ///
 /// # Errors
 /// The first check that failed.
-pub fn run_with(seed: u64, company: Option<Company>, has_questions: bool) -> Result<Report, Box<Failure>> {
+pub fn run_with(
+    seed: u64,
+    company: Option<Company>,
+    has_questions: bool,
+    has_removals: bool,
+) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
     let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
     let has_short_feeds = random.random_ratio(1, 3);
@@ -107,7 +112,7 @@ pub fn run_with(seed: u64, company: Option<Company>, has_questions: bool) -> Res
         }
         // If the only node is replaced while a line is cut, an operator must tell the other cluster the new URL.
         let spares = u64::from(nodes > 1 && commands.contains(&Command::ReplaceNode));
-        Setup { nodes, spares, edges, company: company.clone(), has_questions, ..alone }
+        Setup { nodes, spares, edges, company: company.clone(), has_questions, has_removals, ..alone }
     };
     let setups = (0..count).map(&mut draw).collect();
     Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses, &commands))

@@ -98,6 +98,10 @@ impl Edges {
         self.machines.len()
     }
 
+    pub(super) fn running(&self) -> impl Iterator<Item = &skerry_edge::Edge> {
+        self.machines.iter().filter_map(EdgeMachine::edge)
+    }
+
     /// Begins a task on the machine of an edge, if that edge runs.
     pub(super) fn spawn(&self, at: usize, task: impl FnOnce(skerry_edge::Edge) -> BoxFuture<'static, ()>) {
         if let Some(edge) = self.machines[at].edge() {

@@ -180,7 +180,7 @@ fn no_read_of_the_past_shows_erased_values() {
     assert!(files_have(edge.data(), KEPT) && !files_have(edge.data(), SECRET));
     assert!(holders(&url).contains(&"new".to_owned()), "the core cannot know whether an edge had the old values");
 
-    create(&url, "e", "manual");
+    create(&url, "e", "json");
     assert_eq!(write(&url, "PUT", "e", "ann", &json!({ "phone": SECRET })), 201);
     sync(&edge);
     set(&edge, "offline");

@@ -61,12 +61,11 @@ impl Node {
         }
     }
 
-    /// Purges all applied entries, and then rewrites this node's files without what was deleted. Waits for the archive and for
+    /// Purges each log up to an index, and then rewrites this node's files without what was deleted. Waits for the archive and for
     /// reachable nodes. Returns `false` if the files cannot be rewritten now.
     #[doc(hidden)]
-    pub async fn scrub(&self) -> Result<bool, skerry_store::Error> {
-        for shard in self.shards() {
-            let applied = shard.state.progress().index;
+    pub async fn scrub(&self, indexes: &[u64]) -> Result<bool, skerry_store::Error> {
+        for (shard, &applied) in self.shards().iter().zip(indexes) {
             shard.unwanted.store(applied, Ordering::Relaxed);
             // Only entries with flushed effects are purged, so then the files have all deletes too.
             if shard.raft.trigger().snapshot().await.is_err() {

@@ -398,7 +398,7 @@ impl ArchiveService {
     }
 
     /// Waits until all shards are archived up to an SCN.
-    async fn archive_all(&self, scn: Scn) -> Result<(), Problem> {
+    pub(crate) async fn archive_all(&self, scn: Scn) -> Result<(), Problem> {
         let shards = self.0.node.shards().iter().map(|shard| self.await_archived(shard, scn));
         futures::future::try_join_all(shards).await.map(|_| ())
     }

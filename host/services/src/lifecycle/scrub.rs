@@ -50,7 +50,13 @@ impl LifecycleService {
                 return Ok(false);
             }
         }
-        if !self.node.scrub().await.map_err(|error| storage_problem(&error.into()))? {
+        let applied = Vec::from_iter(self.node.shards().iter().map(|shard| shard.state.progress().index));
+        // A log is purged only as far as it is archived, and a quiet cluster does not archive its last entries by itself.
+        if self.archive.url().await?.is_some() {
+            let newest = self.node.shards().iter().map(|shard| shard.state.progress().scn).fold(last, Scn::max);
+            self.archive.archive_all(Scn::from_bits(newest.bits() + 1)).await?;
+        }
+        if !self.node.scrub(&applied).await.map_err(|error| storage_problem(&error.into()))? {
             tracing::info!("a snapshot or a lack of disk space keeps erased content in the files; trying again later");
             return Ok(false);
         }

@@ -129,11 +129,17 @@ async fn only_writes_that_were_not_proposed_are_repeated() {
     assert_eq!(once.put(&at("c"), &document, &any).await.unwrap_err().problem(), Some(&overloaded()));
 }
 
+/// The URL refuses connections, and no other test gets its port while the socket lives.
+fn closed_port() -> (tokio::net::TcpSocket, String) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", socket.local_addr().unwrap());
+    (socket, url)
+}
+
 #[tokio::test]
 async fn a_node_that_is_down_is_skipped_or_named_in_the_error() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let down = format!("http://{}", listener.local_addr().unwrap());
-    drop(listener);
+    let (_socket, down) = closed_port();
     let client = Client::new(std::slice::from_ref(&down), None).unwrap();
     let error = client.cluster().await.unwrap_err();
     assert_eq!(error.to_string(), format!("cannot reach {down}: start it, or name another node with --url"));
@@ -154,9 +160,7 @@ async fn an_unavailable_node_is_skipped_only_if_no_write_can_happen_twice() {
     client.put(&at("a"), &document, &any).await.unwrap();
     assert_eq!((waiting.requests(), serving.requests()), (1, 1));
 
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let down = format!("http://{}", listener.local_addr().unwrap());
-    drop(listener);
+    let (_socket, down) = closed_port();
     let starting = Memory::default();
     starting.fail_with([unavailable(Outcome::NotProposed)]);
     let urls = [down, serve(routes::documents(starting.clone())).await];

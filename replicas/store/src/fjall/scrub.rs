@@ -116,17 +116,22 @@ mod tests {
     #[test]
     fn an_edge_finishes_its_scrub_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
+        let await_scrub = || {
+            for _ in (0..600).take_while(|_| folder.path().join("scrub").exists()) {
+                std::thread::park_timeout(Duration::from_millis(100));
+            }
+        };
         let log = FjallLog::open(folder.path()).unwrap();
         log.commit(batch(0..ROWS, |row| Some(value(row))), Durability::Synced).unwrap();
+        assert!(log.scrub().unwrap());
+        await_scrub();
         let snapshot = log.snapshot();
         log.commit(batch(0..2, |_| None), Durability::Synced).unwrap();
         assert!(log.scrub().unwrap());
         drop((log, snapshot));
         assert!(files_have(folder.path(), 1));
         let log = FjallLog::open(folder.path()).unwrap();
-        for _ in (0..600).take_while(|_| folder.path().join("scrub").exists()) {
-            std::thread::park_timeout(Duration::from_millis(100));
-        }
+        await_scrub();
         assert_scrubbed(folder.path(), &log);
     }
 }

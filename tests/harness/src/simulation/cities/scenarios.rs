@@ -97,7 +97,8 @@ impl Scenario {
         if matches!(self, Self::LateWrite | Self::InterruptedMove { has_epochs: true, .. }) {
             retention.renewal.history_bytes = 500;
         }
-        if matches!(self, Self::Difference) {
+        // With short windows, the loser of a conflict would fade in a further version.
+        if matches!(self, Self::Difference | Self::Conflict) {
             retention = Retention::default();
         }
         if matches!(self, Self::LateIncrements) {

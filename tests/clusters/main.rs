@@ -48,6 +48,7 @@ mod hostile;
 mod indexes;
 #[cfg(test)]
 mod keys;
+#[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
 mod lines;

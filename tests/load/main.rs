@@ -50,6 +50,7 @@ mod processor;
 mod removals;
 #[cfg(test)]
 mod restore;
+#[cfg(test)]
 mod rights;
 #[cfg(test)]
 mod speed;

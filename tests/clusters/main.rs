@@ -76,6 +76,7 @@ mod network;
 mod past;
 #[cfg(test)]
 mod plugins;
+#[cfg(test)]
 mod questions;
 #[cfg(test)]
 mod recover;

@@ -1,6 +1,7 @@
 //! The markers of erased documents in an archive. A restore of any moment erases them again, before its node can start.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use openraft::storage::RaftStateMachine as _;
@@ -20,8 +21,8 @@ use crate::node::Shard;
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{catalog, header};
 use crate::shard::raft::{Entry, LogId};
-use crate::shard::read;
-use crate::shard::record::{Documents, Effect, Record};
+use crate::shard::record::{DocumentEffect, Documents, Effect, Record};
+use crate::shard::{DocumentId, read};
 
 #[derive(Serialize, Deserialize)]
 struct Marker {
@@ -38,7 +39,7 @@ impl ArchiveService {
         let (end, catalog) = (VersionId::last_of(shard.state.progress().resolved), shard.state.catalog());
         let Some(url) = &catalog.archive else { return Ok(()) };
         let (store, line, id) = (self.open(url).await?, self.line(), (url.clone(), shard.id));
-        let folder = format!("{}/{:05}/{}", line.markers(), shard.id.get(), line.timeline);
+        let folder = format!("{}/{}", folder(&line, &shard.state), line.timeline);
         let known = self.0.marked.lock().get(&id).copied();
         let mut after = match known {
             Some(known) => known,
@@ -71,6 +72,28 @@ impl ArchiveService {
         }
     }
 
+    /// The documents that are erased only on other timelines, in batches. `skerry recover` leaves them, since it reads no archive.
+    pub(crate) async fn lost_erasures(&self, shard: &Shard) -> Result<Vec<Vec<DocumentId>>, Problem> {
+        let Some(url) = shard.state.catalog().archive.clone() else { return Ok(Vec::new()) };
+        let (store, line, mut lost) = (self.open(&url).await?, self.line(), Vec::new());
+        let own = format!("/{}/", line.timeline);
+        for object in store.list(&folder(&line, &shard.state)).await.map_err(Error::from)? {
+            if !object.name.contains(&own) {
+                let (markers, replica) =
+                    (read_markers(&store, object.name).await.map_err(refused)?, Arc::clone(&shard.state));
+                let missing = shard
+                    .state
+                    .store()
+                    .read(move |_| missing(&replica, markers))
+                    .await
+                    .map_err(|error| storage_problem(&error))?;
+                lost.push(Vec::from_iter(missing.into_iter().map(|it| (it.collection, it.key))));
+            }
+        }
+        lost.retain(|ids| !ids.is_empty());
+        Ok(lost)
+    }
+
     /// The SCN of the oldest base backup of any timeline.
     pub(crate) async fn oldest_backup(&self) -> Result<Option<Scn>, Problem> {
         let all = Archive::all(&self.store().await?, Some(self.line().cluster)).await.map_err(refused)?;
@@ -85,14 +108,9 @@ pub(super) async fn erase_again(
     machine: &mut StateMachine,
     replica: &ShardState,
 ) -> std::io::Result<()> {
-    let objects =
-        store.list(&format!("{}/{:05}", line.markers(), replica.id.get())).await.map_err(std::io::Error::other)?;
-    let read = |name: String| async move {
-        let object = store.get(&name).await.map_err(std::io::Error::other)?;
-        serde_json::from_slice::<Vec<Marker>>(&object)
-            .map_err(|error| std::io::Error::other(format!("{name} is damaged: {error}")))
-    };
-    let mut all = std::pin::pin!(stream::iter(objects).map(|object| read(object.name)).buffered(RESTORE_READS));
+    let objects = store.list(&folder(&line, replica)).await.map_err(std::io::Error::other)?;
+    let mut all =
+        std::pin::pin!(stream::iter(objects).map(|object| read_markers(store, object.name)).buffered(RESTORE_READS));
     while let Some(markers) = all.try_next().await? {
         if let Some(entry) = erasing_entry(replica, markers).map_err(std::io::Error::other)? {
             machine.apply(stream::iter([Ok((entry, None))])).await?;
@@ -101,8 +119,18 @@ pub(super) async fn erase_again(
     Ok(())
 }
 
-fn erasing_entry(replica: &ShardState, markers: Vec<Marker>) -> Result<Option<Entry>, read::Error> {
-    let (rows, known, scn) = (replica.store(), replica.catalog(), replica.progress().scn);
+fn folder(line: &Line, replica: &ShardState) -> String {
+    format!("{}/{:05}", line.markers(), replica.id.get())
+}
+
+async fn read_markers(store: &Store, name: String) -> std::io::Result<Vec<Marker>> {
+    let object = store.get(&name).await.map_err(std::io::Error::other)?;
+    serde_json::from_slice(&object).map_err(|error| std::io::Error::other(format!("{name} is damaged: {error}")))
+}
+
+/// The erasures that a replica lacks.
+fn missing(replica: &ShardState, markers: Vec<Marker>) -> Result<Vec<DocumentEffect>, read::Error> {
+    let (rows, known) = (replica.store(), replica.catalog());
     let (mut ids, mut documents) = (BTreeSet::new(), Vec::new());
     for Marker { collection, key, scn } in markers {
         let meant = catalog::collection_at::<read::Error>(&rows, &known, &collection, scn)?;
@@ -113,6 +141,12 @@ fn erasing_entry(replica: &ShardState, markers: Vec<Marker>) -> Result<Option<En
             documents.extend(removal::erase((id, key), head.as_ref(), i64::try_from(scn.millis()).unwrap_or(i64::MAX)));
         }
     }
+    Ok(documents)
+}
+
+fn erasing_entry(replica: &ShardState, markers: Vec<Marker>) -> Result<Option<Entry>, read::Error> {
+    let (rows, known, scn) = (replica.store(), replica.catalog(), replica.progress().scn);
+    let documents = missing(replica, markers)?;
     let applied =
         rows.get(&header::key())?.map(|row| header::decode(&row)).transpose()?.and_then(|header| header.applied);
     let Some(applied) = applied.filter(|_| !documents.is_empty()) else { return Ok(None) };

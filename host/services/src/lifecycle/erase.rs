@@ -121,6 +121,31 @@ impl LifecycleService {
         }
     }
 
+    /// Repeats the erasures of an archive that the cluster has lost.
+    pub(super) async fn repeat_lost_erasures(self, shard: Arc<Shard>) {
+        let mut checked = None;
+        loop {
+            let archive = shard.state.catalog().archive.clone();
+            if archive != checked && shard.raft.is_leader() {
+                let repeated = async {
+                    self.node.local_read_index(&shard).await?;
+                    for ids in self.archive.lost_erasures(&shard).await? {
+                        self.erase_here(&shard, ErasureScope::Document, &ids).await?;
+                        tracing::info!(shard = %shard.id, documents = ids.len(), "erased again, as the archive demands");
+                    }
+                    Ok::<_, Refused>(())
+                };
+                match repeated.await {
+                    Ok(()) => checked = archive,
+                    Err(refused) => {
+                        tracing::debug!(shard = %shard.id, ?refused, "the erasures of the archive are unchecked; trying again")
+                    }
+                }
+            }
+            sleep(ERASURE_POLL).await;
+        }
+    }
+
     /// For each shard, the last one that no intent can precede.
     async fn newest_erasures(&self) -> Result<Vec<VersionId>, Problem> {
         let mut all = Vec::new();

@@ -53,6 +53,7 @@ impl LifecycleService {
         let mut all: Vec<BoxFuture<'static, ()>> =
             vec![Box::pin(self.clone().follow_erasures()), Box::pin(self.clone().scrub_files())];
         for shard in self.node.shards() {
+            all.push(Box::pin(self.clone().repeat_lost_erasures(Arc::clone(shard))));
             all.push(Box::pin(self.clone().delete_expired(Arc::clone(shard))));
             all.push(Box::pin(self.clone().fade_removed_values(Arc::clone(shard))));
         }

@@ -36,11 +36,11 @@ fn measure_deletes_by_filter_and_expiry() {
             operation: "put",
             keys: 1_000,
             connections: 16,
-            time: Duration::from_secs(1),
+            time: Duration::from_secs(count as u64 / 100_000),
         };
         for way in ["filter", "expiry"] {
             cli(&["collection", "create", way]);
-            cli(&["index", "create", way, "by-time", "at"]);
+            cli(&["index", "create", way, "by-time", "--fields", "at"]);
             let import = seconds(|| cli(&["import", way, file.to_str().unwrap(), "--key-field", "id"]));
             let alone = clients::rate(others, 0);
             let until_gone = |n: usize| {

@@ -46,12 +46,13 @@ fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let company = (is_set("SKERRY_CREWS") || seed.is_multiple_of(5)).then(Company::default);
     let has_questions = is_set("SKERRY_QUESTIONS") || seed % 4 == 3;
     let has_removals = is_set("SKERRY_REMOVALS") || seed % 7 < 3;
+    let add = |setup| Setup { company: company.clone(), has_questions, has_removals, ..setup };
     if is_set("SKERRY_ARCHIVED") {
-        run(&Setup { company, has_questions, has_removals, ..Setup::archived(seed) })
+        run(&add(Setup::archived(seed)))
     } else if is_set("SKERRY_LINKED") || seed % 3 == 1 {
-        cities::run_with(seed, company, has_questions, has_removals)
+        cities::run_with(seed, &add)
     } else {
-        run(&Setup { company, has_questions, has_removals, ..Setup::of(seed) })
+        run(&add(Setup::of(seed)))
     }
 }
 

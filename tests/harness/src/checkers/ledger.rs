@@ -67,8 +67,8 @@ struct Entry {
     may_be_torn: bool,
     /// The documents that `skerry recover` has named as the part of a transaction, since this write began.
     recovered_parts: BTreeSet<String>,
-    /// The marks that a read has lacked although it saw others, and the first such reader.
-    missed: BTreeMap<Mark, String>,
+    /// The marks that a read has lacked although it saw others, each with the JSON that lacked it, and its first reader.
+    missed: BTreeMap<(Mark, Bytes), String>,
     /// Whether its idempotency key was sent to a second cluster, which has not answered that it knows the key.
     may_be_repeated: bool,
     /// Whether that cluster has executed the write although it showed it already.
@@ -116,7 +116,8 @@ impl Ledger {
             let lacking = entry.lacking(shown);
             if lacking.len() < entry.marks.len() {
                 for mark in lacking {
-                    entry.missed.entry(mark).or_insert_with(|| reader.to_owned());
+                    let view = Bytes::copy_from_slice(view_of(shown, &mark.0));
+                    entry.missed.entry((mark, view)).or_insert_with(|| reader.to_owned());
                 }
             }
         }
@@ -202,9 +203,13 @@ fn check_entry(entry: &Entry, shown: &Shown, listed: &[Listing], stranded: &[Mar
         };
         return Err(format!("{wrong} in {at}: {}", excerpt(shown, at)));
     }
-    match entry.missed.iter().find(|(mark, _)| !is_listed(mark)) {
+    // Of the versions of two homes, each lacks the writes of the other. A reader may have seen the one that is listed in the end.
+    let is_overwritten = |at: &str, view: &Bytes| {
+        listed.iter().any(|it| it.cause == ListingCause::Overwritten && it.document == at && it.content == *view)
+    };
+    match entry.missed.iter().find(|((mark, view), _)| !is_listed(mark) && !is_overwritten(&mark.0, view)) {
         _ if entry.may_be_torn => Ok(()),
-        Some(((at, _), reader)) => Err(format!("was torn for {reader}, without {at}")),
+        Some((((at, _), _), reader)) => Err(format!("was torn for {reader}, without {at}")),
         None if entry.was_key_missed => Err("has reached a cluster without its idempotency key".to_owned()),
         None => Ok(()),
     }

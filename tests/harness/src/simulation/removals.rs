@@ -19,7 +19,6 @@ use skerry_host::node::Node;
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::shard::read;
-use skerry_model::Timeline;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::policy::Policy;
@@ -29,8 +28,14 @@ use skerry_model::request::{Address, Conditions, Consistency, Match, WriteReques
 use super::edges::Edges;
 use super::machine::Machine;
 use super::{COMPARE_EVERY, HEAL_US_MAX, Setup, World};
+use crate::checkers::ledger::Listing;
 
 const PEOPLE: &str = "people";
+/// They expire while their time is extended.
+pub(super) const GUESTS: &str = "people/guest-";
+/// Is deleted, edited and robbed of its history at the same time.
+pub(super) const RETURNING: &str = "people/returning";
+const EXTENDED: &str = "2999-01-01T00:00:00Z";
 /// The chance that a client begins something in a tick.
 const CHANCE: f64 = 0.04;
 /// More than two clocks differ.
@@ -40,10 +45,12 @@ const CLOCKS_APART_MS: u64 = 600;
 enum Fate {
     /// Any content will do.
     Open,
-    /// On this timeline, or on all if an archive has its marker.
-    Erased(Option<Timeline>),
+    /// With a marker in an archive, it outlasts a loss.
+    Erased {
+        is_marked: bool,
+    },
     Expires,
-    Extended(Timeline),
+    Extended,
 }
 
 #[derive(Default)]
@@ -54,8 +61,7 @@ struct Ledger {
 
 pub(super) struct Removals {
     random: StdRng,
-    /// Without linked clusters, only a restore from the archive begins a timeline.
-    is_archived: bool,
+
     /// The number of the person who is erased next.
     next: u32,
     ledger: Arc<Mutex<Ledger>>,
@@ -70,7 +76,7 @@ impl Removals {
         let random = StdRng::seed_from_u64(
             setup.seed ^ 0xe7a5 ^ setup.city.as_ref().map_or(0, |city| (city.number as u64) << 20),
         );
-        Self { random, is_archived: setup.restored.is_some() && setup.city.is_none(), next: 0, ledger: Arc::default() }
+        Self { random, next: 0, ledger: Arc::default() }
     }
 
     /// Perhaps begins a request at a random replica.
@@ -93,8 +99,7 @@ impl Removals {
             return edges
                 .spawn(edge, |edge| Box::pin(async move { drop(edge.write(at, WriteRequest::new(write)).await) }));
         }
-        let (machine, ledger, is_archived) =
-            (&machines[self.random.random_range(0..machines.len())], Arc::clone(&self.ledger), self.is_archived);
+        let (machine, ledger) = (&machines[self.random.random_range(0..machines.len())], Arc::clone(&self.ledger));
         let Some(services) = machine.services() else { return };
         machine.spawn(async move {
             let done = match action {
@@ -104,7 +109,7 @@ impl Removals {
                     .erase(&at.collection, [at.key.clone()].into(), ErasureScope::History)
                     .await
                     .map(|()| Fate::Open),
-                14..16 => erase(&services, &at, is_archived).await,
+                14..16 => erase(&services, &at).await,
                 _ => visit(&services, &at, u64::from(mark % 2_500), action < 18).await,
             };
             match done {
@@ -118,6 +123,20 @@ impl Removals {
         });
     }
 
+    /// After its cluster has lost data, forgets the requests of which the remaining nodes have no trace.
+    pub(super) fn forget_lost(&self, left: &[Node]) {
+        for (at, fate) in &mut self.ledger.lock().fates {
+            let is_kept = |node: &Node| match *fate {
+                Fate::Erased { is_marked } => (is_marked && has_archive(node)) || is_erased(node, at),
+                Fate::Extended => shown(node, at).is_some_and(|view| is_extended(view.bytes())),
+                Fate::Open | Fate::Expires => true,
+            };
+            if !left.iter().any(is_kept) {
+                *fate = Fate::Open;
+            }
+        }
+    }
+
     /// The first wrong answer so far.
     pub(super) fn check(&self) -> Result<(), String> {
         self.ledger.lock().wrong.take().map_or(Ok(()), Err)
@@ -128,9 +147,9 @@ fn wrong(what: &str) -> Problem {
     Problem::new(ProblemKind::Internal, what)
 }
 
-async fn erase(services: &Services, at: &Address, is_archived: bool) -> Result<Fate, Problem> {
+async fn erase(services: &Services, at: &Address) -> Result<Fate, Problem> {
     let Services { node, documents, .. } = services;
-    let is_marked = is_archived && node.shards().iter().all(|shard| shard.state.catalog().archive.is_some());
+    let is_marked = has_archive(node);
     services.lifecycle().erase(&at.collection, [at.key.clone()].into(), ErasureScope::Document).await?;
     let history =
         documents.history(at.clone(), HistoryRequest { with_values: true, limit: 10, cursor: None, as_of: None }).await;
@@ -139,7 +158,7 @@ async fn erase(services: &Services, at: &Address, is_archived: bool) -> Result<F
     }
     match documents.write(at.clone(), Write::Patch(json!({ "late": true })).into()).await {
         Ok(_) => Err(wrong("it has taken a write after its erasure")),
-        Err(_) => Ok(Fate::Erased((!is_marked).then(|| node.timeline()))),
+        Err(_) => Ok(Fate::Erased { is_marked }),
     }
 }
 
@@ -157,8 +176,8 @@ async fn visit(services: &Services, at: &Address, stay_ms: u64, extends: bool) -
     if extends {
         tokio::time::sleep(Duration::from_millis(stay_ms)).await;
         let conditions = Conditions { if_match: Some(Match::Any), if_none_match: None };
-        let extension = WriteRequest { conditions, ..Write::Patch(json!({ "leaves": "2999-01-01T00:00:00Z" })).into() };
-        return documents.write(at.clone(), extension).await.map(|_| Fate::Extended(node.timeline()));
+        let extension = WriteRequest { conditions, ..Write::Patch(json!({ "leaves": EXTENDED })).into() };
+        return documents.write(at.clone(), extension).await.map(|_| Fate::Extended);
     }
     tokio::time::sleep(Duration::from_millis(stay_ms.saturating_sub(CLOCKS_APART_MS + 100))).await;
     let is_gone = documents
@@ -170,6 +189,21 @@ async fn visit(services: &Services, at: &Address, stay_ms: u64, extends: bool) -
     } else {
         Ok(Fate::Expires)
     }
+}
+
+fn has_archive(node: &Node) -> bool {
+    node.shards().iter().all(|shard| shard.state.catalog().archive.is_some())
+}
+
+fn is_extended(view: &[u8]) -> bool {
+    String::from_utf8_lossy(view).contains(EXTENDED)
+}
+
+fn is_erased(node: &Node, at: &Address) -> bool {
+    let state = &node.shard_of(&at.collection, &at.key).state;
+    let head =
+        state.catalog().collection(&at.collection).and_then(|it| read::head(&state.store(), it.id, &at.key).ok()?);
+    head.is_some_and(|head| head.is_erased())
 }
 
 fn shown(node: &Node, at: &Address) -> Option<View> {
@@ -198,19 +232,21 @@ impl World {
     pub(super) fn check_removals(&mut self) -> Result<(), String> {
         // An expiry looks at least once a minute.
         let end = self.now_us + HEAL_US_MAX + 60_000_000;
-        while let Some(open) = self.first_open_removal() {
+        let mut listed = Vec::new();
+        while let Some(open) = self.first_open_removal(&listed) {
             if self.now_us > end {
                 return Err(open);
             }
             self.pass(COMPARE_EVERY)?;
+            listed = self.listed()?;
         }
         Ok(())
     }
 
-    fn first_open_removal(&self) -> Option<String> {
+    fn first_open_removal(&self, listed: &[Listing]) -> Option<String> {
         let voters = |city: &Self| Vec::from_iter(city.voters().into_iter().filter_map(|at| city.machines[at].node()));
         let nodes: Vec<_> = self.cities().flat_map(voters).collect();
-        let goes_on = |timeline| nodes.iter().any(|node| node.timeline() == timeline);
+
         for (at, fate) in self.cities().flat_map(|city| &city.removals).flat_map(|it| it.ledger.lock().fates.clone()) {
             let edges = self
                 .cities()
@@ -222,9 +258,12 @@ impl World {
                 node.catalog_shard().state.catalog().active_expiry(&at.collection, node.timeline()).is_some()
             };
             let holds = |view: &Option<View>| match fate {
-                Fate::Erased(timeline) if timeline.is_none_or(goes_on) => view.is_none(),
+                Fate::Erased { .. } => view.is_none(),
                 Fate::Expires if nodes.iter().any(expires) => view.is_none(),
-                Fate::Extended(timeline) if goes_on(timeline) => view.is_some(),
+                // The home may have deleted and purged it before it heard of the extension.
+                Fate::Extended => {
+                    view.is_some() || listed.iter().any(|it| it.document == at.to_string() && is_extended(&it.content))
+                }
                 _ => true,
             };
             if !views.iter().all(|view| holds(view) && *view == views[0]) {

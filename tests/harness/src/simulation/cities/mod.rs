@@ -39,8 +39,9 @@ use super::edges::CHANGING;
 use super::edges::crews::JOBS;
 use super::lines::Lines;
 use super::machine::Machine;
+use super::removals::{GUESTS, RETURNING};
 use super::storm::Storm;
-use super::{COMPARE_EVERY, Company, Failure, HEAL_US_MAX, Report, Setup, World};
+use super::{COMPARE_EVERY, Failure, HEAL_US_MAX, Report, Setup, World};
 use crate::checkers::ledger::ListingCause;
 use crate::cities::CITIES;
 
@@ -83,19 +84,14 @@ impl City {
 /// # Errors
 /// The first check that failed.
 pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
-    run_with(seed, None, false, false)
+    run_with(seed, &|setup| setup)
 }
 
-/// The same, with the technicians of a company in each cluster, or with a resolver that asks.
+/// The same, with further workloads in each cluster.
 ///
 /// # Errors
 /// The first check that failed.
-pub fn run_with(
-    seed: u64,
-    company: Option<Company>,
-    has_questions: bool,
-    has_removals: bool,
-) -> Result<Report, Box<Failure>> {
+pub fn run_with(seed: u64, add: &dyn Fn(Setup) -> Setup) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
     let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
     let has_short_feeds = random.random_ratio(1, 3);
@@ -112,7 +108,7 @@ pub fn run_with(
         }
         // If the only node is replaced while a line is cut, an operator must tell the other cluster the new URL.
         let spares = u64::from(nodes > 1 && commands.contains(&Command::ReplaceNode));
-        Setup { nodes, spares, edges, company: company.clone(), has_questions, has_removals, ..alone }
+        add(Setup { nodes, spares, edges, ..alone })
     };
     let setups = (0..count).map(&mut draw).collect();
     Cities::new(setups, has_losses, random).run(seed, |cities| cities.live(has_past, has_losses, &commands))
@@ -177,7 +173,9 @@ impl Cities {
         if self.world.cities().any(World::begins_epochs) {
             self.allow(ListingCause::NotMerged, CHANGING);
             self.allow(ListingCause::NotMerged, JOBS);
+            self.allow(ListingCause::NotMerged, GUESTS);
         }
+        self.allow(ListingCause::NotMerged, RETURNING);
         Ok(())
     }
 

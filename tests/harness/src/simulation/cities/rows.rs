@@ -29,6 +29,10 @@ pub(super) struct SharedRow {
 }
 
 impl SharedRow {
+    fn is_renewal_of(&self, old: &Self) -> bool {
+        old.head.live && self.head.epoch.get() == old.head.epoch.get() + 1 && self.previous == Some(old.head.version)
+    }
+
     fn is_purge_of(&self, old: &Self) -> bool {
         !old.head.live && !old.is_purged && self.is_purged && self.previous == Some(old.head.version)
     }
@@ -41,16 +45,18 @@ impl World {
     pub(super) fn check_still(&mut self, time: Duration) -> Result<(), String> {
         // A relayed change without effect may still be on its way.
         self.pass(STILL_FOR / 2)?;
-        let mut has_purged = true;
-        while std::mem::take(&mut has_purged) {
+        let (mut has_changed, mut faded) = (true, BTreeSet::new());
+        while std::mem::take(&mut has_changed) {
             let before = self.shared_rows()?;
             self.pass(time)?;
-            for (before, after) in before.iter().zip(self.shared_rows()?) {
+            for (city, (before, after)) in before.iter().zip(self.shared_rows()?).enumerate() {
                 for (at, new) in after {
                     match before.get(&at) {
                         Some(old) if old.head.version == new.head.version => {}
                         // The rejoin window of a deleted document can end just now.
-                        Some(old) if new.is_purge_of(old) => has_purged = true,
+                        Some(old) if new.is_purge_of(old) => has_changed = true,
+                        // So can that of a removed value, but only once.
+                        Some(old) if new.is_renewal_of(old) && faded.insert((city, at.clone())) => has_changed = true,
                         old => return Err(format!("the clusters still make versions of {at}: {old:?}, then {new:?}")),
                     }
                 }

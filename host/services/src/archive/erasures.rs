@@ -13,7 +13,7 @@ use skerry_store::Direction;
 use super::limits::{MARKERS_MAX, RESTORE_READS};
 use super::names::Line;
 use super::restore::Archive;
-use super::store::Store;
+use super::store::{Listed, Store};
 use super::{ArchiveService, Error, refused};
 use crate::consensus::state_machine::{ShardState, StateMachine};
 use crate::evaluate::{removal, storage_problem};
@@ -33,8 +33,8 @@ struct Marker {
 }
 
 impl ArchiveService {
-    /// Stores the markers that this node's replica has, if there is an archive. An object is named by its first and last erasure, so
-    /// any number of nodes may do this at once.
+    /// Stores the markers that this node's replica has, if there is an archive. Any number of nodes may do this at once: an
+    /// object is named by its span of versions, its upload and its length.
     pub(crate) async fn store_markers(&self, shard: &Shard) -> Result<(), Problem> {
         let (end, catalog) = (VersionId::last_of(shard.state.progress().resolved), shard.state.catalog());
         let Some(url) = &catalog.archive else { return Ok(()) };
@@ -44,12 +44,11 @@ impl ArchiveService {
         let mut after = match known {
             Some(known) => known,
             None => {
-                let objects = store.list(&folder).await.map_err(Error::from)?;
-                objects
-                    .iter()
-                    .filter_map(|object| object.name.rsplit_once('_')?.1.parse().ok())
-                    .max()
-                    .unwrap_or(VersionId::ZERO)
+                let spans: BTreeSet<_> =
+                    store.list(&folder).await.map_err(Error::from)?.iter().filter_map(span).collect();
+                spans
+                    .into_iter()
+                    .fold(VersionId::ZERO, |end, (after, last)| if after <= end { end.max(last) } else { end })
             }
         };
         loop {
@@ -67,7 +66,11 @@ impl ArchiveService {
             };
             let object =
                 serde_json::to_vec(&Vec::from_iter(next.into_iter().filter_map(marker))).expect("it has no maps");
-            store.put(&format!("{folder}/{after}_{last}"), object.into()).await.map_err(Error::from)?;
+            let (node, now_ms) = (self.0.node.id(), self.0.node.clock().now_ms());
+            store
+                .put(&format!("{folder}/{after}_{last}_{node}-{now_ms}_{}", object.len()), object.into())
+                .await
+                .map_err(Error::from)?;
             after = last;
         }
     }
@@ -80,7 +83,7 @@ impl ArchiveService {
         for object in store.list(&folder(&line, &shard.state)).await.map_err(Error::from)? {
             if !object.name.contains(&own) {
                 let (markers, replica) =
-                    (read_markers(&store, object.name).await.map_err(refused)?, Arc::clone(&shard.state));
+                    (read_markers(&store, object).await.map_err(refused)?, Arc::clone(&shard.state));
                 let missing = shard
                     .state
                     .store()
@@ -110,7 +113,7 @@ pub(super) async fn erase_again(
 ) -> std::io::Result<()> {
     let objects = store.list(&folder(&line, replica)).await.map_err(std::io::Error::other)?;
     let mut all =
-        std::pin::pin!(stream::iter(objects).map(|object| read_markers(store, object.name)).buffered(RESTORE_READS));
+        std::pin::pin!(stream::iter(objects).map(|object| read_markers(store, object)).buffered(RESTORE_READS));
     while let Some(markers) = all.try_next().await? {
         if let Some(entry) = erasing_entry(replica, markers).map_err(std::io::Error::other)? {
             machine.apply(stream::iter([Ok((entry, None))])).await?;
@@ -123,8 +126,20 @@ fn folder(line: &Line, replica: &ShardState) -> String {
     format!("{}/{:05}", line.markers(), replica.id.get())
 }
 
-async fn read_markers(store: &Store, name: String) -> std::io::Result<Vec<Marker>> {
-    let object = store.get(&name).await.map_err(std::io::Error::other)?;
+/// The versions after which an object begins, and with which it ends. `None` if it lacks bytes.
+fn span(object: &Listed) -> Option<(VersionId, VersionId)> {
+    let [after, last, _, bytes] = Vec::from_iter(object.name.rsplit('/').next()?.split('_'))[..] else { return None };
+    after.parse().ok().zip(last.parse().ok()).filter(|_| bytes.parse() == Ok(object.bytes))
+}
+
+async fn read_markers(store: &Store, listed: Listed) -> std::io::Result<Vec<Marker>> {
+    let name = &listed.name;
+    // No erasure was acknowledged before another upload had its marker.
+    if span(&listed).is_none() {
+        tracing::warn!(object = %name, "ignoring an incomplete upload of erasure markers");
+        return Ok(Vec::new());
+    }
+    let object = store.get(name).await.map_err(std::io::Error::other)?;
     serde_json::from_slice(&object).map_err(|error| std::io::Error::other(format!("{name} is damaged: {error}")))
 }
 

@@ -150,6 +150,22 @@ fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
     assert_eq!((&view.object().unwrap()["text"], conflicts), (&json!("the lighthouse"), 0));
 }
 
+/// The copies of late changes can stand in another order than their originals.
+#[test]
+fn a_splice_into_words_that_have_moved_does_not_double_them() {
+    let mut world = World::with_text(&[("boards", "lww")], "/text");
+    world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
+    world.core.write(&board(), Write::Put(object(json!({"text": "憺憹甾三"})))).unwrap();
+    world.settle();
+    let typed = json!({"splice": [{"path": "/text", "at": 1, "insert": "畻"}]});
+    world.edges[0].write(&board(), Write::Operation(typed)).unwrap();
+    world.core.write(&board(), Write::Patch(json!({"text": "甾三憺憹"}))).unwrap();
+    churn(&mut world, 40);
+    world.settle();
+    let text = world.core.view(&board()).unwrap().0.object().unwrap()["text"].to_string();
+    assert!("憺畻憹甾三".chars().all(|letter| text.matches(letter).count() == 1), "{text}");
+}
+
 #[test]
 fn text_that_two_copies_of_a_folder_reapply_appears_once() {
     let mut world = World::with_text(&[("boards", "lww")], "/text");

@@ -173,12 +173,13 @@ impl PresentVersion<'_> {
                     }
                 }
                 // An earlier rebase may have doubled text that another copy of the folder had sent. A splice into that
-                // text must not bring it back.
+                // text must not bring it back. Nor must it bring back words that have only moved.
                 if *spliced
-                    && entry.change().is_ok_and(|change| change.original.is_some())
+                    && (entry.change().is_ok_and(|change| change.original.is_some())
+                        || has_all_characters(&fields, &seen.object()?, self.text))
                     && let Some(typed) =
                         merged_by_character([&seen.object()?, &document.object()?], fields.clone(), self.text)
-                    && visible_characters(&typed, self.text) < visible_characters(&merged, self.text)
+                    && visible_characters(&typed, self.text).len() < visible_characters(&merged, self.text).len()
                 {
                     merged = typed;
                 }
@@ -255,10 +256,19 @@ pub(super) fn apply_operation(
     Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
 }
 
-fn visible_characters(fields: &Map<String, Value>, text: &[String]) -> usize {
+fn visible_characters(fields: &Map<String, Value>, text: &[String]) -> Vec<char> {
     let document = Value::Object(fields.clone());
     let texts = text.iter().filter_map(|path| document.pointer(path)?.as_str());
-    texts.flat_map(str::chars).filter(|character| !character.is_whitespace()).count()
+    texts.flat_map(str::chars).filter(|character| !character.is_whitespace()).collect()
+}
+
+fn has_all_characters(present: &Map<String, Value>, seen: &Map<String, Value>, text: &[String]) -> bool {
+    let [mut present, mut seen] = [present, seen].map(|fields| {
+        let mut all = visible_characters(fields, text);
+        all.sort_unstable();
+        all.into_iter()
+    });
+    seen.all(|character| present.any(|other| other == character))
 }
 
 fn conflict_changed() -> Problem {

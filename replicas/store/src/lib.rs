@@ -111,6 +111,12 @@ pub trait OrderedStore: Send + Sync {
         Ok(self.scan(&KeyRange::new(range), Limit::rows(limit), direction)?.into_iter().map(|(key, _)| key).collect())
     }
 
+    /// A store in which these ranges stay as they are now. It must not be read elsewhere. `None` if there are no snapshots.
+    #[doc(hidden)]
+    fn freeze(&self, _ranges: &[KeyRange]) -> Option<Box<dyn OrderedStore>> {
+        None
+    }
+
     /// The row with the highest key in `range`.
     ///
     /// # Errors

@@ -83,6 +83,12 @@ impl Overlay {
         std::mem::take(&mut self.active_room)
     }
 
+    /// An overlay with only the rows and deletes of these ranges.
+    pub(crate) fn copy(&self, ranges: &[KeyRange]) -> Self {
+        let rows = ranges.iter().flat_map(|range| self.capture(range, usize::MAX, Direction::Forward).rows);
+        Self { active: rows.collect(), ..Self::default() }
+    }
+
     /// The first `count` rows and deletes of a range, in order of `direction`.
     pub(crate) fn capture(&self, range: &KeyRange, count: usize, direction: Direction) -> Captured {
         if range.is_empty() {
@@ -129,6 +135,9 @@ impl Captured {
             (_, Some((last, _))) if !self.is_whole => Some(last.clone()),
             _ => None,
         };
+        if self.rows.is_empty() {
+            return Merged { rows: stored, end };
+        }
         let known = |key: &Bytes| end.as_ref().is_none_or(|end| key == end || comes_before(key, end, direction));
         let captured = self.rows.iter().map(|(key, value)| (key, value)).filter(|(key, _)| known(key));
         let stored: Vec<_> = stored.into_iter().map(|(key, value)| (key, Some(value))).collect();

@@ -20,13 +20,15 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, oneshot};
 
+use self::layers::{Frozen, scan_layers};
 use crate::failure::Failure;
-use crate::limits::{OVERLAY_BYTES_MAX, SCAN_STEP_ROWS, WRITE_INTERVAL};
+use crate::limits::{OVERLAY_BYTES_MAX, WRITE_INTERVAL};
 use crate::log_writer::{count, nanos};
-use crate::overlay::{Captured, Handover, Overlay, Rows};
+use crate::overlay::{Handover, Overlay, Rows};
 use crate::readers::{Readers, blocking};
 use crate::{Batch, Direction, Error, KeyRange, Keyspace, Limit, Mode, OrderedStore, Row, StateDb};
 
+mod layers;
 mod members;
 #[cfg(test)]
 mod tests;
@@ -337,34 +339,11 @@ impl ShardStore {
     /// # Errors
     /// [`Error::Read`] if the keyspace cannot be read.
     pub fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
-        let mut rows = Vec::new();
-        let mut range = range.clone();
-        let mut left = limit;
-        // A short scan reads few rows of the overlay, and more only if it finds nothing but deletes.
-        let mut captured_max = limit.rows.min(SCAN_STEP_ROWS);
-        while !left.is_spent() {
-            let step = Limit { rows: left.rows.min(SCAN_STEP_ROWS), bytes: left.bytes };
+        scan_layers(range, limit, direction, |range, count| {
             // The snapshot takes no I/O. While the lock is held, no row moves from the overlay to the keyspace.
-            let (captured, stored): (Captured, _) = {
-                let overlay = self.shard.overlay.read();
-                (overlay.capture(&range, captured_max, direction), self.shard.keyspace.snapshot())
-            };
-            let stored = blocking(|| stored.scan(&captured.window(&range, direction), step, direction))?;
-            let merged = captured.over(stored, step, direction);
-            for row in merged.rows {
-                if left.is_spent() {
-                    break;
-                }
-                left = left.less(&row);
-                rows.push(row);
-            }
-            captured_max = (2 * captured_max).min(SCAN_STEP_ROWS);
-            match merged.end {
-                Some(end) => range = range.behind(end, direction),
-                None => break,
-            }
-        }
-        Ok(rows)
+            let overlay = self.shard.overlay.read();
+            (overlay.capture(range, count, direction), self.shard.keyspace.snapshot())
+        })
     }
 
     /// The row with the highest key in `range`, with all installs so far. May read from the disk.
@@ -410,6 +389,11 @@ impl OrderedStore for ShardStore {
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
         Self::scan(self, range, limit, direction)
+    }
+
+    fn freeze(&self, ranges: &[KeyRange]) -> Option<Box<dyn OrderedStore>> {
+        let overlay = self.shard.overlay.read();
+        Some(Box::new(Frozen { overlay: overlay.copy(ranges), stored: self.shard.keyspace.snapshot() }))
     }
 
     fn scan_members(&self, range: Range<Bytes>, limit: usize, direction: Direction) -> Result<Vec<Bytes>, Error> {

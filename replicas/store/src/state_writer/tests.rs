@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::Durability;
 use crate::fjall::FjallState;
+use crate::limits::SCAN_STEP_ROWS;
 use crate::simulated::{Disk, SimulatedState};
 use crate::testing::{Gate, GatedState, Passed};
 

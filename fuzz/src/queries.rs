@@ -5,12 +5,12 @@
 use skerry_model::document::{self, View};
 use skerry_model::index::IndexDefinition;
 use skerry_query::testing::MemoryCollection;
-use skerry_query::{Answer, Find, Index};
+use skerry_query::{Answer, GroupedFind, Groups, Index, Query};
 
 /// Checks one input.
 pub fn check(data: &[u8]) {
     let mut lines = data.split(|byte| *byte == b'\n');
-    let Ok(find) = Find::parse(lines.next().unwrap_or_default()) else { return };
+    let Ok(request) = GroupedFind::parse(lines.next().unwrap_or_default()) else { return };
     let fields = String::from_utf8_lossy(lines.next().unwrap_or_default()).split(',').map(String::from).collect();
     let index = Index::new(&IndexDefinition { name: "index".parse().expect("it is a name"), fields });
     let (mut plain, mut indexed) =
@@ -21,8 +21,15 @@ pub fn check(data: &[u8]) {
         plain.set(&key, view.as_ref());
         indexed.set(&key, view.as_ref());
     }
-    let Ok((expected, _)) = plain.find(&find) else { return };
-    let (answer, _) = indexed.find(&find).expect("an index makes no query fail");
+    let Ok(query) = Query::grouped(&"orders".parse().expect("it is a name"), &request) else { return };
+    let Ok((expected, _)) = plain.run(&query) else { return };
+    let (answer, _) = indexed.run(&query).expect("an index makes no query fail");
+    if query.has_groups() {
+        assert_eq!(answer, expected);
+        answer.into_page().and_then(|page| Groups::of(&page)).expect("the groups are JSON");
+        return;
+    }
+    let find = request.find;
     assert_eq!(serde_json::from_slice::<Answer>(&answer.to_json()).expect("the answer is JSON"), answer);
     // A forged cursor need not be a position in the order.
     if !find.explain && find.cursor.is_none() {

@@ -13,6 +13,7 @@ mod digest;
 mod erase;
 mod expiry;
 mod history;
+mod index;
 mod issuer;
 mod plugin;
 mod recover;
@@ -29,8 +30,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::bodies::Audit;
 use skerry_api::cli::{
-    Conflicts, Delete, Find, Get, Index, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, transfer,
-    utc, without_options,
+    Conflicts, Delete, Find, Get, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, transfer, utc,
+    without_options,
 };
 use skerry_model::problem::Problem;
 
@@ -97,7 +98,7 @@ enum Command {
     #[command(subcommand, after_help = "Example:\n  skerry schema show stock")]
     Schema(schema::Schema),
     #[command(subcommand, after_help = "Example:\n  skerry index list orders")]
-    Index(Index),
+    Index(index::IndexCommand),
     /// Write, test, deploy and list plugins, which resolve conflicts between concurrent writes
     #[command(subcommand, after_help = "Example:\n  skerry plugin list")]
     Plugin(plugin::Plugin),
@@ -289,7 +290,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Scan(scan) => scan.run(&client()?, output).await?,
         Command::Watch(watch) => watch.run(&client()?, output).await?,
         Command::Find(find) => find.run(&client()?, output).await?,
-        Command::Index(command) => command.run(&client()?, output).await?,
+        Command::Index(command) => command.0.run(&client()?, output).await?,
         Command::History(history) => history.run(&client()?, output).await?,
         Command::Import(import) => import.run_undoable(&client()?, output).await?,
         Command::Bulk(command) => command.run(&client()?, output).await?,

@@ -64,6 +64,10 @@ pub const LIVE_CONTACT_CHECKED_EVERY: Duration = Duration::from_secs(1);
 pub const LIVE_SILENCE_MAX: Duration = Duration::from_secs(15);
 /// About how much memory a document in a live result takes besides its key and view, in bytes.
 pub const LIVE_FOUND_OVERHEAD_BYTES: usize = 400;
+/// How long groups, or a count with a filter, may take. Clients wait longer.
+pub const AGGREGATION_TIME_MAX: Duration = Duration::from_secs(20);
+/// Groups from this size on exceed the memory that each query reserves.
+pub(crate) const LARGE_GROUPS_BYTES_MIN: usize = 1 << 20;
 
 /// The most HTTP connections of one server. There are fewer when the process may open fewer files.
 pub const CONNECTIONS_MAX: usize = 4_096;

@@ -9,7 +9,7 @@ use skerry_api::bodies::SyncStatus;
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
 use skerry_model::transaction::{IdempotencyKey, Transaction};
 use skerry_model::{CollectionName, DocumentKey};
-use skerry_query::{Count, Explanation, Find, FoundPage, IndexList};
+use skerry_query::{Count, Explanation, Find, FoundPage, GroupedFind, Groups, IndexList};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::builder::EdgeBuilder;
@@ -138,6 +138,27 @@ impl Edge {
     /// A [`skerry_model::problem::Problem`].
     pub fn count(&self, collection: CollectionName, find: Find) -> Answer<Count> {
         self.runtime.block_on(self.edge.count(collection, find))
+    }
+
+    /// Like [`edge::Edge::group`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn group(&self, collection: CollectionName, request: GroupedFind) -> Answer<Groups> {
+        self.runtime.block_on(self.edge.group(collection, request))
+    }
+
+    /// Like [`edge::Edge::watch_groups`]. Each step waits for the next result.
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn watch_groups(
+        &self,
+        collection: CollectionName,
+        request: GroupedFind,
+    ) -> Answer<impl Iterator<Item = Answer<Groups>>> {
+        let mut results = self.runtime.block_on(self.edge.watch_groups(collection, request))?;
+        Ok(std::iter::from_fn(move || self.runtime.block_on(results.next())))
     }
 
     /// Like [`edge::Edge::explain`].

@@ -104,7 +104,10 @@ pub use skerry_model::request::{
 };
 pub use skerry_model::transaction::{Action, CommittedDocument, IdempotencyKey, Transaction};
 pub use skerry_model::{CollectionName, DocumentKey, Origin};
-pub use skerry_query::{Count, Explanation, Find, Found, FoundPage, IndexList, IndexState, IndexStatus, Query};
+pub use skerry_query::{
+    Count, Explanation, Find, Found, FoundPage, GroupedFind, Grouping, Groups, IndexList, IndexState, IndexStatus,
+    Query,
+};
 
 /// The earlier name of [`ChangeEvent`].
 #[deprecated(note = "use `ChangeEvent`")]

@@ -1,28 +1,33 @@
 //! The equalities and bounds that every document in a query's answer meets. The planner and the registry of live queries
 //! use them to rule documents out without the matcher.
 
+use std::sync::Arc;
+
 use crate::filter::{Comparison, Filter, Test};
 use crate::json::{Json, JsonType};
 use crate::order;
 use crate::path::Path;
+use crate::search::Search;
 use crate::source::KeyRange;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Constraints {
     /// The shortest list comes first.
     pub(crate) equalities: Vec<Equality>,
     pub(crate) bounds: Vec<(Path, Bound)>,
+    /// The first one.
+    pub(crate) search: Option<Arc<Search>>,
 }
 
 /// A value at the path, or one of its elements, is among `values`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Equality {
     pub(crate) path: Path,
     /// As canonical JSON, distinct.
     pub(crate) values: Vec<Vec<u8>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Bound {
     Compare(Comparison),
     Prefix(String),
@@ -71,6 +76,7 @@ impl Constraints {
                 }
             }
             Filter::KeyPrefix(prefix) => self.add_prefix(&Path::Key, prefix),
+            Filter::Search(search) => _ = self.search.get_or_insert_with(|| Arc::clone(search)),
             Filter::Test(..) | Filter::Not(_) => {}
         }
     }

@@ -3,26 +3,30 @@
 //! There are no statistics, so the planner cannot know whether a selective index or one with the right order is cheaper.
 //! Therefore the plans take turns, unless one dominates the others. They add to the same result, which is complete as soon as
 //! one plan has ended. Each plan has its own budget, so an index does not make a query fail that a scan can answer.
+//!
+//! Groups cannot tell a repeated document. So each plan has its own, and those of the first plan to end count.
 
+mod intersection;
 mod merge;
+mod run;
 
 use std::collections::{BTreeSet, VecDeque};
 
-use siphasher::sip128::SipHasher24;
-use skerry_model::policy::ConflictCount;
+use skerry_model::DocumentKey;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use self::merge::{Merge, Row};
+use self::merge::Merge;
+use self::run::{Budget, Run, Stop, hash};
 use crate::filter::Matcher;
+use crate::group::GroupTable;
 use crate::json::{Json, JsonType};
 use crate::limits::{
-    EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX, INDEX_FIELDS_MAX, MATCH_WORK_MAX, RIVAL_INDEXES_MAX, ROW_WORK, SAMPLE_ROWS,
-    STEP_WORK, TURN_ROWS,
+    EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX, INDEX_FIELDS_MAX, MATCH_WORK_MAX, RIVAL_INDEXES_MAX, SAMPLE_ROWS,
 };
 use crate::page::PageBuilder;
 use crate::path::Path;
 use crate::plan::{self, Plan};
-use crate::{Answer, Count, Explanation, Found, Index, KeyRange, Query, Source, order};
+use crate::{Answer, Count, Explanation, Found, Index, KeyRange, Query, Source};
 
 /// One run of a query. Call [`Self::step`] until it returns true, then [`Self::finish`].
 #[derive(Debug)]
@@ -45,6 +49,8 @@ pub struct Execution {
     is_done: bool,
     matches: Matches,
     late_matcher: Matcher,
+    /// Hashes of the keys from [`Self::replace`].
+    replaced: BTreeSet<u128>,
     examined: usize,
     /// The paths of equalities at which sampled documents had arrays, for suggesting an index.
     arrays: BTreeSet<Path>,
@@ -53,47 +59,33 @@ pub struct Execution {
 #[derive(Debug)]
 enum Matches {
     Page(PageBuilder),
-    /// A scan alone sees each document once.
-    Count(u64),
-    /// Hashes of keys, which take less memory than the keys.
+    /// Those of the replaced documents and the finished branches. At the end also the JSON of the first groups.
+    Groups(GroupTable, Vec<u8>),
+    /// Hashes of keys, for a count that may be offered a document twice.
     DistinctCount(BTreeSet<u128>),
 }
 
-/// The progress of one plan.
-#[derive(Debug)]
-struct Run {
-    merge: Merge,
-    matcher: Matcher,
-    rows: usize,
-    bytes: usize,
-}
-
-/// Why a run has stopped.
-enum Stop {
-    EndOfStep,
-    EndOfTurn,
-    Done,
-    Exceeded(Budget),
-}
-
-#[derive(Clone, Copy)]
-enum Budget {
-    Rows,
-    Bytes,
-    MatchWork,
-}
-
 impl Execution {
-    /// Plans a query over the indexes that are ready in all shards.
+    /// Plans a query over the indexes that are ready in all shards. For groups, their entries must not change meanwhile.
     #[must_use]
     pub fn new(query: &Query, ready: &[Index], shards: usize) -> Self {
+        let mut execution = Self::on_snapshot(query, ready, shards);
+        if query.0.counts && execution.waiting.len() + execution.later_branches.len() > 1 {
+            execution.matches = Matches::DistinctCount(BTreeSet::new());
+        }
+        execution
+    }
+
+    /// The same for a source that does not change during a count, which then may examine any number of entries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_snapshot(query: &Query, ready: &[Index], shards: usize) -> Self {
         let mut later_branches = query.0.branches.clone();
         let first = later_branches.pop().unwrap_or_else(|| query.clone());
         let waiting = plan::plans(&first.0, ready);
-        let matches = match (query.0.counts, waiting.len() + later_branches.len()) {
-            (false, _) => Matches::Page(PageBuilder::default()),
-            (true, 1) => Matches::Count(0),
-            (true, _) => Matches::DistinctCount(BTreeSet::new()),
+        let matches = match &query.0.aggregation {
+            None => Matches::Page(PageBuilder::default()),
+            Some(aggregation) => Matches::Groups(GroupTable::new(aggregation), Vec::new()),
         };
         Self {
             whole: query.clone(),
@@ -109,9 +101,41 @@ impl Execution {
             is_done: false,
             matches,
             late_matcher: Matcher::new(MATCH_WORK_MAX),
+            replaced: BTreeSet::new(),
             examined: 0,
             arrays: BTreeSet::new(),
         }
+    }
+
+    /// Before the first step: all entries that the query may read, by index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn index_ranges(&self) -> Vec<(usize, KeyRange)> {
+        let mut all = Vec::new();
+        for Query(branch) in self.later_branches.iter().chain([&self.query]) {
+            for plan in plan::plans(branch, &self.indexes) {
+                if let Some((at, _)) = plan.index {
+                    all.extend(
+                        plan.ranges(branch).into_iter().chain([Index::overflow_range()]).map(|range| (at, range)),
+                    );
+                }
+            }
+        }
+        all
+    }
+
+    /// Before the first step: ignores what the source has for a key, and takes this document instead.
+    #[doc(hidden)]
+    pub fn replace(&mut self, key: &DocumentKey, found: Option<Found>) -> Result<(), Problem> {
+        let is_new = self.replaced.insert(hash(key));
+        found.filter(|_| is_new).map_or(Ok(()), |found| self.add_unplanned(found))
+    }
+
+    /// The memory of the groups so far, in bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_bytes(&self) -> usize {
+        self.runs.iter().map(Run::bytes).sum()
     }
 
     /// Examines about 1,000 rows or 4 MiB. Returns whether the query is done.
@@ -129,13 +153,18 @@ impl Execution {
         let mut next = self.runs.pop_front().or_else(|| self.begin_plan(source));
         while let Some(mut run) = next {
             let stop = self.run(&mut run, source, &mut work)?;
-            if run.merge.has_extra_rows {
+            if run.merge.has_extra_rows || (run.merge.repeats && matches!(stop, Stop::Exceeded(_))) {
                 self.begun.retain(|plan| plan.index != run.merge.plan.index);
             }
             match stop {
                 Stop::Done => {
                     self.used_indexes.extend(run.merge.plan.index.map(|(at, _)| at));
                     self.is_done = !self.begin_branch();
+                    if let Some(groups) = run.groups {
+                        let first =
+                            if self.is_done && self.whole.has_groups() { groups.first_groups()? } else { Vec::new() };
+                        self.matches = Matches::Groups(groups, first);
+                    }
                     return Ok(self.is_done);
                 }
                 Stop::EndOfStep => {
@@ -169,14 +198,13 @@ impl Execution {
     /// # Errors
     /// [`ProblemKind::QueryTooCostly`].
     pub fn offer(&mut self, found: Found) -> Result<(), Problem> {
-        if self.used_index().is_some() {
-            self.examined += 1;
-            let matches = self.whole.0.matches(&mut self.late_matcher, &found.key, &found.view);
-            if matches.ok_or_else(|| self.too_costly(Budget::MatchWork))? {
-                self.add(found);
-            }
-        }
-        Ok(())
+        if self.used_index().is_some() { self.add_unplanned(found) } else { Ok(()) }
+    }
+
+    fn add_unplanned(&mut self, found: Found) -> Result<(), Problem> {
+        self.examined += 1;
+        let matches = self.whole.0.matches(&mut self.late_matcher, &found.key, &found.view);
+        if matches.ok_or_else(|| self.too_costly(Budget::MatchWork))? { self.add(None, found) } else { Ok(()) }
     }
 
     /// The index entries and scanned documents that all plans have examined.
@@ -197,7 +225,8 @@ impl Execution {
                     .map(|index| index.fields),
             }),
             Matches::Page(page) => Answer::Page(page.finish(query, complete, moment)),
-            Matches::Count(count) => Answer::Count(Count { count, complete }),
+            Matches::Groups(groups, _) if query.counts => Answer::Count(Count { count: groups.rows, complete }),
+            Matches::Groups(groups, first) => Answer::Page(groups.finish(&first, complete)),
             Matches::DistinctCount(keys) => Answer::Count(Count { count: keys.len() as u64, complete }),
         }
     }
@@ -220,87 +249,11 @@ impl Execution {
         self.indexes_begun += usize::from(plan.index.is_some());
         self.begun.push(plan.clone());
         let merge = Merge::new(&self.query.0, plan, self.shards, source);
-        Some(Run { merge, matcher: Matcher::new(MATCH_WORK_MAX), rows: 0, bytes: 0 })
-    }
-
-    fn run(&mut self, run: &mut Run, source: &mut dyn Source, work: &mut usize) -> Result<Stop, Problem> {
-        while run
-            .merge
-            .floor()
-            .is_some_and(|floor| !matches!(&self.matches, Matches::Page(page) if page.ends_before(floor)))
-        {
-            if *work >= STEP_WORK {
-                return Ok(Stop::EndOfStep);
-            }
-            let Some(row) = run.merge.advance(&self.query.0, source, work)? else { continue };
-            self.examined += 1;
-            let found = self.document(&run.merge, row, source)?;
-            let bytes = found.as_ref().map_or(0, |found| found.view.bytes().len());
-            *work += ROW_WORK + bytes;
-            // No index can make a count without a filter cheaper, so it has no budget.
-            if let (Matches::Count(count), true) = (&mut self.matches, self.query.0.has_no_filter()) {
-                *count += 1;
-                continue;
-            }
-            (run.rows, run.bytes) = (run.rows + 1, run.bytes + bytes);
-            if run.rows > EXAMINED_ROWS_MAX {
-                return Ok(Stop::Exceeded(Budget::Rows));
-            }
-            if run.bytes > EXAMINED_BYTES_MAX {
-                return Ok(Stop::Exceeded(Budget::Bytes));
-            }
-            let ends_turn = run.rows.is_multiple_of(self.query.0.limit + TURN_ROWS);
-            if let Some(found) = found {
-                if ends_turn {
-                    self.sample(&found);
-                }
-                let work_before = run.matcher.work();
-                match self.query.0.matches(&mut run.matcher, &found.key, &found.view) {
-                    Some(true) => self.add(found),
-                    Some(false) => {}
-                    None => return Ok(Stop::Exceeded(Budget::MatchWork)),
-                }
-                *work += run.matcher.work() - work_before;
-            }
-            if ends_turn {
-                return Ok(Stop::EndOfTurn);
-            }
-        }
-        Ok(Stop::Done)
-    }
-
-    /// The document of a row, unless the row shows that the answer does not need it.
-    fn document(&self, merge: &Merge, row: Row, source: &mut dyn Source) -> Result<Option<Found>, Problem> {
-        let query = &self.query.0;
-        let (shard, entry) = match row {
-            Row::Document(found) => return Ok(Some(found)),
-            Row::Entry { shard, entry } => (shard, entry),
-        };
-        if let (Matches::Page(page), Some(position)) = (&self.matches, merge.position(query, &entry))
-            && !page.wants(query, &position)
-        {
-            return Ok(None);
-        }
-        let damaged =
-            || Problem::new(ProblemKind::Internal, "an index entry is damaged: drop the index and create it again");
-        let key = entry.get(1..).and_then(order::last_key).ok_or_else(damaged)?;
-        if key.as_str().starts_with(&query.prefix) { source.document(shard, &key) } else { Ok(None) }
-    }
-
-    /// A source says in the number of conflicts whether they wait.
-    fn add(&mut self, mut found: Found) {
-        let conflicts = ConflictCount(found.conflicts);
-        if self.query.0.waiting.is_some_and(|wanted| wanted != conflicts.waits()) {
-            return;
-        }
-        found.conflicts = conflicts.open();
-        match &mut self.matches {
-            Matches::Page(page) => page.add(&self.query.0, found),
-            Matches::Count(count) => *count += 1,
-            Matches::DistinctCount(keys) => {
-                keys.insert(SipHasher24::new().hash(found.key.as_str().as_bytes()).as_u128());
-            }
-        }
+        let groups = if let Matches::Groups(groups, _) = &self.matches { Some(groups.clone()) } else { None };
+        // Like a page, a count with a filter is told that it lacks an index.
+        let has_index = self.indexes_begun > 0 || self.waiting.iter().any(|plan| plan.index.is_some());
+        let has_budget = groups.is_none() || (self.query.0.counts && !self.query.0.has_no_filter() && !has_index);
+        Some(Run::new(merge, groups, has_budget))
     }
 
     /// Only documents tell whether a suggested field needs `[]`. Those outside the prefix may be closed to the sender.
@@ -334,6 +287,9 @@ impl Execution {
         let index = orders.iter().find_map(|order| plan::suggest(&self.query.0, order, &self.indexes, &self.arrays));
         let advice = match index {
             Some(index) => format!("create an index with `{}`", plan::command(&self.query.0, &index)),
+            None if self.query.0.constraints.search.as_ref().is_some_and(|search| search.fields == [Path::ROOT]) => {
+                "name the fields of $search, so that it can use a word index".to_owned()
+            }
             None => "narrow it with a key prefix, or with an equality or a range on an indexed field".to_owned(),
         };
         Problem::new(ProblemKind::QueryTooCostly, format!("{cause}: {advice}"))

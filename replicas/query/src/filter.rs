@@ -1,8 +1,10 @@
 //! Filters, and the matcher that tests a document against one. The rules are those of MongoDB.
 
+mod cases;
 mod parse;
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use regex_lite::Regex;
 use skerry_model::DocumentKey;
@@ -10,6 +12,7 @@ use skerry_model::DocumentKey;
 use crate::json::{Json, JsonType};
 use crate::order;
 use crate::path::Path;
+use crate::search::Search;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Filter {
@@ -18,6 +21,7 @@ pub(crate) enum Filter {
     Not(Box<Filter>),
     /// Holds if the key begins with this text.
     KeyPrefix(String),
+    Search(Arc<Search>),
     /// Holds if a value at the path passes the test. Without a path, it tests the element that `$elemMatch` is at.
     Test(Option<Path>, Test),
 }
@@ -63,6 +67,21 @@ pub(crate) struct Matcher {
 }
 
 impl Filter {
+    /// Adds the paths that it tests. Returns whether their values in an index entry decide it.
+    pub(crate) fn collect_paths(&self, paths: &mut Vec<Path>) -> bool {
+        match self {
+            Self::And(parts) | Self::Or(parts) => parts.iter().all(|part| part.collect_paths(paths)),
+            Self::Not(inner) => inner.collect_paths(paths),
+            Self::KeyPrefix(_) => true,
+            // An entry has null for a missing field.
+            Self::Search(_) | Self::Test(None, _) | Self::Test(_, Test::Exists) => false,
+            Self::Test(Some(path), _) => {
+                paths.push(path.clone());
+                true
+            }
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Self::And(parts) if parts.is_empty())
     }
@@ -83,6 +102,27 @@ impl Matcher {
         self.spend(0).then_some(holds)
     }
 
+    /// The same for the encoded values of an entry, if [`Filter::collect_paths`] allows it.
+    pub(crate) fn matches_entry<'e>(
+        &mut self,
+        filter: &Filter,
+        key: &DocumentKey,
+        value_at: &dyn Fn(&Path) -> &'e [u8],
+    ) -> Option<bool> {
+        let mut holds = |part| self.matches_entry(part, key, value_at) == Some(true);
+        let holds = match filter {
+            Filter::And(parts) => parts.iter().all(holds),
+            Filter::Or(parts) => parts.iter().any(holds),
+            Filter::Not(inner) => !holds(inner),
+            Filter::Test(Some(path), test) => {
+                let value = value_at(path);
+                self.spend(value.len()) && self.passes(test, key, Json(&order::decode(value)))
+            }
+            _ => self.holds(filter, key, Json::NULL),
+        };
+        self.spend(0).then_some(holds)
+    }
+
     fn spend(&mut self, work: usize) -> bool {
         self.work = self.work.saturating_add(work);
         self.work <= self.work_max
@@ -100,6 +140,10 @@ impl Matcher {
             Filter::Or(parts) => parts.iter().any(|part| self.holds(part, key, root)),
             Filter::Not(inner) => !self.holds(inner, key, root),
             Filter::KeyPrefix(prefix) => key.as_str().starts_with(prefix),
+            Filter::Search(search) => {
+                self.spend(root.0.len() * (search.terms.len() + 4 * search.fields.len()))
+                    && search.relevance(key, root).is_some()
+            }
             Filter::Test(None, test) => self.passes(test, key, root),
             Filter::Test(Some(path), test) => path.any(key, root, &mut |value| match (value, test) {
                 (None, Test::OneOf(_)) => self.passes(test, key, Json::NULL),

@@ -4,11 +4,11 @@ use std::ops::Not;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use skerry_model::document;
 use skerry_model::problem::Problem;
 
-use crate::{limits, malformed};
+use crate::{GroupedFind, Grouping, limits, malformed};
 
 /// A request for the documents of a collection that match a filter. All fields are optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -48,23 +48,15 @@ impl Find {
     /// # Errors
     /// When the body is too long, is no JSON object, or has an unknown field or one of the wrong type.
     pub fn parse(body: &[u8]) -> Result<Self, Problem> {
-        limits::check("the query", body.len(), limits::REQUEST_BYTES_MAX, "bytes")?;
-        if body.trim_ascii().is_empty() {
-            return Ok(Self::all());
-        }
-        match document::parse_value(body) {
-            Ok(value) if value.is_object() => {
-                check_paths(&value, "sort", r#"["shop", "-total"]"#)?;
-                check_paths(&value, "fields", r#"["shop", "total"]"#)?;
-                serde_json::from_value(value)
-                    .map_err(|error| malformed(format!("the query is not valid: {:.300}", error.to_string())))
-            }
-            Ok(_) => Err(malformed(r#"a query must be an object like {"where": {"shop": "north"}}"#)),
-            Err(document::Error::Syntax(error)) => {
-                Err(malformed(format!("the query is not valid JSON: {}", document::syntax(&error))))
-            }
-            Err(error) => Err(error.into()),
-        }
+        Self::from_fields(parse_object(body)?)
+    }
+
+    fn from_fields(fields: Map<String, Value>) -> Result<Self, Problem> {
+        let value = fields.into();
+        check_paths(&value, "sort", r#"["shop", "-total"]"#)?;
+        check_paths(&value, "fields", r#"["shop", "total"]"#)?;
+        serde_json::from_value(value)
+            .map_err(|error| malformed(format!("the query is not valid: {:.300}", error.to_string())))
     }
 
     /// Asks for all documents, in the order of their keys.
@@ -77,6 +69,24 @@ impl Find {
     #[must_use]
     pub fn matching(filter: Value) -> Self {
         Self { filter, ..Self::default() }
+    }
+
+    /// Also demands all words of a text in these fields, or without any in the whole document.
+    #[must_use]
+    pub fn search(mut self, text: &str, fields: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let fields: Vec<String> = fields.into_iter().map(Into::into).collect();
+        let search = json!({ "text": text, "fields": Some(fields).filter(|fields| !fields.is_empty()) });
+        if self.filter.get("$search").is_some() || !(self.filter.is_object() || self.filter.is_null()) {
+            self.filter = json!({ "$and": [self.filter] });
+        }
+        self.filter["$search"] = search;
+        self
+    }
+
+    /// Asks for groups of the matching documents.
+    #[must_use]
+    pub fn group(self, grouping: Grouping) -> GroupedFind {
+        GroupedFind { find: self, group: Some(grouping) }
     }
 
     /// Sorts by these paths.
@@ -119,6 +129,35 @@ impl Find {
     #[must_use]
     pub fn explain(self) -> Self {
         Self { explain: true, ..self }
+    }
+}
+
+impl GroupedFind {
+    /// Like [`Find::parse`], for a body that may have `group`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn parse(body: &[u8]) -> Result<Self, Problem> {
+        const EXAMPLE: &str = r#"{"by": ["shop"], "values": {"orders": "$count"}}"#;
+        let mut fields = parse_object(body)?;
+        let group = serde_json::from_value(fields.remove("group").unwrap_or_default())
+            .map_err(|error| malformed(format!("write group like {EXAMPLE}: {:.300}", error.to_string())))?;
+        Ok(Self { find: Find::from_fields(fields)?, group })
+    }
+}
+
+fn parse_object(body: &[u8]) -> Result<Map<String, Value>, Problem> {
+    limits::check("the query", body.len(), limits::REQUEST_BYTES_MAX, "bytes")?;
+    if body.trim_ascii().is_empty() {
+        return Ok(Map::new());
+    }
+    match document::parse_value(body) {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err(malformed(r#"a query must be an object like {"where": {"shop": "north"}}"#)),
+        Err(document::Error::Syntax(error)) => {
+            Err(malformed(format!("the query is not valid JSON: {}", document::syntax(&error))))
+        }
+        Err(error) => Err(error.into()),
     }
 }
 

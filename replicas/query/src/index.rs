@@ -3,6 +3,8 @@
 //! A regular entry is the byte 1, the encoded value of each field, and the encoded key. A document that such entries cannot
 //! describe gets one overflow entry instead: the byte 0 and the encoded key. Every query that uses the index examines the
 //! overflow documents, so an index never has to refuse a write.
+//!
+//! All `$words` fields together are one column, with an entry for each [tagged word](crate::search).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +15,10 @@ use skerry_model::index::IndexDefinition;
 use skerry_model::problem::Problem;
 
 use crate::json::Json;
-use crate::limits::{self, ENTRIES_BYTES_MAX, ENTRIES_MAX};
+use crate::limits::{self, ENTRIES_BYTES_MAX, ENTRIES_MAX, WORD_ENTRIES_GROWTH_MAX, WORD_ENTRIES_MAX};
 use crate::order::{self, SortField};
-use crate::path::Path;
-use crate::{KeyRange, malformed, quoted};
+use crate::path::{self, Path};
+use crate::{KeyRange, malformed, quoted, search};
 
 const OVERFLOW: u8 = 0;
 pub(crate) const REGULAR: u8 = 1;
@@ -27,8 +29,9 @@ pub struct Index {
     definition: Arc<IndexDefinition>,
     /// The fields, and the key as the last column.
     pub(crate) columns: Arc<[SortField]>,
-    /// The column that is written with `[]`.
+    /// The column that is written with `[]`, or that has the words.
     pub(crate) multikey: Option<usize>,
+    pub(crate) words: Arc<[Path]>,
 }
 
 impl Index {
@@ -42,7 +45,18 @@ impl Index {
         }
         limits::check("the index", definition.fields.len(), limits::INDEX_FIELDS_MAX, "fields")?;
         let (mut columns, mut multikey) = (Vec::<SortField>::new(), None);
+        let mut words = Vec::new();
         for text in &definition.fields {
+            let of_words = path::argument(text, "$words").map(Path::parse).transpose()?;
+            if of_words.as_ref().map_or(!words.is_empty(), |path| multikey.is_some() || words.contains(path)) {
+                return Err(malformed(
+                    "a word index has each field with $words once and at its end, and no field with []",
+                ));
+            }
+            if let Some(path) = of_words {
+                words.push(path);
+                continue;
+            }
             let array = text.strip_suffix("[]");
             if array.is_some() && multikey.replace(columns.len()).is_some() {
                 return Err(malformed("only one field of an index can have []"));
@@ -51,19 +65,33 @@ impl Index {
             if column.path == Path::Key {
                 return Err(malformed("every index ends with the key: leave $key out"));
             }
+            if array.is_some() && matches!(column.path, Path::Folded(_)) {
+                return Err(malformed("a field cannot have both $folded and []"));
+            }
             if columns.iter().any(|earlier| earlier.path == column.path) {
                 return Err(malformed(format!("the index has the field {} twice", quoted(text))));
             }
             columns.push(column);
         }
+        if !words.is_empty() {
+            multikey = Some(columns.len());
+            columns.push(SortField { path: Path::ROOT, descending: false });
+        }
         columns.push(SortField::key_after(&columns));
-        Ok(Self { definition: Arc::new(definition.clone()), columns: columns.into(), multikey })
+        Ok(Self { definition: Arc::new(definition.clone()), columns: columns.into(), multikey, words: words.into() })
     }
 
     /// The definition as it was given.
     #[must_use]
     pub fn definition(&self) -> &IndexDefinition {
         &self.definition
+    }
+
+    /// Whether it has `$words` or `$folded`, which releases before 0.4 do not know.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn folds_text(&self) -> bool {
+        !self.words.is_empty() || self.columns.iter().any(|column| matches!(column.path, Path::Folded(_)))
     }
 
     /// The entries of a document, sorted and distinct. Each includes the key. An empty array at a field with `[]` gives none.
@@ -93,6 +121,30 @@ impl Index {
         self.columns.iter().position(|column| column.path == *path).filter(|at| self.multikey != Some(*at))
     }
 
+    fn word_entries(
+        &self,
+        key: &DocumentKey,
+        root: Json<'_>,
+        (before, behind): (&[u8], &[u8]),
+    ) -> Option<Vec<Vec<u8>>> {
+        let (mut entries, mut entry) = (BTreeSet::new(), before.to_vec());
+        let mut room = Some(ENTRIES_BYTES_MAX + WORD_ENTRIES_GROWTH_MAX * root.0.len());
+        for (number, field) in self.words.iter().enumerate() {
+            search::for_each_word(field, key, root, &mut |word| {
+                let Some(left) = room else { return };
+                entry.truncate(before.len());
+                order::push_text(&mut entry, &search::tagged(number, word), false);
+                entry.extend_from_slice(behind);
+                if entries.insert(entry.clone()) {
+                    room = left
+                        .checked_sub(entry.len())
+                        .filter(|_| entry.len() <= ENTRIES_BYTES_MAX && entries.len() <= WORD_ENTRIES_MAX);
+                }
+            });
+        }
+        room.map(|_| entries.into_iter().collect())
+    }
+
     fn regular_entries(&self, key: &DocumentKey, root: Json<'_>) -> Option<Vec<Vec<u8>>> {
         let mut entry = Vec::with_capacity(16 * self.columns.len() + key.as_str().len());
         entry.push(REGULAR);
@@ -111,6 +163,9 @@ impl Index {
             }
         }
         let Some((offset, column)) = gap else { return (entry.len() <= ENTRIES_BYTES_MAX).then(|| vec![entry]) };
+        if !self.words.is_empty() {
+            return self.word_entries(key, root, entry.split_at(offset));
+        }
         let mut values = BTreeSet::new();
         column.path.for_each(key, root, &mut |value| {
             if value.is_scalar() && values.len() <= ENTRIES_MAX {

@@ -13,6 +13,7 @@ mod cursor;
 mod execution;
 mod filter;
 mod find;
+mod group;
 mod index;
 mod json;
 pub mod limits;
@@ -24,15 +25,18 @@ mod plan;
 mod projection;
 mod query;
 mod registry;
+mod search;
 mod selector;
 mod source;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub use answer::{Answer, Count, Explanation, Found, FoundPage, IndexList, IndexState, IndexStatus};
 pub use execution::Execution;
 pub use find::Find;
+pub use group::{GroupedFind, Grouping, Groups};
 pub use index::Index;
 pub use live::{LiveResult, LiveUpdate};
 pub use query::Query;

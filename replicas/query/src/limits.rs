@@ -22,6 +22,32 @@ pub const SORT_FIELDS_MAX: usize = 8;
 /// Fields of a projection.
 pub const PROJECTED_FIELDS_MAX: usize = 256;
 
+/// Length of the text of a search, in bytes.
+pub const SEARCH_BYTES_MAX: usize = 1 << 10;
+/// Words in the text of a search.
+pub const SEARCH_TERMS_MAX: usize = 64;
+/// The characters of a word that count. Part of the stored format.
+pub const WORD_CHARS_MAX: usize = 64;
+/// Terms of a search whose entries are intersected.
+pub(crate) const INTERSECTED_TERMS_MAX: usize = 4;
+/// Entries that are read of each of them.
+pub(crate) const INTERSECTED_ENTRIES_MAX: usize = 1 << 17;
+/// Entries that cost about as much as one document.
+pub(crate) const ENTRIES_PER_DOCUMENT: usize = 16;
+
+/// Values that a query computes for each group.
+pub const GROUP_VALUES_MAX: usize = 16;
+/// Length of a value to group by, or of a minimum or maximum, in bytes.
+pub const GROUP_VALUE_BYTES_MAX: usize = 4 << 10;
+/// Groups that a query computes.
+pub const GROUPS_MAX: usize = 100_000;
+/// Their memory, in bytes.
+pub const GROUPS_BYTES_MAX: usize = 32 << 20;
+/// Groups in an answer.
+pub const GROUPS_RETURNED_MAX: usize = 10_000;
+/// Their length as JSON, in bytes.
+pub const GROUPS_RETURNED_BYTES_MAX: usize = 2 << 20;
+
 /// Pairs of a selector.
 pub const SELECTOR_PAIRS_MAX: usize = 8;
 /// Length of a value in a selector, in bytes.
@@ -35,6 +61,10 @@ pub const INDEX_FIELDS_MAX: usize = 8;
 pub const ENTRIES_MAX: usize = 256;
 /// Total length of these entries, in bytes. Part of the stored format.
 pub const ENTRIES_BYTES_MAX: usize = 8 << 10;
+/// Replaces [`ENTRIES_MAX`] in a word index. Part of the stored format.
+pub const WORD_ENTRIES_MAX: usize = 1 << 16;
+/// Word entries may exceed [`ENTRIES_BYTES_MAX`] by so many times the length of their document. Part of the stored format.
+pub const WORD_ENTRIES_GROWTH_MAX: usize = 32;
 
 /// Documents or index entries that one plan of a query examines.
 pub const EXAMINED_ROWS_MAX: usize = 100_000;
@@ -61,6 +91,8 @@ pub(crate) const ROW_WORK: usize = 4 << 10;
 
 /// Live queries of a node or edge.
 pub const LIVE_QUERIES_MAX: usize = 1_000;
+/// Length of the result of a live query, in bytes.
+pub const LIVE_BYTES_MAX: usize = 16 << 20;
 /// Work for testing one change against one live query. If that is not enough, the query runs again.
 pub(crate) const LIVE_MATCH_WORK: usize = 256 << 10;
 /// Changes of a collection that are remembered while live queries run. A query that misses more runs again.

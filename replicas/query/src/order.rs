@@ -15,8 +15,8 @@ use std::fmt;
 use skerry_model::DocumentKey;
 use skerry_model::problem::Problem;
 
-use crate::json::{Json, JsonType};
-use crate::path::Path;
+use crate::json::{self, Json, JsonType};
+use crate::path::{self, Path};
 
 /// A field of a sort order or of an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +27,12 @@ pub(crate) struct SortField {
 
 impl SortField {
     pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
-        let path = text.strip_prefix('-');
-        Ok(Self { path: Path::parse(path.unwrap_or(text))?, descending: path.is_some() })
+        let field = text.strip_prefix('-').unwrap_or(text);
+        let path = match path::argument(field, "$folded") {
+            Some(inner) => Path::Folded(Box::new(Path::parse(inner)?)),
+            None => Path::parse(field)?,
+        };
+        Ok(Self { path, descending: text.starts_with('-') })
     }
 
     /// The key, which breaks ties in the direction of the last field.
@@ -108,10 +112,38 @@ pub(crate) fn split(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The key with which a position or the values of an entry end.
 pub(crate) fn last_key(values: &[u8]) -> Option<DocumentKey> {
-    let encoded = split(values).last()?;
-    let [_, text @ .., _] = encoded else { return None };
-    let mask = mask_of(encoded);
-    DocumentKey::new(String::from_utf8(text.iter().map(|byte| (byte ^ mask).wrapping_sub(1)).collect()).ok()?).ok()
+    DocumentKey::new(text(split(values).last()?)?).ok()
+}
+
+pub(crate) fn kind(encoded: &[u8]) -> JsonType {
+    let number = encoded.first().map(|first| first ^ mask_of(encoded));
+    let kinds = [JsonType::Number, JsonType::String, JsonType::Object, JsonType::Array, JsonType::Boolean];
+    kinds.into_iter().find(|kind| Some(*kind as u8) == number).unwrap_or(JsonType::Null)
+}
+
+/// The canonical JSON of an encoded value.
+pub(crate) fn decode(encoded: &[u8]) -> Vec<u8> {
+    match kind(encoded) {
+        JsonType::Null => Json::NULL.0.to_vec(),
+        JsonType::Number => json::canonical(&number(encoded).into()),
+        JsonType::String => json::string(&text(encoded).unwrap_or_default()),
+        JsonType::Object | JsonType::Array | JsonType::Boolean => content(encoded),
+    }
+}
+
+pub(crate) fn number(encoded: &[u8]) -> f64 {
+    let bits = u64::from_be_bytes(encoded.last_chunk().copied().unwrap_or([0; 8]).map(|byte| byte ^ mask_of(encoded)));
+    f64::from_bits(if bits >> 63 == 1 { bits ^ (1 << 63) } else { !bits })
+}
+
+/// `None` if the value is no string.
+pub(crate) fn text(encoded: &[u8]) -> Option<String> {
+    (kind(encoded) == JsonType::String).then(|| String::from_utf8(content(encoded)).ok())?
+}
+
+fn content(encoded: &[u8]) -> Vec<u8> {
+    let ([_, inside @ .., _], mask) = (encoded, mask_of(encoded)) else { return Vec::new() };
+    inside.iter().map(|byte| (byte ^ mask).wrapping_sub(1)).collect()
 }
 
 fn mask(descending: bool) -> u8 {

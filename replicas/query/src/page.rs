@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use skerry_model::DocumentKey;
-use skerry_model::request::SCAN_BYTES_TARGET;
 
 use crate::cursor::Cursor;
 use crate::query::Compiled;
@@ -44,7 +43,7 @@ impl PageBuilder {
         // As in a list, the document that reaches the target size is the last one.
         while let (count, Some(last)) = (self.documents.len(), self.documents.last_entry()) {
             let bytes_before = self.bytes - last.key().len() - last.get().view.bytes().len();
-            if count <= query.limit && bytes_before < SCAN_BYTES_TARGET {
+            if count <= query.limit && bytes_before < query.page_bytes {
                 break;
             }
             let (position, found) = last.remove_entry();

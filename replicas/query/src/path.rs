@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::fmt::{self, Write};
+use std::sync::Arc;
 
 use skerry_model::DocumentKey;
 use skerry_model::problem::Problem;
 
 use crate::json::{self, Json, JsonType};
-use crate::{limits, malformed, quoted};
+use crate::search::Search;
+use crate::{limits, malformed, quoted, words};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Path {
@@ -15,12 +17,19 @@ pub(crate) enum Path {
     Key,
     /// Field names as JSON strings, so that they compare with the bytes of a view.
     Fields(Vec<Vec<u8>>),
+    /// `$folded(name)`, only in an order.
+    Folded(Box<Path>),
+    /// The order of a search without `sort`.
+    Relevance(Arc<Search>),
 }
 
 /// Gets each value that a path reaches, or `None` for a missing field. It returns true to stop.
 pub(crate) type Visitor<'v> = dyn FnMut(Option<Json<'_>>) -> bool + 'v;
 
 impl Path {
+    /// The whole document.
+    pub(crate) const ROOT: Self = Self::Fields(Vec::new());
+
     /// Dots separate names. A backslash takes the special meaning from the next character.
     pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
         limits::check("a path", text.len(), limits::PATH_BYTES_MAX, "bytes")?;
@@ -36,7 +45,7 @@ impl Path {
             match characters.next() {
                 Some('\\') => name.push(characters.next().ok_or_else(|| refuse("ends with a backslash"))?),
                 Some('[') if characters.as_str().starts_with(']') => {
-                    return Err(refuse("has [], which belongs only at the end of a field of an index"));
+                    return Err(refuse("has [], which belongs only at the end of a field of an index, or in a group"));
                 }
                 Some('.') | None if name.is_empty() => {
                     return Err(refuse("has an empty field name: write \\. for a dot within a name"));
@@ -53,7 +62,7 @@ impl Path {
     /// Whether `visit` returns true for a value at this path. The path passes through arrays of objects.
     pub(crate) fn any(&self, key: &DocumentKey, root: Json<'_>, visit: &mut Visitor<'_>) -> bool {
         match self {
-            Self::Key => visit(Some(Json(&json::string(key.as_str())))),
+            Self::Key | Self::Folded(_) | Self::Relevance(_) => visit(Some(Json(&self.value(key, root)))),
             Self::Fields(names) => reach(root, names, visit),
         }
     }
@@ -72,7 +81,16 @@ impl Path {
 
     /// The value to sort by. If the path passes through an array, it is the array of all values that the path reaches.
     pub(crate) fn value<'a>(&self, key: &DocumentKey, root: Json<'a>) -> Cow<'a, [u8]> {
-        let Self::Fields(names) = self else { return json::string(key.as_str()).into() };
+        let names = match self {
+            Self::Fields(names) => names,
+            Self::Key => return json::string(key.as_str()).into(),
+            Self::Relevance(search) => return json::string(&search.relevance(key, root).unwrap_or_default()).into(),
+            Self::Folded(path) => {
+                let value = path.value(key, root);
+                let is_text = Json(&value).kind() == JsonType::String;
+                return if is_text { json::string(&words::fold(&Json(&value).text())).into() } else { value };
+            }
+        };
         let mut value = root;
         for name in names {
             if value.kind() == JsonType::Array {
@@ -91,6 +109,11 @@ impl Path {
     }
 }
 
+/// The path in a text such as `$folded(name)`.
+pub(crate) fn argument<'t>(text: &'t str, function: &str) -> Option<&'t str> {
+    text.strip_prefix(function)?.strip_prefix('(')?.strip_suffix(')')
+}
+
 fn reach(value: Json<'_>, names: &[Vec<u8>], visit: &mut Visitor<'_>) -> bool {
     let Some((name, rest)) = names.split_first() else { return visit(Some(value)) };
     if value.kind() == JsonType::Array {
@@ -104,7 +127,12 @@ fn reach(value: Json<'_>, names: &[Vec<u8>], visit: &mut Visitor<'_>) -> bool {
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Fields(names) = self else { return f.write_str("$key") };
+        let names = match self {
+            Self::Fields(names) => names,
+            Self::Key => return f.write_str("$key"),
+            Self::Relevance(_) => return f.write_str("$search"),
+            Self::Folded(path) => return write!(f, "$folded({path})"),
+        };
         for (depth, name) in names.iter().enumerate() {
             if depth > 0 {
                 f.write_char('.')?;

@@ -3,12 +3,15 @@
 //! An index serves equalities on its first columns, then bounds on the next column. Within each combination of equal values,
 //! its entries are sorted by the remaining columns, and can be read in either direction.
 
+mod words;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use skerry_model::index::IndexDefinition;
 use skerry_model::limits::KEY_BYTES_MAX;
 
+use self::words::WordPlan;
 use crate::index::REGULAR;
 use crate::json::Json;
 use crate::limits::{ENTRIES_BYTES_MAX, INDEX_FIELDS_MAX, RANGES_MAX};
@@ -17,7 +20,7 @@ use crate::path::Path;
 use crate::query::Compiled;
 use crate::{Index, KeyRange};
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Plan {
     /// The index with its position in the source. Without one, the plan scans documents by key.
     pub(crate) index: Option<(usize, Index)>,
@@ -28,6 +31,9 @@ pub(crate) struct Plan {
     /// The number of leading sort fields in whose order each range is read.
     pub(crate) ordered: usize,
     reverse: bool,
+    pub(crate) words: Option<WordPlan>,
+    /// Whether the entries have all values that a count or group needs.
+    pub(crate) covers: bool,
 }
 
 /// The scan, and a plan for each index that helps. The most promising plan comes first.
@@ -36,7 +42,17 @@ pub(crate) fn plans(query: &Compiled, indexes: &[Index]) -> Vec<Plan> {
     // Nothing is better than a list of keys.
     if plans[0].equalities.is_empty() {
         plans.extend(indexes.iter().enumerate().filter_map(|(at, index)| Plan::with_index(query, at, index)));
-        plans.sort_by_key(|plan| Reverse((plan.equalities.len(), plan.bound.is_some(), plan.ordered)));
+        plans.extend(indexes.iter().enumerate().filter_map(|(at, index)| Plan::with_words(query, at, index)).flatten());
+        plans.sort_by_key(|plan| {
+            Reverse((
+                plan.words.is_some(),
+                plan.equalities.len(),
+                plan.intersects(),
+                plan.bound.is_some(),
+                plan.ordered,
+                plan.covers,
+            ))
+        });
     }
     plans
 }
@@ -50,22 +66,12 @@ impl Plan {
             bound: query.constraints.bounds.iter().position(|(path, _)| *path == Path::Key),
             ordered: usize::from(by_key.is_some()),
             reverse: by_key.is_some_and(|field| field.descending),
+            ..Self::default()
         }
     }
 
     fn with_index(query: &Compiled, position: usize, index: &Index) -> Option<Self> {
-        let (mut equalities, mut ranges) = (Vec::new(), 1);
-        for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.path != Path::Key) {
-            let Some(equality) = query.constraints.equalities.iter().position(|equality| {
-                equality.path == column.path
-                    && ranges * equality.values.len() <= RANGES_MAX
-                    && (index.multikey != Some(at) || equality.has_only_scalars())
-            }) else {
-                break;
-            };
-            ranges *= query.constraints.equalities[equality].values.len();
-            equalities.push(equality);
-        }
+        let equalities = equalities(query, index, 1);
         let fixed = equalities.len();
         // A document without a scalar in that column has no entry, so the query must ask for one.
         if index.multikey.is_some_and(|at| at >= fixed) {
@@ -84,13 +90,17 @@ impl Plan {
             }
             ordered += 1;
         }
-        let helps = fixed > 0 || bound.is_some() || ordered > 0;
+        let has_all = |paths: &Vec<Path>| paths.iter().all(|path| index.column_of(path).is_some());
+        let covers = query.read_paths.as_ref().is_some_and(has_all);
+        let helps = fixed > 0 || bound.is_some() || ordered > 0 || covers;
         helps.then(|| Self {
             index: Some((position, index.clone())),
             equalities,
             bound,
             ordered,
             reverse: reverse == Some(true),
+            words: None,
+            covers,
         })
     }
 
@@ -99,11 +109,19 @@ impl Plan {
         other.equalities.iter().all(|equality| self.equalities.contains(equality))
             && (other.bound.is_none() || other.bound == self.bound)
             && other.ordered <= self.ordered
+            && other.intersects() <= self.intersects()
+            && (self.covers || !other.covers)
+    }
+
+    /// `None` without a word index.
+    pub(crate) fn intersects(&self) -> Option<bool> {
+        self.words.as_ref().map(|words| words.intersects)
     }
 
     /// The ranges that remain after the query's cursor. Those of a scan are in the order of reading.
     pub(crate) fn ranges(&self, query: &Compiled) -> Vec<KeyRange> {
         match &self.index {
+            Some(_) if self.words.is_some() => self.term_ranges(query).concat(),
             Some((_, index)) => self.index_ranges(query, index),
             None => self.key_ranges(query),
         }
@@ -126,7 +144,8 @@ impl Plan {
         ranges.collect()
     }
 
-    fn index_ranges(&self, query: &Compiled, index: &Index) -> Vec<KeyRange> {
+    /// The beginnings of the entries that meet the equalities.
+    fn prefixes(&self, query: &Compiled, index: &Index) -> Vec<Vec<u8>> {
         let mut prefixes = vec![vec![REGULAR]];
         for (equality, column) in self.equalities.iter().zip(index.columns.iter()) {
             let mut longer = Vec::new();
@@ -137,6 +156,11 @@ impl Plan {
             }
             prefixes = longer;
         }
+        prefixes
+    }
+
+    fn index_ranges(&self, query: &Compiled, index: &Index) -> Vec<KeyRange> {
+        let prefixes = self.prefixes(query, index);
         let column = &index.columns[self.equalities.len()];
         let bounds =
             query.constraints.range(&column.path, column.descending).unwrap_or_else(|| KeyRange::with_prefix(&[]));
@@ -172,6 +196,23 @@ impl Plan {
     }
 }
 
+/// The equalities for the first columns of an index. Each combination of their values needs so many `ranges`.
+fn equalities(query: &Compiled, index: &Index, mut ranges: usize) -> Vec<usize> {
+    let mut equalities = Vec::new();
+    for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.path != Path::Key) {
+        let Some(equality) = query.constraints.equalities.iter().position(|equality| {
+            equality.path == column.path
+                && ranges * equality.values.len() <= RANGES_MAX
+                && (index.multikey != Some(at) || equality.has_only_scalars())
+        }) else {
+            break;
+        };
+        ranges *= query.constraints.equalities[equality].values.len();
+        equalities.push(equality);
+    }
+    equalities
+}
+
 /// An index that would serve the query better than the given ones: equalities, then `order` or else a bounded field.
 /// `arrays` are the paths at which documents are known to have arrays.
 pub(crate) fn suggest(
@@ -184,6 +225,12 @@ pub(crate) fn suggest(
     if constraints.equality(&Path::Key).is_some() {
         return None;
     }
+    if let Some(search) = constraints.search.as_ref().filter(|search| search.fields != [Path::ROOT])
+        && plans(query, indexes).iter().all(|plan| plan.words.is_none())
+    {
+        let fields: Vec<_> = search.fields.iter().map(|field| format!("$words({field})")).collect();
+        return Some(IndexDefinition { name: free_name(&fields, indexes).parse().ok()?, fields });
+    }
     let mut arrays = arrays.clone();
     arrays.extend(indexes.iter().filter_map(|index| Some(index.columns[index.multikey?].path.clone())));
     let ascending = |path: &Path| SortField { path: path.clone(), descending: false };
@@ -191,7 +238,8 @@ pub(crate) fn suggest(
     let multikey = equal.clone().find(|one| arrays.contains(&one.path) && one.has_only_scalars()).map(|one| &one.path);
     let mut columns = Vec::<SortField>::new();
     let mut add = |field: SortField| {
-        let fits = field.path != Path::Key && (!arrays.contains(&field.path) || multikey == Some(&field.path));
+        let fits = !matches!(field.path, Path::Key | Path::Relevance(_))
+            && (!arrays.contains(&field.path) || multikey == Some(&field.path));
         let is_added =
             fits && columns.len() < INDEX_FIELDS_MAX && columns.iter().all(|column| column.path != field.path);
         columns.extend(is_added.then_some(field));

@@ -7,33 +7,40 @@ use serde_json::Value;
 use siphasher::sip::SipHasher24;
 use skerry_model::document::View;
 use skerry_model::limits::KEY_BYTES_MAX;
-use skerry_model::problem::Problem;
-use skerry_model::request::{SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{SCAN_BYTES_TARGET, SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX};
 use skerry_model::{CollectionName, DocumentKey};
 
 use crate::constraint::Constraints;
 use crate::cursor::Cursor;
 use crate::filter::{Filter, Matcher, Test};
+use crate::group::Aggregation;
 use crate::json::{self, Json};
 use crate::order::{self, SortField};
 use crate::path::Path;
 use crate::projection::Projection;
-use crate::{Find, Selector, limits, malformed, quoted};
+use crate::{Find, FoundPage, GroupedFind, Selector, limits, malformed, quoted};
 
 /// A checked query on a collection. Clones are cheap.
 #[derive(Debug, Clone)]
 pub struct Query(pub(crate) Arc<Compiled>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Compiled {
     pub(crate) collection: CollectionName,
     pub(crate) prefix: String,
     pub(crate) filter: Filter,
     pub(crate) constraints: Constraints,
-    /// Ends with the key, so no two documents have the same position. Empty for a count.
+    /// Ends with the key, so no two documents have the same position. Empty for a count or groups.
     pub(crate) order: Vec<SortField>,
     pub(crate) projection: Option<Projection>,
     pub(crate) limit: usize,
+    /// The document that reaches this size is the last one of a page.
+    pub(crate) page_bytes: usize,
+    /// For a count or groups.
+    pub(crate) aggregation: Option<Arc<Aggregation>>,
+    /// An index with these fields can take the place of the documents.
+    pub(crate) read_paths: Option<Vec<Path>>,
     pub(crate) cursor: Option<Cursor>,
     pub(crate) fingerprint: u64,
     pub(crate) counts: bool,
@@ -52,6 +59,20 @@ impl Query {
     /// # Errors
     /// When a part of it is invalid or exceeds a limit, or its cursor belongs to another query.
     pub fn new(collection: &CollectionName, find: &Find) -> Result<Self, Problem> {
+        Self::compile(collection, find, find.count.then(Aggregation::default))
+    }
+
+    /// Checks a request that may ask for groups. [`crate::Groups::of`] reads them from the answer.
+    ///
+    /// # Errors
+    /// Those of [`Self::new`].
+    pub fn grouped(collection: &CollectionName, GroupedFind { find, group }: &GroupedFind) -> Result<Self, Problem> {
+        let Some(group) = group else { return Self::new(collection, find) };
+        let aggregation = Aggregation::new(group, find).map_err(|problem| problem.about("group"))?;
+        Self::compile(collection, &Find { sort: Vec::new(), limit: None, ..find.clone() }, Some(aggregation))
+    }
+
+    fn compile(collection: &CollectionName, find: &Find, aggregation: Option<Aggregation>) -> Result<Self, Problem> {
         let limit = find.limit.unwrap_or(SCAN_LIMIT_DEFAULT);
         if !(1..=SCAN_LIMIT_MAX).contains(&limit) {
             return Err(malformed(format!("limit is {limit}, but must be 1 to {SCAN_LIMIT_MAX}")));
@@ -66,17 +87,24 @@ impl Query {
         json::push(&mut identity, "", &(collection.as_str(), &find.prefix, &find.sort));
         let fingerprint = SipHasher24::new().hash(&identity);
         let (filter, waiting) = parse_filter(&find.filter).map_err(|problem| problem.about("where"))?;
-        let order = parse_order(&find.sort).map_err(|problem| problem.about("sort"))?;
+        let mut order = parse_order(&find.sort).map_err(|problem| problem.about("sort"))?;
+        let constraints = Constraints::of(&filter, &find.prefix);
+        if let Some(search) = constraints.search.clone().filter(|_| find.sort.is_empty()) {
+            order.insert(0, SortField { path: Path::Relevance(search), descending: false });
+        }
         let projection = find.fields.as_deref().map(Projection::parse).transpose();
         Ok(Self(Arc::new(Compiled {
             collection: collection.clone(),
             prefix: find.prefix.clone(),
-            constraints: Constraints::of(&filter, &find.prefix),
+            constraints,
+            read_paths: read_paths(aggregation.as_ref(), &filter, waiting),
             filter,
             projection: projection.map_err(|problem| problem.about("fields"))?,
             limit: limit as usize,
             cursor: find.cursor.as_deref().map(|text| parse_cursor(text, fingerprint, &order)).transpose()?,
-            order: if find.count { Vec::new() } else { order },
+            order: if aggregation.is_some() { Vec::new() } else { order },
+            page_bytes: SCAN_BYTES_TARGET,
+            aggregation: aggregation.map(Arc::new),
             fingerprint,
             counts: find.count,
             explains: find.explain,
@@ -163,6 +191,46 @@ impl Query {
         self.0.counts && !self.0.explains && self.0.has_no_filter() && self.0.prefix.is_empty()
     }
 
+    /// Whether the answer is a page with [`crate::Groups`].
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
+        self.aggregates() && !self.0.counts
+    }
+
+    /// Whether it counts or groups, and so reads all matching documents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn aggregates(&self) -> bool {
+        self.0.aggregation.is_some() && !self.0.explains
+    }
+
+    /// Whether the server must limit its time. A page limits its rows instead, and nothing can make a plain count cheaper.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_deadline(&self) -> bool {
+        self.aggregates() && !(self.0.counts && self.0.has_no_filter())
+    }
+
+    /// The same query with a larger page, since a live query has no second one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn live(&self) -> Self {
+        let branches = self.0.branches.iter().map(Self::live).collect();
+        Self(Arc::new(Compiled { page_bytes: limits::LIVE_BYTES_MAX, branches, ..Compiled::clone(&self.0) }))
+    }
+
+    /// Checks that the result of a live query is not cut short.
+    #[doc(hidden)]
+    pub fn check_live_page(&self, page: &FoundPage) -> Result<(), Problem> {
+        if page.cursor.is_some() && page.documents.len() < self.0.limit {
+            let limit = limits::LIVE_BYTES_MAX >> 20;
+            let detail =
+                format!("the result of the live query exceeds the limit of {limit} MiB: lower limit, or name fields");
+            return Err(Problem::new(ProblemKind::QueryTooCostly, detail));
+        }
+        Ok(())
+    }
+
     /// Checks that this can be a live query.
     ///
     /// # Errors
@@ -182,6 +250,8 @@ impl Compiled {
             collection: self.collection.clone(),
             prefix: self.prefix.clone(),
             constraints: Constraints::of(&filter, &self.prefix),
+            read_paths: read_paths(self.aggregation.as_deref(), &filter, self.waiting),
+            aggregation: self.aggregation.clone(),
             filter,
             order: self.order.clone(),
             projection: self.projection.clone(),
@@ -204,6 +274,12 @@ impl Compiled {
     pub(crate) fn position(&self, key: &DocumentKey, view: &View) -> Vec<u8> {
         order::position(&self.order, key, Json(view.bytes()))
     }
+}
+
+fn read_paths(aggregation: Option<&Aggregation>, filter: &Filter, waiting: Option<bool>) -> Option<Vec<Path>> {
+    let mut paths = aggregation?.paths()?;
+    (waiting.is_none() && filter.collect_paths(&mut paths) && paths.iter().any(|path| *path != Path::Key))
+        .then_some(paths)
 }
 
 /// `$waiting` is about a version and not about its content, so it stands only at the top of a filter.

@@ -2,7 +2,7 @@
 //!
 //! A change concerns a query if the document is in its result, or now matches and sorts into it. While a query runs, its
 //! result is not known yet. So changed keys are remembered from [`Registry::begin`] on, and compared at [`Registry::end`].
-//! Keys are kept as hashes: a collision only causes a needless run.
+//! Keys are kept as hashes: a collision only causes a needless run. The documents of groups are not kept, so each change concerns them.
 
 mod candidates;
 
@@ -48,6 +48,7 @@ struct Watched {
     queries: usize,
     candidates: Candidates,
     by_key: BTreeSet<(u64, LiveId)>,
+    grouping: BTreeSet<LiveId>,
     /// The running queries, each with the value of `changes` when it began.
     running: BTreeMap<LiveId, u64>,
     changes: u64,
@@ -78,6 +79,7 @@ impl<T> Registry<T> {
         let watched = self.collections.entry(query.collection().clone()).or_default();
         watched.queries += 1;
         watched.candidates.add(id, &query.0.constraints);
+        watched.grouping.extend(query.has_groups().then_some(id));
         self.queries.insert(id, LiveQuery { query: query.clone(), waker, keys: BTreeSet::new(), last: None });
         self.begin(id);
         Ok(id)
@@ -89,6 +91,7 @@ impl<T> Registry<T> {
         let watched = self.collections.get_mut(live.query.collection())?;
         watched.end_run(id, &live.keys, &BTreeSet::new());
         watched.candidates.remove(id, &live.query.0.constraints);
+        watched.grouping.remove(&id);
         watched.queries -= 1;
         if watched.queries == 0 {
             self.collections.remove(live.query.collection());
@@ -119,6 +122,7 @@ impl<T> Registry<T> {
     pub fn changed(&mut self, collection: &CollectionName, key: &DocumentKey, view: Option<&View>) -> Vec<&T> {
         let Some(watched) = self.collections.get_mut(collection) else { return Vec::new() };
         let mut ids = watched.record_change(hash(key));
+        ids.extend(watched.grouping.iter().filter(|id| key.as_str().starts_with(self.queries[id].query.prefix())));
         if let Some(view) = view {
             for id in watched.candidates.of(key, Json(view.bytes())) {
                 let LiveQuery { query, last, .. } = &self.queries[&id];

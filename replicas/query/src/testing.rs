@@ -49,7 +49,15 @@ impl MemoryCollection {
     /// # Errors
     /// When the query is invalid or too costly.
     pub fn find(&mut self, find: &Find) -> Result<(Answer, usize), Problem> {
-        let mut execution = Execution::new(&Query::new(&"orders".parse()?, find)?, &self.indexes, self.shards.len());
+        self.run(&Query::new(&"orders".parse()?, find)?)
+    }
+
+    /// The same for a checked query.
+    ///
+    /// # Errors
+    /// When it is too costly.
+    pub fn run(&mut self, query: &Query) -> Result<(Answer, usize), Problem> {
+        let mut execution = Execution::on_snapshot(query, &self.indexes, self.shards.len());
         while !execution.step(self)? {}
         let examined = execution.examined();
         Ok((execution.finish(true, None), examined))

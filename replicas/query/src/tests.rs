@@ -1,8 +1,10 @@
 //! Tests of the crate through its public interface. `tests/peers/mongodb.rs` compares the language with MongoDB.
 
 mod costs;
+mod groups;
 mod language;
 mod properties;
+mod search;
 
 use serde_json::Value;
 use skerry_model::DocumentKey;

@@ -10,7 +10,7 @@ mod selected;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
-use skerry_api::queries::{ChangeListener, LiveQueries, Queries};
+use skerry_api::queries::{Allowance, ChangeListener, LiveQueries, Queries};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Consistency, Moment};
 use skerry_model::{CollectionId, CollectionName, Scn, VersionId};
@@ -142,6 +142,7 @@ impl QueryService {
 
     /// Most queries need one step, which shares a thread with point reads. Further steps take turns with other scans.
     async fn read(&self, query: Query, collection: CollectionId, as_of: Option<Scn>) -> Result<QueryReader, Problem> {
+        let mut allowance = Allowance::new(&query);
         let step = |mut reader: QueryReader| reader.step().map(|is_done| (reader, is_done));
         let (node, rows) = (self.node.clone(), self.node.catalog_shard().state.store());
         let first = rows.read(move |_| {
@@ -160,6 +161,7 @@ impl QueryService {
         });
         let (mut reader, mut is_done) = first.await?;
         while !is_done {
+            allowance.check(reader.group_bytes()).await?;
             (reader, is_done) = compute(self.node.readers(), move || step(reader)).await.ok_or_else(panicked)??;
         }
         Ok(reader)

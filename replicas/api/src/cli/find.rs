@@ -1,23 +1,27 @@
 //! The command `find`, the same for core and edge.
 
+mod groups;
+
 use clap::Args;
+use futures::future::BoxFuture;
 use serde::Serialize;
 use serde_json::Value;
 use skerry_model::request::{SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX};
 use skerry_model::{CollectionName, document};
 use skerry_query::limits::REQUEST_BYTES_MAX;
-use skerry_query::{Answer, Explanation, Found};
+use skerry_query::{Answer, Explanation, Found, GroupedFind};
 use tokio::time::sleep;
 
+use self::groups::GroupOptions;
 use super::documents::{State, excerpt, open};
 use super::output::{Output, Table, patiently, plain};
 use super::{Error, Source, complete};
-use crate::client::{Client, Watch};
+use crate::client::{self, Client, Watch};
 use crate::limits::RECONNECT_PAUSE;
 
 const INCOMPLETE: &str = "the core may have more: this edge holds only a part of these documents, or is still copying";
 
-/// Find, sort or count the documents that match a filter
+/// Find, search, count or group the documents that match a filter
 #[derive(Debug, Clone, Args)]
 pub struct Find {
     /// The collection to search
@@ -26,6 +30,12 @@ pub struct Find {
     /// The filter as JSON, such as '{"total": {"$gte": 10}}'; @FILE for a file, or - for standard input [default: all
     /// documents]
     filter: Option<Source>,
+    /// Find the documents with all words of this text, the best first. The last word may be incomplete
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    search: Option<String>,
+    /// The fields for --search, the most important first [default: the whole document, without an index]
+    #[arg(long = "in", value_name = "FIELDS", value_delimiter = ',', value_parser = field, requires = "search")]
+    search_fields: Vec<String>,
     /// Sort by these fields, separated by commas. A minus reverses the order, as in -total [default: by key]
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', allow_hyphen_values = true, value_parser = field)]
     sort: Vec<String>,
@@ -35,9 +45,9 @@ pub struct Find {
     /// Search only documents whose keys begin with this text
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Show at most this many documents
-    #[arg(long, default_value_t = SCAN_LIMIT_DEFAULT, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
+    /// Show at most this many documents or groups [default: 100 documents, 10000 groups]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
     /// Show all documents that match, page after page
     #[arg(long, conflicts_with = "limit")]
     all: bool,
@@ -50,6 +60,8 @@ pub struct Find {
     /// Keep running, and print the result again whenever it changes
     #[arg(long, conflicts_with_all = ["all", "count", "explain", "as_of", "local"])]
     watch: bool,
+    #[command(flatten)]
+    groups: GroupOptions,
     #[command(flatten)]
     state: State,
 }
@@ -74,10 +86,14 @@ impl Find {
     /// [`Error`].
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let mut find = self.request()?;
-        if self.watch {
-            return self.follow(client.watch(&self.collection, &find.limit(self.limit)), output).await;
+        if let Some((grouping, columns)) = self.groups.grouping() {
+            return Box::pin(self.group(client, find.group(grouping), &columns, output)).await;
         }
-        let mut left = if self.all { u32::MAX } else { self.limit };
+        let limit = self.limit.unwrap_or(SCAN_LIMIT_DEFAULT);
+        if self.watch {
+            return self.follow(client.watch(&self.collection, &find.limit(limit)), output).await;
+        }
+        let mut left = if self.all { u32::MAX } else { limit };
         loop {
             find.limit = (!self.count).then_some(left.min(SCAN_LIMIT_MAX));
             let page =
@@ -121,7 +137,10 @@ impl Find {
         let mut find = skerry_query::Find::matching(filter);
         (find.sort, find.fields, find.prefix) = (self.sort.clone(), self.fields.clone(), self.prefix.clone());
         (find.count, find.explain) = (self.count, self.explain);
-        Ok(find)
+        Ok(match &self.search {
+            Some(text) => find.search(text, &self.search_fields),
+            None => find,
+        })
     }
 
     fn show(&self, documents: &[Found], is_first: bool, output: Output) -> std::io::Result<()> {
@@ -158,19 +177,51 @@ impl Find {
             if !update.complete {
                 output.note(INCOMPLETE);
             }
-            let mut next = watch.next().await;
-            if let Err(error) = &next
-                && error.is_temporary()
-            {
-                output.warn(&format!("reconnecting, the result may be out of date: {error}"));
-            }
-            while next.as_ref().is_err_and(|error| error.is_temporary()) {
-                sleep(RECONNECT_PAUSE).await;
-                next = watch.next().await;
-            }
-            update = next?;
+            update = reconnecting(&mut watch, |watch| Box::pin(watch.next()), output).await?;
         }
     }
+
+    async fn group(
+        &self,
+        client: &Client,
+        mut request: GroupedFind,
+        columns: &[String],
+        output: Output,
+    ) -> Result<(), Error> {
+        (request.find.limit, request.find.count) = (self.limit, false);
+        if self.explain {
+            return Ok(output.show(&client.explain_groups(&self.collection, request).await?, explanation)?);
+        }
+        if !self.watch {
+            let answer =
+                patiently("grouping", client.group(&self.collection, &request, self.state.consistency())).await?;
+            return Ok(groups::show(&answer, columns, output)?);
+        }
+        let mut watch = client.watch_groups(&self.collection, &request);
+        let mut answer = patiently("grouping", watch.next()).await?;
+        loop {
+            groups::show(&answer, columns, output)?;
+            answer = reconnecting(&mut watch, |watch| Box::pin(watch.next()), output).await?;
+        }
+    }
+}
+
+async fn reconnecting<W, T>(
+    watch: &mut W,
+    next: fn(&mut W) -> BoxFuture<'_, Result<T, client::Error>>,
+    output: Output,
+) -> Result<T, client::Error> {
+    let mut result = next(watch).await;
+    if let Err(error) = &result
+        && error.is_temporary()
+    {
+        output.warn(&format!("reconnecting, the result may be out of date: {error}"));
+    }
+    while result.as_ref().is_err_and(client::Error::is_temporary) {
+        sleep(RECONNECT_PAUSE).await;
+        result = next(watch).await;
+    }
+    result
 }
 
 fn explanation(plan: &Explanation) -> String {

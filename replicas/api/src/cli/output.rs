@@ -201,6 +201,11 @@ impl Table {
         Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
     }
 
+    /// Adds a row whose length is not fixed.
+    pub(super) fn push(&mut self, cells: impl Iterator<Item = String>) {
+        self.rows.push(cells.map(|cell| plain(&cell)).collect());
+    }
+
     /// Adds a row.
     pub fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
         self.rows.push(cells.iter().map(|cell| plain(&cell.to_string())).collect());

@@ -45,7 +45,7 @@ pub use self::bulk::BulkWritten;
 pub use self::changes::ChangeLines;
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
-pub use self::queries::Watch;
+pub use self::queries::{GroupWatch, Watch};
 pub use self::replicas::ReplicaCommand;
 pub use self::transactions::OpenTransaction;
 use crate::bodies::{

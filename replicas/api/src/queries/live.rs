@@ -52,7 +52,8 @@ impl LiveQuery {
             return Err(Problem::new(ProblemKind::Malformed, "a live query shows the present: leave out as_of"));
         }
         queries.be_in_touch().await?;
-        let registered = Arc::new(Registered::new(queries, query, consistency == Consistency::Linearizable).await?);
+        let registered =
+            Arc::new(Registered::new(queries, query.live(), consistency == Consistency::Linearizable).await?);
         let newest = Run { page: registered.run(consistency).await?, next: Instant::now() };
         reserve(registered.usage(), 0, bytes_of(&newest.page))?;
         Ok(Self { registered, newest, seen: LiveResult::default(), phase: Phase::Unreported })
@@ -162,6 +163,7 @@ impl Registered {
 
     async fn end(&self, answer: Answer) -> Result<FoundPage, Problem> {
         let page = answer.into_page()?;
+        self.query.check_live_page(&page)?;
         if self.session.registry.lock().await.end(self.id, &page) {
             self.outdated.notify_one();
         }
@@ -170,21 +172,19 @@ impl Registered {
 
     /// Runs the query once it is outdated.
     async fn rerun(self: Arc<Self>, earliest: Instant) -> Result<Run, Problem> {
+        let pace = if self.query.has_groups() { &self.session.group_pace } else { &self.session.pace };
         let rerun = async {
             self.outdated.notified().await;
             if earliest > Instant::now() {
                 sleep_until(earliest).await;
             }
             let Some(cut) = self.queries.await_cut().filter(|_| self.is_whole) else {
-                return self.session.pace.run(self.run(Consistency::Local)).await;
+                return pace.run(self.run(Consistency::Local)).await;
             };
             self.begin().await;
             // Before its turn, so that the wait holds up no other query.
             cut.await;
-            self.session
-                .pace
-                .run(async { self.end(self.queries.query_last_cut(self.query.clone()).await?).await })
-                .await
+            pace.run(async { self.end(self.queries.query_last_cut(self.query.clone()).await?).await }).await
         };
         let (page, took) = tokio::select! {
             biased;

@@ -1,5 +1,6 @@
 //! The trait behind the query routes, and live queries on top of it. Core nodes and edges implement [`Queries`].
 
+mod allowance;
 mod live;
 mod pace;
 #[cfg(test)]
@@ -12,6 +13,8 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, Moment};
 use skerry_query::{Answer, IndexList, Query};
 
+#[doc(hidden)]
+pub use self::allowance::Allowance;
 pub use self::live::LiveQuery;
 pub use self::watchers::{ChangeListener, LiveQueries, Watchers};
 

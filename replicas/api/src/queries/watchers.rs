@@ -61,6 +61,8 @@ impl LiveQueries {
 pub(super) struct Session {
     pub(super) registry: SharedRegistry,
     pub(super) pace: Pace,
+    /// Groups can take seconds, for which lists must not wait.
+    pub(super) group_pace: Pace,
     /// Completes if changes are no longer reported. Owns the task.
     pub(super) ended: Shared<BoxFuture<'static, Problem>>,
 }
@@ -77,7 +79,7 @@ impl Session {
             }
         }));
         let ended = task.map(|ended| ended.unwrap_or_else(interrupted)).boxed().shared();
-        Self { registry, pace: Pace::new(), ended }
+        Self { registry, pace: Pace::new(), group_pace: Pace::new(), ended }
     }
 }
 

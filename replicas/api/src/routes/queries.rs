@@ -15,12 +15,12 @@ use axum::{Extension, Router, body};
 use bytes::Bytes;
 use futures::stream;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Moment;
 use skerry_model::{CollectionName, IndexName};
 use skerry_query::limits::REQUEST_BYTES_MAX;
-use skerry_query::{Answer, Find, IndexList, Query};
+use skerry_query::{Answer, GroupedFind, Groups, IndexList, Query};
 use tokio::time::timeout;
 
 use super::{DOCUMENT_FORMATS, Level, MaybeSelected, ReadParameters, Sender};
@@ -81,6 +81,13 @@ struct IndexParameters {
     as_of: Option<String>,
 }
 
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum AnswerOrGroups {
+    Answer(Answer),
+    Groups(Groups),
+}
+
 pub(super) fn routes(handler: QueryHandler) -> Router {
     Router::new().route(QUERY, get(query).post(query)).route(INDEXES, get(indexes)).with_state(handler)
 }
@@ -88,12 +95,16 @@ pub(super) fn routes(handler: QueryHandler) -> Router {
 pub(super) fn describe_routes(api: &mut OpenApi) {
     api.segment::<IndexName>("index");
     let describe = |query: &mut Operation<'_>| {
-        query.query::<QueryParameters>().answers::<Answer>(200).answers_as(200, media::CBOR).answers_as(200, EVENTS);
+        query
+            .query::<QueryParameters>()
+            .answers::<AnswerOrGroups>(200)
+            .answers_as(200, media::CBOR)
+            .answers_as(200, EVENTS);
         query.problems(&[ProblemKind::CollectionNotFound, ProblemKind::QueryTooCostly]);
         query.problems(&[ProblemKind::PastHorizon, ProblemKind::CursorGone]);
     };
-    let summary = "Finds, counts or explains; as an event stream, keeps the first page current";
-    describe(api.post(QUERY, summary).takes::<Find>().without_body());
+    let summary = "Finds, counts, groups or explains; as an event stream, keeps the first page current";
+    describe(api.post(QUERY, summary).takes::<GroupedFind>().without_body());
     describe(api.get(QUERY, "Like POST, with the query in a parameter").problems(&[ProblemKind::TooLarge]));
     let mut indexes = api.get(INDEXES, "Lists the indexes of a collection, with their state at this server");
     indexes.query::<IndexParameters>().answers::<IndexList>(200);
@@ -152,15 +163,21 @@ impl QueryHandler {
             query = self.selected.documents()?.restrict(rights, &query);
         }
         let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
+        let has_groups = query.has_groups();
         if is_live {
-            return Ok(events(LiveQuery::open(Arc::clone(&self.queries), query, consistency).await?));
+            return Ok(events(LiveQuery::open(Arc::clone(&self.queries), query, consistency).await?, has_groups));
         }
         let answer = self.queries.query(query, consistency).await?;
         if rights.is_some() && matches!(answer, Answer::Explanation(_)) {
             let detail = "explain counts the documents of others, so it needs a right without a selector";
             return Err(Problem::new(ProblemKind::NotAllowed, detail).into());
         }
-        let body = if format == Format::Json { answer.to_json() } else { respond::encoded(&answer, format) };
+        let body = match (format, has_groups) {
+            (Format::Json, false) => answer.to_json(),
+            (Format::Json, true) => Groups::json_of(&answer.into_page()?).to_vec(),
+            (_, false) => respond::encoded(&AnswerOrGroups::Answer(answer), format),
+            (_, true) => respond::encoded(&AnswerOrGroups::Groups(Groups::of(&answer.into_page()?)?), format),
+        };
         Ok(([(CONTENT_TYPE, respond::content_type(format))], reserved.hold(body)).into_response())
     }
 }
@@ -169,9 +186,9 @@ impl QueryHandler {
 async fn compile(collection: CollectionName, prefix: String, text: Bytes) -> Result<Query, Problem> {
     let is_small = text.len() < LARGE_QUERY_BYTES_MIN;
     let compile = move || {
-        let mut find = Find::parse(&text)?;
-        find.prefix = prefix;
-        Query::new(&collection, &find)
+        let mut request = GroupedFind::parse(&text)?;
+        request.find.prefix = prefix;
+        Query::grouped(&collection, &request)
     };
     if is_small {
         return compile();
@@ -182,11 +199,13 @@ async fn compile(collection: CollectionName, prefix: String, text: Bytes) -> Res
 }
 
 /// The server asks for the next event only when the connection has room for it.
-fn events(live: LiveQuery) -> Response {
-    let events = stream::unfold(Some(live), |live| async {
+fn events(live: LiveQuery, has_groups: bool) -> Response {
+    let events = stream::unfold(Some(live), move |live| async move {
+        let result = |json: &[u8]| [b"event: result\ndata: ", json, b"\n\n"].concat();
         let mut live = live?;
         let (event, live) = match timeout(LIVE_SILENCE_MAX, live.next()).await {
-            Ok(Ok(update)) => ([&b"event: result\ndata: "[..], &update.to_json(), b"\n\n"].concat(), Some(live)),
+            Ok(Ok(_)) if has_groups => (result(Groups::json_of(live.page())), Some(live)),
+            Ok(Ok(update)) => (result(&update.to_json()), Some(live)),
             Ok(Err(problem)) => (problem_event(&problem, None).into_bytes(), None),
             Err(_silent) => (b": nothing new\n\n".to_vec(), Some(live)),
         };

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use skerry_api::queries::{ChangeListener, LiveQueries, LiveQuery, Queries, Watchers};
+use skerry_api::queries::{Allowance, ChangeListener, LiveQueries, LiveQuery, Queries, Watchers};
 use skerry_model::CollectionName;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Consistency};
-use skerry_query::{Count, Explanation, Find, FoundPage, IndexList, Query};
+use skerry_query::{Count, Explanation, Find, FoundPage, GroupedFind, Groups, IndexList, Query};
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::sync::{broadcast, watch};
 
@@ -32,6 +32,14 @@ impl Edge {
     /// The same as [`Edge::find`].
     pub async fn count(&self, collection: CollectionName, find: Find) -> Answer<Count> {
         self.run_query(Query::new(&collection, &find.count())?).await?.into_count()
+    }
+
+    /// Computes groups of the matching documents.
+    ///
+    /// # Errors
+    /// The same as [`Edge::find`].
+    pub async fn group(&self, collection: CollectionName, request: GroupedFind) -> Answer<Groups> {
+        Groups::of(&self.run_query(Query::grouped(&collection, &request)?).await?.into_page()?)
     }
 
     /// Tells which index a query would use, without running it.
@@ -57,7 +65,25 @@ impl Edge {
     /// # Errors
     /// The same as [`Edge::find`].
     pub async fn watch(&self, collection: CollectionName, find: Find) -> Answer<BoxStream<'static, Answer<FoundPage>>> {
-        let live = LiveQuery::open(Arc::new(self.clone()), Query::new(&collection, &find)?, Consistency::Local).await?;
+        self.watch_query(Query::new(&collection, &find)?).await
+    }
+
+    /// Like [`Edge::watch`], for groups.
+    ///
+    /// # Errors
+    /// The same as [`Edge::find`].
+    pub async fn watch_groups(
+        &self,
+        collection: CollectionName,
+        request: GroupedFind,
+    ) -> Answer<BoxStream<'static, Answer<Groups>>> {
+        Ok(self.watch_query(Query::grouped(&collection, &request)?).await?.map(|page| Groups::of(&page?)).boxed())
+    }
+
+    /// Like [`Edge::watch`], for a checked query.
+    #[doc(hidden)]
+    pub async fn watch_query(&self, query: Query) -> Answer<BoxStream<'static, Answer<FoundPage>>> {
+        let live = LiveQuery::open(Arc::new(self.clone()), query, Consistency::Local).await?;
         let pages = stream::try_unfold(live, |mut live| async move {
             live.next().await?;
             Ok(Some((live.page().clone(), live)))
@@ -68,10 +94,14 @@ impl Edge {
     /// Each step is a read of its own, so that other reads get their turn, and a query ends when nobody waits for it.
     async fn run_query(&self, query: Query) -> Answer<skerry_query::Answer> {
         self.look_for(query.collection()).await;
+        let mut allowance = Allowance::new(&query);
         let mut step = self.read(move |reader| reader.begin_query(&query)).await?;
         loop {
             match step {
-                QueryStep::Running(running) => step = self.read(move |_| Ok(running.step()?)).await?,
+                QueryStep::Running(running) => {
+                    allowance.check(running.group_bytes()).await?;
+                    step = self.read(move |_| Ok(running.step()?)).await?;
+                }
                 QueryStep::Done(answer) => return Ok(answer),
             }
         }

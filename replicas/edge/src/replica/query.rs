@@ -59,7 +59,7 @@ impl Reader {
         source.indexes.retain(|index| index.phase == IndexPhase::Ready);
         let ready = source.indexes.iter().map(StoredIndex::compile).collect::<Result<Vec<_>, _>>()?;
         let is_complete = source.known.has_all(query);
-        Ok(RunningQuery { execution: Execution::new(query, &ready, 1), source, is_complete }.step()?)
+        Ok(RunningQuery { execution: Execution::on_snapshot(query, &ready, 1), source, is_complete }.step()?)
     }
 
     /// Lists the indexes of a collection with their state at this edge, in the order of their names.
@@ -92,6 +92,10 @@ impl Reader {
 }
 
 impl RunningQuery {
+    pub(crate) fn group_bytes(&self) -> usize {
+        self.execution.group_bytes()
+    }
+
     pub(crate) fn step(mut self) -> Answer<QueryStep> {
         Ok(match self.execution.step(&mut self.source)? {
             true => QueryStep::Done(self.execution.finish(self.is_complete, None)),

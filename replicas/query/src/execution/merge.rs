@@ -8,8 +8,9 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use skerry_model::problem::Problem;
 
+use super::intersection::Intersection;
 use crate::json::Json;
-use crate::limits::{BATCH_ROWS_MAX, READ_AHEAD_ROWS, ROW_WORK};
+use crate::limits::{BATCH_ROWS_MAX, ENTRIES_PER_DOCUMENT, READ_AHEAD_ROWS, ROW_WORK};
 use crate::plan::Plan;
 use crate::query::Compiled;
 use crate::{Found, Index, KeyRange, Source, order};
@@ -25,6 +26,14 @@ pub(super) struct Merge {
     pub(super) plan: Plan,
     /// Whether the plan can read more rows than its constraints suggest: overflow entries, or several entries of a document.
     pub(super) has_extra_rows: bool,
+    /// Whether a document can have several rows.
+    pub(super) repeats: bool,
+    /// The entries that were read without becoming a row.
+    pub(super) passed: usize,
+    intersection: Option<Intersection>,
+    /// `false` until the intersection has chosen the ranges.
+    is_open: bool,
+    shards: usize,
     /// The index columns of the leading sort fields, as far as the index has them.
     columns: Vec<usize>,
     streams: Vec<Stream>,
@@ -43,33 +52,51 @@ struct Stream {
 
 impl Merge {
     pub(super) fn new(query: &Compiled, plan: Plan, shards: usize, source: &mut dyn Source) -> Self {
-        let ranges = plan.ranges(query);
+        let index = plan.index.as_ref();
+        let intersected = index.filter(|_| plan.intersects() == Some(true));
+        let mut merge = Self {
+            has_extra_rows: false,
+            repeats: false,
+            passed: 0,
+            columns: query.order.iter().map_while(|field| index?.1.column_of(&field.path)).collect(),
+            intersection: intersected.map(|(at, _)| Intersection::new(*at, plan.term_ranges(query), shards)),
+            is_open: false,
+            shards,
+            heap: BinaryHeap::new(),
+            streams: Vec::new(),
+            plan,
+        };
+        if merge.intersection.is_none() {
+            merge.open(query, &merge.plan.ranges(query), source);
+        }
+        merge
+    }
+
+    fn open(&mut self, query: &Compiled, ranges: &[KeyRange], source: &mut dyn Source) {
+        let Self { plan, shards, streams, .. } = self;
         // A little more than an even share of the page spares most streams a second seek.
-        let share = (query.limit + 1).div_ceil((shards * ranges.len()).max(1));
+        let share = (query.limit + 1).div_ceil((*shards * ranges.len()).max(1));
         let batch = if plan.ordered > 0 { share + share.isqrt() + 1 } else { BATCH_ROWS_MAX };
-        let mut streams = Vec::new();
-        for shard in 0..shards {
+        for shard in 0..*shards {
             let stream = |ranges: Vec<KeyRange>| Stream { shard, ranges: ranges.into(), rows: VecDeque::new(), batch };
             if let Some((index, _)) = plan.index {
                 let overflow = source.may_overflow(shard, index).then(Index::overflow_range);
                 streams.extend(overflow.into_iter().chain(ranges.iter().cloned()).map(|range| stream(vec![range])));
             } else {
-                streams.push(stream(ranges.clone()));
+                streams.push(stream(ranges.to_vec()));
             }
         }
-        let index = plan.index.as_ref().map(|(_, index)| index);
-        Self {
-            has_extra_rows: ranges.len() > 1 && index.is_some_and(|index| index.multikey.is_some()),
-            columns: query.order.iter().map_while(|field| index?.column_of(&field.path)).collect(),
-            heap: (0..streams.len()).map(|stream| Reverse((Vec::new(), stream))).collect(),
-            streams,
-            plan,
-        }
+        self.has_extra_rows = plan.words.is_none()
+            && ranges.len() > 1
+            && plan.index.as_ref().is_some_and(|(_, index)| index.multikey.is_some());
+        self.repeats = self.has_extra_rows || plan.words.is_some();
+        self.heap = (0..streams.len()).map(|stream| Reverse((Vec::new(), stream))).collect();
+        self.is_open = true;
     }
 
     /// The floor of all remaining rows. `None` if there are none.
     pub(super) fn floor(&self) -> Option<&[u8]> {
-        self.heap.peek().map(|Reverse((floor, _))| floor.as_slice())
+        if self.is_open { self.heap.peek().map(|Reverse((floor, _))| floor.as_slice()) } else { Some(&[]) }
     }
 
     /// Either takes the next row, or reads from the source once and adds that to `work`.
@@ -79,14 +106,42 @@ impl Merge {
         source: &mut dyn Source,
         work: &mut usize,
     ) -> Result<Option<Row>, Problem> {
+        let passed = match self.intersection.as_mut().filter(|_| !self.is_open) {
+            Some(intersection) => match intersection.read(source)? {
+                Some(entries) => entries + ENTRIES_PER_DOCUMENT,
+                None => {
+                    let ranges = intersection.take_rarest();
+                    self.open(query, &ranges, source);
+                    0
+                }
+            },
+            None => match (self.next_row(query, source, work)?, &self.intersection) {
+                (Some(Row::Entry { entry, .. }), Some(intersection)) if intersection.rules_out(&entry) => 1,
+                (row, _) => return Ok(row),
+            },
+        };
+        self.passed += passed;
+        *work += passed * ROW_WORK / ENTRIES_PER_DOCUMENT;
+        Ok(None)
+    }
+
+    fn next_row(
+        &mut self,
+        query: &Compiled,
+        source: &mut dyn Source,
+        work: &mut usize,
+    ) -> Result<Option<Row>, Problem> {
         let Some(Reverse((mut floor, at))) = self.heap.pop() else { return Ok(None) };
         let row = self.streams[at].rows.pop_front();
         if row.is_none() {
-            *work += self.read(at, source)?;
+            *work += self.read(query, at, source)?;
         }
         let stream = &self.streams[at];
         match stream.rows.front() {
-            None if stream.ranges.is_empty() => return Ok(row),
+            None if stream.ranges.is_empty() => {
+                self.streams[at].rows.shrink_to_fit();
+                return Ok(row);
+            }
             Some(Row::Entry { entry, .. }) if Index::is_overflow(entry) => self.has_extra_rows = true,
             Some(Row::Entry { entry, .. }) => self.write_sort_values(query, entry, self.plan.ordered, &mut floor),
             Some(Row::Document(found)) if self.plan.ordered > 0 => {
@@ -110,6 +165,12 @@ impl Merge {
 
     fn write_sort_values(&self, query: &Compiled, entry: &[u8], fields: usize, out: &mut Vec<u8>) {
         out.clear();
+        if let (Some(words), Some((_, index)), 1..) = (&self.plan.words, &self.plan.index, self.plan.ordered) {
+            order::split(entry.get(1..).unwrap_or_default())
+                .skip(index.columns.len() - 2)
+                .for_each(|value| out.extend_from_slice(value));
+            return words.rank(out);
+        }
         for (column, field) in self.columns.iter().zip(&query.order).take(fields) {
             let value = order::split(entry.get(1..).unwrap_or_default()).nth(*column).unwrap_or_default();
             order::push_encoded(out, value, field.descending);
@@ -117,8 +178,12 @@ impl Merge {
     }
 
     /// Refills a stream. Returns the work that its rows will not account for.
-    fn read(&mut self, at: usize, source: &mut dyn Source) -> Result<usize, Problem> {
-        let batch_max = (READ_AHEAD_ROWS / self.streams.len()).clamp(2, BATCH_ROWS_MAX);
+    fn read(&mut self, query: &Compiled, at: usize, source: &mut dyn Source) -> Result<usize, Problem> {
+        let batch_max = match query.aggregation {
+            // Without an order, one stream is read after the other.
+            Some(_) => READ_AHEAD_ROWS / 2,
+            None => (READ_AHEAD_ROWS / self.streams.len()).clamp(2, BATCH_ROWS_MAX),
+        };
         let stream = &mut self.streams[at];
         let Some(mut range) = stream.ranges.pop_front() else { return Ok(0) };
         let (shard, limit) = (stream.shard, stream.batch.min(batch_max));

@@ -5,9 +5,11 @@ use serde_json::{Map, Value};
 use skerry_model::document;
 use skerry_model::problem::Problem;
 
+use super::cases::with_all_cases;
 use super::{Comparison, Filter, Pattern, Test};
 use crate::json::{self, Json};
 use crate::path::Path;
+use crate::search::Search;
 use crate::{limits, malformed, order, quoted};
 
 const OPERATORS: &str = "$eq, $ne, $gt, $gte, $lt, $lte, $in, $nin, $exists, $all, $size, $elemMatch, $regex or $not";
@@ -41,8 +43,9 @@ impl Parser {
             "$and" => Ok(Filter::And(self.filters(name, operand, depth)?)),
             "$or" => Ok(Filter::Or(self.filters(name, operand, depth)?)),
             "$nor" => Ok(Filter::Or(self.filters(name, operand, depth)?).negated()),
+            "$search" => self.count(limits::SEARCH_TERMS_MAX).and_then(|()| Search::parse(operand)),
             _ if is_operator(name) => {
-                Err(malformed(format!("expected a field, $key, $and, $or or $nor, found {}", quoted(name))))
+                Err(malformed(format!("expected a field, $key, $search, $and, $or or $nor, found {}", quoted(name))))
             }
             _ => self.condition(&Path::parse(name)?, operand, depth).map_err(|problem| problem.about(quoted(name))),
         });
@@ -90,6 +93,11 @@ impl Parser {
                     test(Test::Size(operand.as_u64().ok_or_else(|| wrong("a whole number from 0 on"))?))
                 }
                 "$regex" => test(self.regex(operand, all.get("$options"))?),
+                "$search" => {
+                    return Err(malformed(
+                        r#"$search stands in place of a field: {"$search": {"text": "oil", "fields": ["title"]}}"#,
+                    ));
+                }
                 "$options" if all.contains_key("$regex") => continue,
                 "$options" => return Err(malformed("$options needs $regex beside it")),
                 "$not" => {
@@ -145,7 +153,7 @@ impl Parser {
             Some(Value::String(letters)) if letters.chars().all(|letter| "imsx".contains(letter)) => letters,
             Some(other) => return Err(wrong("$options", "a string of the letters i, m, s and x", other)),
         };
-        let mut builder = RegexBuilder::new(pattern);
+        let mut builder = RegexBuilder::new(&with_all_cases(pattern, options));
         builder.case_insensitive(options.contains('i')).multi_line(options.contains('m'));
         builder.dot_matches_new_line(options.contains('s')).ignore_whitespace(options.contains('x'));
         let prefix = if options.is_empty() { literal_prefix(pattern) } else { String::new() };
@@ -174,7 +182,7 @@ fn literal_prefix(pattern: &str) -> String {
 
 /// Whether the name is meant as an operator on a value.
 fn is_operator(name: &str) -> bool {
-    name.starts_with('$') && !matches!(name, "$key" | "$and" | "$or" | "$nor")
+    name.starts_with('$') && !matches!(name, "$key" | "$search" | "$and" | "$or" | "$nor")
 }
 
 fn as_operators(operand: &Value) -> Option<&Map<String, Value>> {

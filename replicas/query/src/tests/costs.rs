@@ -75,6 +75,18 @@ fn a_page_ends_with_the_document_that_fills_it() {
 }
 
 #[test]
+fn a_live_page_is_whole_or_refused() {
+    let mut texts = collection(&[], (0..90).map(|_| json!({"a": "a".repeat(200_000)})));
+    let mut size = |limit| {
+        let live = query(&Find::all().limit(limit))?.live();
+        let page = texts.run(&live)?.0.into_page()?;
+        live.check_live_page(&page).map(|()| page.documents.len())
+    };
+    assert_eq!(size(30), Ok(30));
+    assert!(size(90).unwrap_err().detail.contains("16 MiB"));
+}
+
+#[test]
 fn explain_suggests_an_index_until_one_fits() {
     let find = Find::matching(json!({"shop": 1, "total": {"$gt": 5}})).sort(["-total"]).explain();
     let explain = |indexes: &[&str]| json!(collection(indexes, []).find(&find).unwrap().0);

@@ -11,7 +11,7 @@ use skerry_model::document::View;
 
 use super::{index, key, page, query, view};
 use crate::testing::MemoryCollection;
-use crate::{Execution, Find, Index, LiveResult, Registry, Source};
+use crate::{Execution, Find, Grouping, Index, LiveResult, Query, Registry, Source};
 
 type Change = (DocumentKey, Option<View>);
 
@@ -88,6 +88,10 @@ proptest! {
             let found = pages.iter().flat_map(|page| &page.documents).map(|found| (&found.key, &found.view));
             prop_assert_eq!(&found.collect::<Vec<_>>(), &expected);
             prop_assert_eq!(&pages, &plain.pages(&find).unwrap());
+            let by = Grouping::by(find.sort.iter().map(|field| field.trim_start_matches('-')));
+            let request = Find { sort: Vec::new(), ..find.clone() }.group(by.count("n").sum("sum", "b"));
+            let grouped = Query::grouped(query.collection(), &request).unwrap();
+            prop_assert_eq!(indexed.run(&grouped).ok().map(|it| it.0), plain.run(&grouped).ok().map(|it| it.0));
             prop_assert_eq!(indexed.find(&find.count()).unwrap().0.into_count().unwrap().count, expected.len() as u64);
         }
     }

@@ -6,6 +6,9 @@
 //! 1. It scans the index, and skips the documents that have changed since its moment.
 //! 2. It reads the change feed from its moment to the very end, and matches these documents as they were at the moment.
 //!
+//! A count or group must see each document once, and may not read the documents at all. So it freezes the entries that it needs, and
+//! the second phase comes first: the changed documents replace their entries.
+//!
 //! This also serves reads of the past. If too much has changed since then, the query scans the collection instead.
 
 mod moment;
@@ -16,10 +19,11 @@ use skerry_model::DocumentKey;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_query::limits::{EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX};
 use skerry_query::{Answer, Execution, Found, Query, Scanned, Source};
+use skerry_store::KeyRange;
 
 pub use self::moment::ShardMoment;
 use crate::shard::catalog::indexes::{DeclaredIndex, IndexId};
-use crate::shard::keys::index::{IndexPhase, IndexStates};
+use crate::shard::keys::index::{self, IndexPhase, IndexStates};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
@@ -50,14 +54,25 @@ struct Shards {
 impl QueryReader {
     /// Plans the query. `moments` has one item for each shard.
     pub fn new(query: Query, declared: &[DeclaredIndex], moments: Vec<ShardMoment>) -> Result<Self, Problem> {
-        let moments: Vec<_> = moments.into_iter().map(|moment| moment.for_query(&query)).collect();
+        let mut moments: Vec<_> = moments.into_iter().map(|moment| moment.for_query(&query)).collect();
         let states: Vec<_> =
             moments.iter().map(ShardMoment::index_states).collect::<Result<_, _>>().map_err(unreadable)?;
         let is_ready = |id| states.iter().all(|states| states.get(&id).is_some_and(|it| it.phase == IndexPhase::Ready));
         let (ready, indexes): (Vec<_>, Vec<_>) =
             declared.iter().filter(|it| is_ready(it.id)).map(|it| (it.id, it.index.clone())).unzip();
-        let execution = Execution::new(&query, &indexes, moments.len());
-        Ok(Self { query, execution, source: Shards { moments, states, ready }, phase: Phase::Scanning, merged: (0, 0) })
+        let (mut execution, mut phase) = (Execution::on_snapshot(&query, &indexes, moments.len()), Phase::Scanning);
+        if query.aggregates() {
+            let keys = |(at, range): (usize, skerry_query::KeyRange)| {
+                KeyRange::new(index::entry_key(ready[at], &range.start)..index::entry_key(ready[at], &range.end))
+            };
+            let entries: Vec<_> = execution.index_ranges().into_iter().map(keys).collect();
+            if !entries.is_empty() && moments.iter_mut().all(|moment| moment.freeze(&entries)) {
+                phase = Phase::Merging(0);
+            } else {
+                execution = Execution::on_snapshot(&query, &[], moments.len());
+            }
+        }
+        Ok(Self { query, execution, source: Shards { moments, states, ready }, phase, merged: (0, 0) })
     }
 
     /// Returns whether the answer is complete.
@@ -87,6 +102,13 @@ impl QueryReader {
         self.execution.used_indexes().iter().map(|at| self.source.ready[*at])
     }
 
+    /// The memory of the groups so far, in bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_bytes(&self) -> usize {
+        self.execution.group_bytes()
+    }
+
     /// The cursor of the answer carries `moment` to the next page.
     #[must_use]
     pub fn finish(self, moment: Option<&str>) -> Answer {
@@ -104,8 +126,13 @@ impl QueryReader {
         match self.phase {
             Phase::Merging(shard) => self.merge_changes(shard),
             Phase::Scanning => match self.execution.step(&mut self.source) {
+                Ok(true) if self.query.aggregates() => Ok(true),
                 Ok(true) if self.used_index().is_some() && !Mistake::ChangesUnmerged.is_made() => self.merge_changes(0),
-                Err(problem) if problem.kind == ProblemKind::QueryTooCostly && self.has_too_many_changes() => {
+                Err(problem)
+                    if problem.kind == ProblemKind::QueryTooCostly
+                        && self.has_too_many_changes()
+                        && !self.query.has_groups() =>
+                {
                     let detail = "too much has been written since this moment to use an index, and the collection is too \
                                   large to scan: choose a later moment, or add a prefix";
                     Err(Problem::new(problem.kind, detail))
@@ -119,15 +146,25 @@ impl QueryReader {
         for shard in first..self.source.moments.len() {
             let changes = self.source.moments[shard].next_changes(self.query.prefix()).map_err(unreadable)?;
             self.merged = (self.merged.0 + changes.rows, self.merged.1 + changes.bytes);
-            changes.documents.into_iter().try_for_each(|found| self.execution.offer(found))?;
+            for (key, found) in changes.documents {
+                if self.query.aggregates() {
+                    self.execution.replace(&key, found)?;
+                } else if let Some(found) = found {
+                    self.execution.offer(found)?;
+                }
+            }
             if changes.has_more {
                 self.phase = Phase::Merging(shard);
                 if self.has_too_many_changes() {
-                    self.execution = Execution::new(&self.query, &[], self.source.moments.len());
+                    self.execution = Execution::on_snapshot(&self.query, &[], self.source.moments.len());
                     self.phase = Phase::Scanning;
                 }
                 return Ok(false);
             }
+        }
+        if self.query.aggregates() {
+            self.phase = Phase::Scanning;
+            return self.advance();
         }
         Ok(true)
     }
@@ -149,7 +186,7 @@ impl Source for Shards {
     }
 
     fn document(&mut self, shard: usize, key: &DocumentKey) -> Result<Option<Found>, Problem> {
-        self.moments[shard].unchanged(key).map_err(unreadable)
+        self.moments[shard].document(key).map_err(unreadable)
     }
 
     fn scan(&mut self, shard: usize, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Problem> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skerry_model::document::View;
 use skerry_model::policy::ConflictCount;
-use skerry_model::request::VersionState;
+use skerry_model::request::{ETag, VersionState};
 use skerry_model::{CollectionId, DocumentKey, PluginDigest, Scn, Timeline, VersionId};
 use skerry_query::{Found, Query, Scanned};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
@@ -34,12 +34,17 @@ pub struct ShardMoment {
     feed: Option<KeyRange>,
     /// A query whose sender may read only some documents.
     restricted: Option<Query>,
+    /// Whether the query only counts or groups, and so keeps no document.
+    aggregates: bool,
+    /// The index entries from [`Self::freeze`].
+    frozen: Option<Box<dyn OrderedStore>>,
 }
 
 /// Some documents that have changed since the moment, as they were at the moment.
 #[derive(Default)]
 pub(super) struct ChangedDocuments {
-    pub(super) documents: Vec<Found>,
+    /// `None` if the document did not exist, or may not be read.
+    pub(super) documents: Vec<(DocumentKey, Option<Found>)>,
     /// The number of feed entries that were read.
     pub(super) rows: usize,
     pub(super) bytes: usize,
@@ -67,11 +72,29 @@ impl ShardMoment {
             undecided.keys().map(|key| (key.clone(), None)).collect(),
         );
         let feed = Some(feed::after(VersionId::last_of(scn)));
-        Self { rows, timeline, collection, scn, undecided, resolved, changed, feed, restricted: None }
+        Self {
+            rows,
+            timeline,
+            collection,
+            scn,
+            undecided,
+            resolved,
+            changed,
+            feed,
+            restricted: None,
+            aggregates: false,
+            frozen: None,
+        }
     }
 
     pub(super) fn for_query(self, query: &Query) -> Self {
-        Self { restricted: query.is_restricted().then(|| query.clone()), ..self }
+        Self { restricted: query.is_restricted().then(|| query.clone()), aggregates: query.aggregates(), ..self }
+    }
+
+    /// Keeps these index entries as they are now. Returns `false` if the store cannot.
+    pub(super) fn freeze(&mut self, entries: &[KeyRange]) -> bool {
+        self.frozen = self.rows.freeze(entries);
+        self.frozen.is_some()
     }
 
     pub(super) fn index_states(&self) -> Result<IndexStates, Error> {
@@ -83,7 +106,7 @@ impl ShardMoment {
         Ok(horizon::read::<Error>(&*self.rows)?.deleted <= self.resolved)
     }
 
-    /// The present entries of an index.
+    /// The present or frozen entries of an index.
     pub(super) fn entries(
         &self,
         id: IndexId,
@@ -91,14 +114,17 @@ impl ShardMoment {
         limit: usize,
     ) -> Result<Vec<Vec<u8>>, Error> {
         let keys = index::entry_key(id, &range.start)..index::entry_key(id, &range.end);
-        let found = self.rows.scan_members(keys, limit, direction(range))?;
+        let found = self.frozen.as_deref().unwrap_or(&*self.rows).scan_members(keys, limit, direction(range))?;
         Ok(found.iter().map(|key| key[index::PREFIX_BYTES..].to_vec()).collect())
     }
 
-    /// A document, unless it is one for [`Self::next_changes`].
-    pub(super) fn unchanged(&self, key: &DocumentKey) -> Result<Option<Found>, Error> {
-        let stored = read::stored_head(&*self.rows, self.collection, key)?;
-        stored.filter(|stored| self.is_unchanged(stored)).map_or(Ok(None), |stored| self.newest(stored))
+    /// A document, unless [`Self::next_changes`] is still to return it.
+    pub(super) fn document(&self, key: &DocumentKey) -> Result<Option<Found>, Error> {
+        match read::stored_head(&*self.rows, self.collection, key)? {
+            Some(stored) if self.is_unchanged(&stored) => self.newest(stored),
+            _ if self.frozen.is_some() => self.past(key.clone(), None),
+            _ => Ok(None),
+        }
     }
 
     pub(super) fn scan(&self, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Error> {
@@ -122,35 +148,36 @@ impl ShardMoment {
     pub(super) fn next_changes(&mut self, prefix: &str) -> Result<ChangedDocuments, Error> {
         let mut changes = ChangedDocuments::default();
         if self.changed.is_empty() {
-            changes.rows = self.read_feed()?;
+            self.read_feed(&mut changes)?;
         }
         while changes.bytes < QUERY_STEP_BYTES
             && let Some((key, replaced)) = self.changed.pop_front()
         {
-            if key.as_str().starts_with(prefix)
-                && let Some(found) = self.past(key, replaced)?
-            {
-                changes.bytes += found.view.bytes().len();
-                changes.documents.push(found);
+            if key.as_str().starts_with(prefix) {
+                let found =
+                    self.past(key.clone(), replaced)?.inspect(|found| changes.bytes += found.view.bytes().len());
+                changes.documents.push((key, found));
             }
         }
         changes.has_more = self.feed.is_some() || !self.changed.is_empty();
         Ok(changes)
     }
 
-    /// Returns the number of entries.
-    fn read_feed(&mut self) -> Result<usize, Error> {
-        let Some(range) = self.feed.take() else { return Ok(0) };
+    fn read_feed(&mut self, changes: &mut ChangedDocuments) -> Result<(), Error> {
+        let Some(range) = self.feed.take() else { return Ok(()) };
         let entries = self.rows.scan(&range, Limit::rows(FEED_STEP), Direction::Forward)?;
         self.feed = entries.get(FEED_STEP - 1).map(|(last, _)| range.behind(last.clone(), Direction::Forward));
         for (_, row) in &entries {
             let feed::Entry { collection, key, previous, .. } = feed::decode(row)?;
-            let is_first_change = previous.is_some_and(|previous| previous.scn <= self.scn);
-            if collection == self.collection && is_first_change && !self.undecided.contains_key(&key) {
-                self.changed.push_back((key, previous));
+            match previous {
+                _ if collection != self.collection || self.undecided.contains_key(&key) => {}
+                None => changes.documents.push((key, None)),
+                Some(version) if version.scn <= self.scn => self.changed.push_back((key, previous)),
+                Some(_) => {}
             }
         }
-        Ok(entries.len())
+        changes.rows = entries.len();
+        Ok(())
     }
 
     fn is_unchanged(&self, stored: &StoredHead) -> bool {
@@ -160,7 +187,7 @@ impl ShardMoment {
     fn newest(&self, stored: StoredHead) -> Result<Option<Found>, Error> {
         let mut viewed = stored.view_with_plugin(&*self.rows)?;
         // A slice of the row would keep a whole block of the database in memory.
-        if let Some((view, _)) = viewed.as_mut().filter(|_| stored.inline.is_some()) {
+        if let Some((view, _)) = viewed.as_mut().filter(|_| stored.inline.is_some() && !self.aggregates) {
             *view = View::from_canonical(view.bytes().to_vec().into());
         }
         let conflicts = match stored.head.conflicts {
@@ -196,7 +223,8 @@ impl ShardMoment {
         ConflictCount(conflicts): ConflictCount,
         view: View,
     ) -> Found {
-        Found { key, etag: etag(self.timeline, id, plugin), conflicts, state: VersionState::Committed, view }
+        let etag = if self.aggregates { ETag(String::new()) } else { etag(self.timeline, id, plugin) };
+        Found { key, etag, conflicts, state: VersionState::Committed, view }
     }
 }
 

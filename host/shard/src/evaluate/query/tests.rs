@@ -12,7 +12,7 @@ use skerry_model::document::View;
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
 use skerry_model::{CollectionId, CollectionName, Epoch, Nonce, Origin, Scn, ShardId, Timeline, VersionId};
-use skerry_query::Find;
+use skerry_query::{Find, Grouping, Groups};
 use skerry_store::simulated::Disk;
 use skerry_store::{Batch, Direction, KeyRange, Keyspace, Limit, OrderedStore, Row, StateDb};
 
@@ -52,6 +52,12 @@ struct TestShard {
 struct BusyShard(Mutex<TestShard>);
 
 impl OrderedStore for BusyShard {
+    fn freeze(&self, _: &[KeyRange]) -> Option<Box<dyn OrderedStore>> {
+        let shard = &mut *self.0.lock();
+        (0..10).for_each(|_| (shard.before_read)(shard));
+        Some(shard.rows.snapshot())
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, skerry_store::Error> {
         let shard = &mut *self.0.lock();
         (shard.before_read)(shard);
@@ -207,9 +213,13 @@ impl BusyShard {
 
     /// Also returns whether the index was used.
     fn run(self: &Arc<Self>, find: &Find, scn: Scn) -> Result<(Answer, bool), Problem> {
+        self.run_query(Query::new(&name(), find)?, scn)
+    }
+
+    fn run_query(self: &Arc<Self>, query: Query, scn: Scn) -> Result<(Answer, bool), Problem> {
         let (catalog, rows) = (self.0.lock().catalog.clone(), Arc::<Self>::clone(self));
         let moment = ShardMoment::new(Timeline::from_bytes([0; 16]), COLLECTION, scn, &self.0.lock().intents, rows);
-        let mut reader = QueryReader::new(Query::new(&name(), find)?, catalog.indexes(COLLECTION), vec![moment])?;
+        let mut reader = QueryReader::new(query, catalog.indexes(COLLECTION), vec![moment])?;
         while !reader.step()? {}
         let is_indexed = reader.used_index().is_some();
         Ok((reader.finish(None), is_indexed))
@@ -244,6 +254,20 @@ fn a_query_shows_one_moment_while_documents_move() {
         let (scn, ledger) = shard.now();
         let (answer, _) = shard.run(&Find::matching(json!({ "total": { "$lt": 15 } })).count(), scn).unwrap();
         assert_eq!(answer.into_count().unwrap().count, ledger.values().filter(|total| **total < 15).count() as u64);
+    }
+}
+
+/// Orders are also created and deleted. With `$exists`, the entries are not enough.
+#[test]
+fn a_sum_has_each_document_of_its_moment_once() {
+    let shard = TestShard { before_read: TestShard::write_any, orders: 200, ..TestShard::indexed(40) }.share();
+    for filter in [json!({}), json!({ "total": { "$gte": 0, "$exists": true } })].iter().cycle().take(20) {
+        let (scn, ledger) = shard.now();
+        let find = Find::matching(filter.clone()).group(Grouping::default().sum("sum", "total"));
+        let (answer, is_indexed) = shard.run_query(Query::grouped(&name(), &find).unwrap(), scn).unwrap();
+        let expected: u64 = ledger.values().filter(|total| **total < TOTALS).sum();
+        assert_eq!(Groups::of(&answer.into_page().unwrap()).unwrap().groups[0]["sum"], expected);
+        assert!(is_indexed);
     }
 }
 

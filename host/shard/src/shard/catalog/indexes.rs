@@ -190,7 +190,10 @@ impl Catalog {
             return Err(Error::TooMany(name.clone()).into());
         }
         for definition in new {
-            Index::new(definition).map_err(|problem| Error::Invalid(problem.detail))?;
+            let index = Index::new(definition).map_err(|problem| Error::Invalid(problem.detail))?;
+            if index.folds_text() && self.format < Format::SELECTORS {
+                return Err(Error::NeedsUpgrade(name.clone()).into());
+            }
         }
         let bytes = self.bytes() - known.indexes.bytes() + new.iter().map(definition_bytes).sum::<usize>();
         if bytes > CATALOG_BYTES_MAX { Err(super::Error::CatalogTooLarge { bytes }) } else { Ok(()) }

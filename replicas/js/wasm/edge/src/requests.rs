@@ -11,8 +11,8 @@ use skerry_api::transactions::{CommittedBody, TransactionBody};
 use skerry_edge::limits::STRANDED_PAGE_DEFAULT;
 use skerry_edge::replica::Answer;
 use skerry_edge::{
-    Action, Address, CollectionName, Conditions, Consistency, CoreError, ETag, Edge, Find, Found, Match, Problem,
-    ProblemKind, Query, Read, Transaction, WriteRequest,
+    Action, Address, CollectionName, Conditions, Consistency, CoreError, ETag, Edge, Found, GroupedFind, Groups, Match,
+    Problem, ProblemKind, Query, Read, Transaction, WriteRequest,
 };
 use skerry_model::transaction::Committed;
 
@@ -73,8 +73,10 @@ impl Request {
         Ok(Address::new(&self.collection, &self.key)?)
     }
 
-    fn find(&self, body: &str) -> Answer<Find> {
-        Ok(Find::parse(body.as_bytes())?.prefix(&self.prefix))
+    fn query(&self, body: &str) -> Answer<Query> {
+        let mut request = GroupedFind::parse(body.as_bytes())?;
+        request.find.prefix.clone_from(&self.prefix);
+        Query::grouped(&self.collection()?, &request)
     }
 }
 
@@ -102,8 +104,8 @@ impl Service {
                 self.transact(TransactionBody::from_json(body.as_bytes())?.try_into()?, &request.id).await?
             }
             Operation::Query => {
-                let query = Query::new(&request.collection()?, &request.find(body)?)?;
-                text(edge.query(query, Consistency::Local).await?.to_json())
+                let query = request.query(body)?;
+                answer_text(&query, &edge.query(query.clone(), Consistency::Local).await?)
             }
             Operation::Indexes => json(&edge.indexes(request.collection()?).await?),
             Operation::Collections => json(&edge.collections()?),
@@ -152,8 +154,11 @@ impl Service {
             if matches!(request.op, Operation::Status) {
                 return Ok(self.edge.watch_status().map(move |status| Ok(self.status(status))).boxed_local());
             }
-            let pages = self.edge.watch(request.collection()?, request.find(&body)?).await?;
-            Ok::<_, Problem>(pages.map_ok(|page| text(skerry_query::Answer::Page(page).to_json())).boxed_local())
+            let query = request.query(&body)?;
+            let pages = self.edge.watch_query(query.clone()).await?;
+            Ok::<_, Problem>(
+                pages.map_ok(move |page| answer_text(&query, &skerry_query::Answer::Page(page))).boxed_local(),
+            )
         };
         stream::once(opening).try_flatten().boxed_local()
     }
@@ -188,6 +193,13 @@ impl Service {
     fn status(&self, sync: SyncStatus) -> String {
         json(&Status { needs_token: self.tokens.is_needed() && !sync.connected, sync })
     }
+}
+
+fn answer_text(query: &Query, answer: &skerry_query::Answer) -> String {
+    text(match answer {
+        skerry_query::Answer::Page(page) if query.has_groups() => Groups::json_of(page).to_vec(),
+        answer => answer.to_json(),
+    })
 }
 
 fn storage_full() -> Problem {

@@ -1,0 +1,42 @@
+//! Limits the time of a count or group, and the memory of all of them together.
+
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_query::Query;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::limits::{AGGREGATION_TIME_MAX, LARGE_GROUPS_BYTES_MIN};
+use crate::tasks::Instant;
+
+/// Queries with many groups run one at a time.
+static LARGE: Semaphore = Semaphore::const_new(1);
+
+/// What one run of a query may still use.
+pub struct Allowance {
+    deadline: Option<Instant>,
+    turn: Option<SemaphorePermit<'static>>,
+}
+
+impl Allowance {
+    /// The time begins now.
+    #[must_use]
+    pub fn new(query: &Query) -> Self {
+        Self { deadline: query.needs_deadline().then(|| Instant::now() + AGGREGATION_TIME_MAX), turn: None }
+    }
+
+    /// Waits until the query may take its next step.
+    ///
+    /// # Errors
+    /// When its time is over.
+    pub async fn check(&mut self, group_bytes: usize) -> Result<(), Problem> {
+        if group_bytes >= LARGE_GROUPS_BYTES_MIN && self.turn.is_none() {
+            self.turn = LARGE.acquire().await.ok();
+        }
+        if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            let detail = format!(
+                "the query exceeds the limit of {AGGREGATION_TIME_MAX:?}: narrow it, or create an index with all its fields"
+            );
+            return Err(Problem::new(ProblemKind::QueryTooCostly, detail));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,138 @@
+//! Words, relevance, the cost of a search, and letters beyond ASCII.
+
+use std::hash::Hasher as _;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::{select, subsequence};
+use serde_json::json;
+use siphasher::sip::SipHasher24;
+
+use super::{collection, index, key, page, query, view};
+use crate::testing::MemoryCollection;
+use crate::{Find, Index, words};
+
+const WORDS: &str = "$words(b),$words(a)";
+
+fn numbers(collection: &mut MemoryCollection, find: &Find) -> Vec<usize> {
+    page(collection, find).documents.iter().map(|found| found.key.as_str().parse().unwrap()).collect()
+}
+
+#[test]
+fn case_and_accents_are_ignored_in_every_script() {
+    for (stored, finding, missing) in [
+        ("ÖLTANK-Straße", &["öltank", "o\u{308}l", "strasse oltank", " "][..], &["tank", "ol strasse", "*"][..]),
+        ("Łódź İstanbul l’eau", &["lodz", "ıstanbul", "eau", "\"l'e*"], &["lodz OR"]),
+        ("ΟΔΌΣ Ёлка", &["οδος елка"], &["οδα"]),
+        ("مُحَمَّد שָׁלוֹם", &["محمد שלום"], &["احمد"]),
+        ("किताब 한국어", &["किता", "하", "한국"], &["कताब", "국어"]),
+        ("東京都のｶﾞｽpump", &["京都", "都 pump", "ガス", "ス"], &["東都", "カス"]),
+        ("ปั๊มน้ำเสีย", &["น้ำ", "เสีย"], &["นำ"]),
+        ("Acme™ ﬁl\u{ad}ter", &["acme filter"], &["tm"]),
+    ] {
+        for indexes in [&[][..], &[WORDS]] {
+            let mut one = collection(indexes, [json!({"a": [stored]})]);
+            for text in finding.iter().chain(missing) {
+                assert_eq!(
+                    numbers(&mut one, &Find::all().search(text, ["a"])).is_empty(),
+                    missing.contains(text),
+                    "{text}"
+                );
+            }
+        }
+    }
+}
+
+/// Stored entries depend on this.
+#[test]
+fn the_words_of_each_character_never_change() {
+    let mut all = SipHasher24::new();
+    for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
+        words::split(&format!("a{character}b"), &mut |word, _| all.write(&[word.as_bytes(), b" "].concat()));
+    }
+    assert_eq!(all.finish(), 9_153_677_238_076_132_253);
+    assert_eq!(index(WORDS).unwrap().entries(&key("k"), &view(&json!({"a": "Ä a"}))), [b"\x01\x032b\0\x03l\0"]);
+}
+
+#[test]
+fn earlier_fields_and_whole_words_come_first() {
+    let texts = [("", "oil pumps"), ("pump", "oil"), ("oil pumps", ""), ("pump oil", ""), ("pump", "")];
+    let mut all = collection(&[WORDS], texts.map(|(a, b)| json!({"a": a, "b": b})));
+    assert_eq!(numbers(&mut all, &Find::all().search("oil pump", ["a", "b"])), [3, 2, 1, 0]);
+}
+
+#[test]
+fn a_search_reads_few_documents() {
+    let mut all =
+        collection(&[WORDS], (0..6_000).map(|n| json!({"a": format!("all both x{}x y{}y r{n}r", n % 30, n % 31)})));
+    for (text, found, rows_max) in
+        [("r17r", 1, 1), ("a", 10, 11), ("all both", 10, 11), ("r17r all", 1, 1), ("x1x y1y", 7, 7)]
+    {
+        let (answer, examined) = all.find(&Find::all().search(text, ["a", "b"]).limit(10)).unwrap();
+        assert_eq!(answer.into_page().unwrap().documents.len(), found);
+        assert!(examined <= rows_max, "{examined} rows for {text}");
+    }
+}
+
+#[test]
+fn ten_thousand_words_do_not_overflow() {
+    let text = view(&json!({"a": Vec::from_iter((0..10_000).map(|n| format!("w{n}"))).join(" ")}));
+    assert_eq!(index(WORDS).unwrap().entries(&key(&"k".repeat(100)), &text).len(), 10_000);
+    assert!(Index::is_overflow(&index(WORDS).unwrap().entries(&key(&"k".repeat(250)), &text)[0]));
+}
+
+#[test]
+fn folded_names_sort_as_people_expect() {
+    for indexes in [&[][..], &["-$folded(a)"]] {
+        let mut names = collection(indexes, ["Zorn", "Arm", "Ärger", "abel"].map(|a| json!({"a": a})));
+        assert_eq!(numbers(&mut names, &Find::all().sort(["$folded(a)"])), [3, 2, 1, 0]);
+        assert_eq!(numbers(&mut names, &Find::matching(json!({"a": "Ärger"}))), [2]);
+    }
+}
+
+#[test]
+fn a_regular_expression_ignores_the_case_of_all_letters() {
+    for (pattern, options, text, expected) in [
+        ("^öl+tank", "i", "ÖLTANK", true),
+        ("öl", "", "Öl", false),
+        ("(?i)οδος", "", "ΟΔΟΣ", true),
+        ("^[а-я-]+$", "i", "Улан-Удэ", true),
+        ("[^ä]", "i", "Ä", false),
+        (r"\xe4\u{f6}\[ü]", "i", "ÄÖ[Ü]", true),
+        ("(?i:ä)ö", "", "ÄÖ", false),
+        ("(?<größe>ä)(?-i)ö", "i", "Äö", true),
+        ("# [\n ä [[:digit:]é]", "ix", "ÄÉ", true),
+    ] {
+        let query = query(&Find::matching(json!({"a": {"$regex": pattern, "$options": options}}))).unwrap();
+        assert_eq!(query.matches(&key("k"), &view(&json!({"a": text}))), expected, "{pattern}");
+    }
+}
+
+fn text() -> impl Strategy<Value = String> {
+    vec(select(vec!["a", "ab", "Äc", "b", "ba", "東", "東京"]), 0..4).prop_map(|words| words.join(" "))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// With many copies, the plan in the order of relevance ends before the intersection.
+    #[test]
+    fn a_word_index_never_changes_an_answer(
+        texts in vec((text(), text(), select(vec![json!(0), json!(1), json!([1])])), 1..40),
+        count in prop_oneof![23 => Just(40), 1 => Just(6_000)],
+        fields in select(vec![WORDS, "c,$words(a),$words(b)"]),
+        searches in vec((text(), subsequence(vec!["a", "b"], 1..3).prop_shuffle(), select(vec![None, None, Some("-$key")])), 6),
+    ) {
+        let documents = || texts.iter().cycle().take(count).map(|(a, b, c)| json!({"a": a, "b": b, "c": c}));
+        let (mut plain, mut indexed) = (collection(&[], documents()), collection(&[fields], documents()));
+        for (text, fields, sort) in searches {
+            let mut find = Find::matching(json!({"c": {"$in": [1, 2]}})).search(&text, fields).sort(sort).limit(3);
+            prop_assert_eq!(indexed.find(&find.clone().count()).unwrap().0, plain.find(&find.clone().count()).unwrap().0);
+            for _ in 0..4 {
+                let expected = page(&mut plain, &find);
+                prop_assert_eq!(&page(&mut indexed, &find), &expected);
+                find.cursor = expected.cursor;
+            }
+        }
+    }
+}

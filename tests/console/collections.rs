@@ -50,6 +50,17 @@ pub(crate) fn a_table_is_counted_filtered_sorted_and_paged(browser: &Browser) {
         assert_eq!((browser.count("tbody tr"), browser.text("h2").as_str()), (10, "60 documents"));
     }
     browser.inspect("table");
+    browser.click("Reset");
+    browser.sees("120 documents");
+    browser.type_in("[name=search]", &format!("LÄNTERN sto{ENTER}"));
+    browser.sees("60 documents");
+    browser.type_in("[name=group]", "name");
+    browser.type_in("[name=sum]", &format!("price{ENTER}"));
+    browser.sees("Storm lantern 60 8400 140 81 199");
+    rewrite(browser, "search", &format!(" {ENTER}"));
+    browser.sees("2 groups");
+    assert_eq!([browser.count("rect[width='100.0%']"), browser.count("rect[width='99.3%']")], [1, 1]);
+    browser.inspect("groups");
     browser.assert_unharmed();
 }
 

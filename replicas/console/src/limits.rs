@@ -68,3 +68,5 @@ pub(crate) const NAMED_EDGES_MAX: usize = 5;
 
 /// Entries of refused work on one page. Each shows all its changes.
 pub(crate) const WORK_SHOWN_MAX: usize = 20;
+/// Groups on a page: the days of a year fit.
+pub(crate) const GROUPS_SHOWN_MAX: u32 = 400;

@@ -85,6 +85,14 @@ pub(crate) struct TableLink {
     pub(crate) operator: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) value: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) search: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) within: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) group: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) sum: String,
     pub(crate) cursor: Option<String>,
 }
 
@@ -171,8 +179,21 @@ impl Page {
 
 impl TableLink {
     pub(crate) fn new(name: &CollectionName) -> Self {
-        let [prefix, filter, sort, field, operator, value] = <[String; 6]>::default();
-        Self { collection: name.clone(), prefix, filter, sort, field, operator, value, cursor: None }
+        let [prefix, filter, sort, field, operator, value, search, within, group, sum] = <[String; 10]>::default();
+        Self {
+            collection: name.clone(),
+            prefix,
+            filter,
+            sort,
+            field,
+            operator,
+            value,
+            search,
+            within,
+            group,
+            sum,
+            cursor: None,
+        }
     }
 }
 

@@ -39,6 +39,10 @@ pub(super) fn form(link: &TableLink, columns: &[String]) -> Markup {
             label class="json" { "Filter as JSON" input name="filter" value=(link.filter) spellcheck="false"; }
             label { "Sort by" input name="sort" value=(link.sort) spellcheck="false"; }
             label { "Keys that begin with" input name="prefix" value=(link.prefix); }
+            label { "Search" input type="search" name="search" value=(link.search); }
+            label { "Search in" input name="within" value=(link.within) placeholder="indexed words, or all fields"; }
+            label { "Group by" input name="group" list="fields" value=(link.group) placeholder="shop, $day(at)"; }
+            label { "Add up" input name="sum" list="fields" value=(link.sum); }
         }
     }
 }
@@ -64,7 +68,7 @@ pub(super) fn read(link: &mut TableLink) -> Result<Find, Problem> {
     }
     let mut find = if filter.is_empty() { Find::all() } else { Find::matching(filter.into()) };
     find.sort = list(&link.sort)?;
-    Ok(find)
+    Ok(if link.search.trim().is_empty() { find } else { find.search(&link.search, list(&link.within)?) })
 }
 
 fn condition(operator: &str, typed: &str) -> (String, Value) {

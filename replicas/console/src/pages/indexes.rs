@@ -62,11 +62,19 @@ pub(super) fn page(api: &Api, name: &CollectionName) -> Result<Markup, Problem> 
                 }
                 small {
                     "For example " code { "shop, -total" } ". A minus sorts in descending order, and " code { "tags[]" }
-                    " indexes each item of a list."
+                    " indexes each item of a list. " code { "$words(title), $words(notes)" } " serves searches."
                 }
             }
         }
     })
+}
+
+/// The fields of the first word index that serves any search, as a list.
+pub(super) fn word_fields(api: &Api, collection: &CollectionName) -> Result<String, Problem> {
+    let known = api.get_if_allowed::<IndexList>(&path(collection))?.map(|list| list.indexes).unwrap_or_default();
+    let of_words = |field: &String| Some(field.strip_prefix("$words(")?.strip_suffix(')')?.to_owned());
+    let fields = known.iter().find_map(|index| index.fields.iter().map(of_words).collect::<Option<Vec<_>>>());
+    Ok(list_text(&fields.unwrap_or_default()))
 }
 
 fn size_path(collection: &CollectionName) -> String {

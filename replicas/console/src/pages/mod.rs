@@ -7,6 +7,7 @@ mod edges;
 mod edit;
 mod editor;
 mod filter;
+mod groups;
 mod indexes;
 mod on_edge;
 mod overview;

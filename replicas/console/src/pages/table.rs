@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use skerry_model::CollectionName;
@@ -12,6 +13,7 @@ use skerry_model::request::{Address, VersionState};
 use skerry_query::{Count, Explanation, Find, Found, FoundPage};
 
 use super::collections::{self, Tab};
+use super::groups::Report;
 use super::{editor, filter, indexes};
 use crate::api::{Api, encoded};
 use crate::html::{count, sentence, shortened, text};
@@ -23,11 +25,21 @@ type Row<'a> = (&'a Found, Map<String, Value>);
 pub(super) fn page(api: &Api, mut link: TableLink) -> Result<Markup, Problem> {
     let collection = collections::read(api, &link.collection)?;
     link.prefix = readable_prefix(api, &link.collection, link.prefix);
+    if !link.search.is_empty() && link.within.is_empty() {
+        link.within = indexes::word_fields(api, &link.collection)?;
+    }
     let shown = filter::read(&mut link).and_then(|find| Table { api, link: &link, find }.show());
     let (columns, content) = match shown {
         // The form stays, so that the visitor can correct it.
         Err(problem)
-            if matches!(problem.kind, ProblemKind::Malformed | ProblemKind::TooLarge | ProblemKind::CursorGone) =>
+            if matches!(
+                problem.kind,
+                ProblemKind::Malformed
+                    | ProblemKind::TooLarge
+                    | ProblemKind::CursorGone
+                    | ProblemKind::QueryTooCostly
+                    | ProblemKind::Refused
+            ) =>
         {
             (Vec::new(), html! { p class="callout danger" { (sentence(&problem.detail)) } })
         }
@@ -52,13 +64,16 @@ struct Table<'a> {
 }
 
 impl Table<'_> {
-    fn ask<T: DeserializeOwned>(&self, find: &Find) -> Result<T, Problem> {
+    fn ask<T: DeserializeOwned>(&self, find: &impl Serialize) -> Result<T, Problem> {
         let path = format!("/v1/collections/{}/query?prefix={}", self.link.collection, encoded(&self.link.prefix));
         self.api.post(&path, find)?.json()
     }
 
     /// The names of the columns, and the table.
     fn show(&self) -> Result<(Vec<String>, Markup), Problem> {
+        if let Some(report) = Report::of(self.link)? {
+            return Ok((Vec::new(), report.show(&self.ask(&report.request(self.find.clone()))?)));
+        }
         let mut listing = self.find.clone();
         (listing.limit, listing.cursor) = (u32::try_from(LISTED_MAX).ok(), self.link.cursor.clone());
         let page: FoundPage = match self.ask(&listing) {
@@ -127,7 +142,8 @@ impl Table<'_> {
 
     /// The value of `aria-sort` for a column.
     fn order_of(&self, path: &str) -> Option<&'static str> {
-        match self.find.sort.first().map_or("$key", String::as_str).strip_suffix(path)? {
+        let default = self.link.search.trim().is_empty().then_some("$key");
+        match self.find.sort.first().map(String::as_str).or(default)?.strip_suffix(path)? {
             "" => Some("ascending"),
             "-" => Some("descending"),
             _ => None,
@@ -169,7 +185,7 @@ impl Table<'_> {
     }
 }
 
-fn cell(value: Option<&Value>) -> Markup {
+pub(super) fn cell(value: Option<&Value>) -> Markup {
     match value {
         None => html! {},
         Some(Value::String(string)) if !string.trim().is_empty() => shortened(string, CELL_CHARS_MAX),

@@ -53,6 +53,8 @@ mod restore;
 #[cfg(test)]
 mod rights;
 #[cfg(test)]
+mod search;
+#[cfg(test)]
 mod speed;
 #[cfg(test)]
 mod sync;

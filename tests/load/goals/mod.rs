@@ -5,7 +5,7 @@
 //! SKERRY_DOCUMENTS replaces 100,000.
 
 mod edge;
-mod queries;
+pub(crate) mod queries;
 mod requests;
 mod size;
 

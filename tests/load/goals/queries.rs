@@ -1,6 +1,6 @@
 //! Indexed queries beside MongoDB and CouchDB at two sizes, and the cost of indexes and live queries for puts.
 
-mod systems;
+pub(crate) mod systems;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

@@ -40,6 +40,7 @@ const EXTENDED: &str = "2999-01-01T00:00:00Z";
 const CHANCE: f64 = 0.04;
 /// More than two clocks differ.
 const CLOCKS_APART_MS: u64 = 600;
+const STAY_MS_MAX: u64 = 2_500;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fate {
@@ -49,7 +50,8 @@ enum Fate {
     Erased {
         is_marked: bool,
     },
-    Expires,
+    /// At this time by the clock of its node, which may have been far ahead.
+    Expires(u64),
     Extended,
 }
 
@@ -110,7 +112,7 @@ impl Removals {
                     .await
                     .map(|()| Fate::Open),
                 14..16 => erase(&services, &at).await,
-                _ => visit(&services, &at, u64::from(mark % 2_500), action < 18).await,
+                _ => visit(&services, &at, u64::from(mark) % STAY_MS_MAX, action < 18).await,
             };
             match done {
                 Ok(Fate::Open) => {}
@@ -129,7 +131,7 @@ impl Removals {
             let is_kept = |node: &Node| match *fate {
                 Fate::Erased { is_marked } => (is_marked && has_archive(node)) || is_erased(node, at),
                 Fate::Extended => shown(node, at).is_some_and(|view| is_extended(view.bytes())),
-                Fate::Open | Fate::Expires => true,
+                Fate::Open | Fate::Expires(_) => true,
             };
             if !left.iter().any(is_kept) {
                 *fate = Fate::Open;
@@ -187,7 +189,7 @@ async fn visit(services: &Services, at: &Address, stay_ms: u64, extends: bool) -
     if is_gone && node.clock().now_ms() + CLOCKS_APART_MS < leaves_ms {
         Err(wrong("it has expired early"))
     } else {
-        Ok(Fate::Expires)
+        Ok(Fate::Expires(leaves_ms))
     }
 }
 
@@ -259,7 +261,13 @@ impl World {
             };
             let holds = |view: &Option<View>| match fate {
                 Fate::Erased { .. } => view.is_none(),
-                Fate::Expires if nodes.iter().any(expires) => view.is_none(),
+                Fate::Expires(at_ms)
+                    if nodes.iter().any(|node| {
+                        expires(node) && at_ms <= node.clock().now_ms() + STAY_MS_MAX + CLOCKS_APART_MS
+                    }) =>
+                {
+                    view.is_none()
+                }
                 // The home may have deleted and purged it before it heard of the extension.
                 Fate::Extended => {
                     view.is_some() || listed.iter().any(|it| it.document == at.to_string() && is_extended(&it.content))

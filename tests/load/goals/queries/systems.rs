@@ -45,12 +45,12 @@ fn key(order: u32) -> String {
     format!("order-{:010}", total(order + 1))
 }
 
-pub(super) fn address(url: &str) -> SocketAddr {
+pub(crate) fn address(url: &str) -> SocketAddr {
     url.rsplit(['/', '@']).next().unwrap().parse().unwrap()
 }
 
 /// An HTTP request as it is sent. `target` is its method and path.
-pub(super) fn http_request(url: &str, target: &str, accept: &str, body: &Value) -> Vec<u8> {
+pub(crate) fn http_request(url: &str, target: &str, accept: &str, body: &Value) -> Vec<u8> {
     let (host, body) = (address(url), body.to_string());
     let headers = format!("Host: {host}\r\nAccept: {accept}\r\nContent-Type: application/json");
     format!("{target} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes()

@@ -13,7 +13,7 @@ use skerry_model::index::IndexDefinition;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Consistency, Listed, SCAN_LIMIT_MAX, Scan};
 use skerry_model::{CollectionName, DocumentKey};
-use skerry_query::{Find, Found, Query};
+use skerry_query::{Find, Found, Grouping, Groups, Query};
 use tokio::time::{Instant, timeout};
 
 use super::super::REGISTERS;
@@ -89,16 +89,21 @@ impl Probe {
         let listed = documents.scan(self.collection.clone(), scan.clone()).await?.documents;
         let indexed = self.pages(queries, self.find(), &consistency).await?;
         let unindexed = self.pages(queries, self.without_index(), &consistency).await?;
+        let request =
+            Find::matching(self.find().filter).group(Grouping::default().count("count").sum("sum", self.fields[0]));
+        let totals = queries.query(Query::grouped(&self.collection, &request)?, consistency.clone()).await?;
+        let totals = json!(Groups::of(&totals.into_page()?)?.groups);
         if listed != documents.scan(self.collection.clone(), scan).await?.documents {
             return Err(ProbeError::Overtaken);
         }
         let expected = self.oracle(listed);
         let rows: Rows = indexed.iter().map(|found| (found.key.clone(), found.view.clone())).collect();
-        if indexed == unindexed && rows == expected {
+        let sum: i64 = expected.iter().filter_map(|(_, view)| view.object().ok()?.get(self.fields[0])?.as_i64()).sum();
+        if indexed == unindexed && rows == expected && totals == json!([{ "count": expected.len(), "sum": sum }]) {
             return Ok(rows);
         }
         Err(ProbeError::Wrong(format!(
-            "a query is wrong: {self:?}, {consistency:?}\nindexed: {indexed:?}\nunindexed: {unindexed:?}\noracle: {expected:?}"
+            "a query is wrong: {self:?}, {consistency:?}, {totals}\nindexed: {indexed:?}\nunindexed: {unindexed:?}\noracle: {expected:?}"
         )))
     }
 

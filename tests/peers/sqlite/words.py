@@ -3,6 +3,7 @@
 import json
 import re
 import unicodedata
+from itertools import pairwise
 from typing import Any
 
 TOKENIZER = "unicode61 remove_diacritics 2 categories 'L* N* M*'"
@@ -30,7 +31,7 @@ def is_half_pair(word: str) -> bool:
 def prepared(text: str, *, stored: bool) -> str:
     def pairs(run: re.Match) -> str:
         characters = CHARACTER.findall(run[0])
-        found = [a + b for a, b in zip(characters, characters[1:])]
+        found = [a + b for a, b in pairwise(characters)]
         if stored or not found:
             found.append(characters[-1])
         return f" {' '.join(found)} "

@@ -13,7 +13,15 @@ type HttpConflicts = Omit<Public.Conflicts, "conflicts" | "notes"> & {
   notes?: Public.JsonObject;
 };
 
-export class EdgeCollection<T> implements Public.Collection<T> {
+interface HttpQuery {
+  where?: object;
+  count?: true;
+  group?: object;
+}
+
+type AnyGroupQuery<T> = Omit<Public.GroupQuery<T, string>, "sort">;
+
+export class EdgeCollection<T> implements Public.EdgeCollection<T> {
   readonly name: string;
   readonly #client: Client;
 
@@ -77,9 +85,21 @@ export class EdgeCollection<T> implements Public.Collection<T> {
   }
 
   watch({ prefix, ...query }: Public.LiveQuery<T> = {}): Public.Live<Public.Page<T>> {
+    return this.#watch(prefix, query);
+  }
+
+  async group<Row>({ prefix, ...query }: AnyGroupQuery<T>): Promise<Public.Groups<Row>> {
+    return this.#client.call(this.#query(prefix), encodeQuery(nestGrouping(query)));
+  }
+
+  watchGroups<Row>({ prefix, ...query }: AnyGroupQuery<T>): Public.Live<Public.Groups<Row>> {
+    return this.#watch(prefix, nestGrouping(query));
+  }
+
+  #watch<Result>(prefix: string | undefined, query: HttpQuery): Public.Live<Result> {
     return new LiveValue((emit, fail) => {
       try {
-        const parse = (page: string) => emit(JSON.parse(page) as Public.Page<T>);
+        const parse = (result: string) => emit(JSON.parse(result) as Result);
         return this.#client.watch(this.#query(prefix), encodeQuery(query), parse, fail);
       } catch (error) {
         queueMicrotask(() => fail(error as SkerryError));
@@ -108,7 +128,11 @@ export class EdgeCollection<T> implements Public.Collection<T> {
   }
 }
 
-function encodeQuery(query: { where?: object; count?: true }): string {
+function nestGrouping<T>({ by, values, offset, ...query }: AnyGroupQuery<T>): HttpQuery {
+  return { group: { by, values, offset }, ...query };
+}
+
+function encodeQuery(query: HttpQuery): string {
   if (query.where !== undefined) checkFilter(query.where);
   return encode(query, "the query");
 }

@@ -2,15 +2,42 @@
 
 import { useMemo, useSyncExternalStore } from "react";
 import type { SkerryError } from "./error.js";
-import type { Collection, Live, LiveQuery, Page } from "./types.js";
+import type { NoValues } from "./inference.js";
+import type {
+  Aggregates,
+  Collection,
+  EdgeCollection,
+  Group,
+  GroupPath,
+  GroupQuery,
+  Groups,
+  Live,
+  LiveQuery,
+  Page,
+} from "./types.js";
 
 export interface QueryState<T> {
-  /** `undefined` until the first result of this query. After an error, the last result. */
+  /** `undefined` until the first result of this query, unless it is `stale`. After an error, the last result. */
   page: Page<T> | undefined;
   error: SkerryError | undefined;
+  /** Only `$search` has changed, and the page of the previous search stays until the new one arrives. */
+  stale?: true;
 }
 
-const LOADING = { page: undefined, error: undefined };
+/** Like {@link QueryState}. */
+export interface GroupsState<Row> {
+  result: Groups<Row> | undefined;
+  error: SkerryError | undefined;
+  stale?: true;
+}
+
+interface State<Result> {
+  result: Result | undefined;
+  error: SkerryError | undefined;
+  stale?: true;
+}
+
+const LOADING = { result: undefined, error: undefined };
 
 /** The current value of `edge.status`, `edge.stranded` or another `Live` that stays the same between renders. */
 export function useLive<V>(live: Live<V>): V | undefined {
@@ -23,23 +50,40 @@ export function useLive<V>(live: Live<V>): V | undefined {
 
 /** The live result of a query. The query can be a new object in each render. */
 export function useQuery<T>(collection: Collection<T>, query: LiveQuery<T> = {}): QueryState<T> {
-  const store = useMemo(() => queryStore(collection.watch(query)), [collection, JSON.stringify(query)]);
+  const state = useResult(collection, query, () => collection.watch(query));
+  return useMemo(() => {
+    const { result, ...rest } = state;
+    return { page: result, ...rest };
+  }, [state]);
+}
+
+/** The live result of `collection.group`. The query can be a new object in each render. */
+export function useGroups<T, By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
+  collection: Collection<T> & Pick<EdgeCollection<T>, "watchGroups">,
+  query: GroupQuery<T, By, Values>,
+): GroupsState<Group<T, By, Values>> {
+  return useResult(collection, query, () => collection.watchGroups(query));
+}
+
+function useResult<Result>(collection: object, query: object, watch: () => Live<Result>): State<Result> {
+  const withoutSearch = JSON.stringify(query, (field, value: unknown) => (field === "$search" ? undefined : value));
+  const latest = useMemo((): { result?: Result } => ({}), [collection, withoutSearch]);
+  const store = useMemo(() => resultStore(watch(), latest), [latest, JSON.stringify(query)]);
   return useSyncExternalStore(store.subscribe, store.state, () => LOADING);
 }
 
-function queryStore<T>(live: Live<Page<T>>) {
-  let state: QueryState<T> = LOADING;
+/** Each query has its own store, so a late result cannot replace a newer one. `latest` passes from search to search. */
+function resultStore<Result>(live: Live<Result>, latest: { result?: Result }) {
+  let state: State<Result> = latest.result ? { result: latest.result, error: undefined, stale: true } : LOADING;
   return {
     state: () => state,
     subscribe: (changed: () => void) => {
-      const set = (next: QueryState<T>) => {
-        state = next;
+      const set = (result: Result | undefined, error?: SkerryError) => {
+        state = { result, error };
+        latest.result = result;
         changed();
       };
-      return live.subscribe(
-        (page) => set({ page, error: undefined }),
-        (error) => set({ page: state.page, error }),
-      );
+      return live.subscribe(set, (error) => set(live.current, error));
     },
   };
 }

@@ -1,6 +1,7 @@
 // The public types of the package.
 
 import type { SkerryError } from "./error.js";
+import type { AggregateResult, GroupValue, NotInferred, NoValues } from "./inference.js";
 
 export type Json = null | boolean | number | string | Json[] | JsonObject;
 export interface JsonObject {
@@ -41,7 +42,7 @@ export interface OpenOptions {
 
 /** A local copy of the core's documents. All tabs that open the same name share it. */
 export interface Edge {
-  collection<T = JsonObject>(name: string): Collection<T>;
+  collection<T = JsonObject>(name: string): EdgeCollection<T>;
   /** Stores all writes or none. The core also accepts or refuses them together. */
   batch(writes: BatchWrite[], options?: BatchOptions): Promise<BatchResult>;
   /** Its `current` value is there from the start. */
@@ -84,6 +85,18 @@ export interface Collection<T = JsonObject> {
   count(where?: Filter<T>, options?: { prefix?: string }): Promise<number>;
   /** Keeps the first page of a query current. Before the first contact with a core it waits. */
   watch(query?: LiveQuery<T>): Live<Page<T>>;
+}
+
+/** The result of `edge.collection`. New methods go here, because programs may implement {@link Collection} themselves. */
+export interface EdgeCollection<T = JsonObject> extends Collection<T> {
+  /** Counts and adds up the matching documents. */
+  group<By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
+    query: GroupQuery<T, By, Values>,
+  ): Promise<Groups<Group<T, By, Values>>>;
+  /** Keeps the result of `group` current. Before the first contact with a core it waits. */
+  watchGroups<By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
+    query: GroupQuery<T, By, Values>,
+  ): Live<Groups<Group<T, By, Values>>>;
 }
 
 /** A value that changes. A query runs only while it has subscribers. */
@@ -165,10 +178,18 @@ export type Path<T> = (keyof T & string) | (string & {});
 /** A subset of MongoDB's filters, such as `{ shop: "north", total: { $gte: 10 } }`. */
 export type Filter<T = JsonObject> = { [Field in Path<T>]?: unknown };
 
+/** The value of `$search` in a filter. It matches all words of `text`, without regard to case and accents. */
+export interface Search<T = JsonObject> {
+  /** The last word may be the beginning of a word. A blank text matches every document. */
+  text: string;
+  /** The most important field first. The default is the whole document. */
+  fields?: readonly Path<T>[];
+}
+
 export interface LiveQuery<T = JsonObject> {
   where?: Filter<T>;
-  /** `"-total"` is descending. The default order is by key. */
-  sort?: Path<T>[];
+  /** `"-total"` is descending. `"$folded(name)"` ignores case and accents. The default is by best match, then by key. */
+  sort?: (Path<T> | `$folded(${keyof T & string})`)[];
   /** The paths to return. Other fields of `T` are then missing. */
   fields?: Path<T>[];
   /** Up to 1,000; the default is 100. */
@@ -187,6 +208,45 @@ export interface Page<T = JsonObject> {
   /** `null` on the last page. */
   cursor: string | null;
   /** `false` while the edge is copying, or if its subscription does not cover the query. */
+  complete: boolean;
+}
+
+/** A path, a part of a time such as `"$day(at)"`, or a path into each element of a list such as `"lines[].sku"`. */
+export type GroupPath<T> = Path<T> | `$${"day" | "month" | "year" | "folded"}(${keyof T & string})`;
+
+export type Aggregate<T = JsonObject> =
+  "$count" | { $sum: Path<T> } | { $avg: Path<T> } | { $min: Path<T> } | { $max: Path<T> };
+
+/** By the name of the field that gets the result. */
+export type Aggregates<T = JsonObject> = Record<string, Aggregate<T>>;
+
+export interface GroupQuery<T = JsonObject, By extends string = GroupPath<T>, Values = Aggregates<T>> {
+  where?: Filter<T>;
+  /** Without it, there is exactly one group. */
+  by?: readonly By[];
+  values?: Values;
+  /** The offset from UTC at which days begin, such as `"+01:00"`. */
+  offset?: string;
+  /** Items of `by` and names of `values`; `"-total"` is descending. The values of `by` break ties. */
+  sort?: readonly NotInferred<`${"" | "-"}${By | (keyof Values & string)}`>[];
+  /** 10,000 by default and at most. */
+  limit?: number;
+  /** Only keys that begin with this text. */
+  prefix?: string;
+}
+
+/** Has one field for each item of `by`, and one for each of the `values`. */
+export type Group<T, By extends string, Values> = { [Field in By]: GroupValue<T, Field> } & {
+  -readonly [Name in keyof Values]: AggregateResult<T, Values[Name]>;
+};
+
+export interface Groups<Row = JsonObject> {
+  groups: Row[];
+  /** There are further groups beyond `limit`. */
+  more: boolean;
+  /** By the name of a value: how many inputs were left out, such as strings in a sum. */
+  skipped: Partial<Record<string, number>>;
+  /** As in {@link Page}. */
   complete: boolean;
 }
 

@@ -143,6 +143,39 @@ onBoth("a live query waits for the first contact, and then follows all writers",
   await assert.rejects(app.collection(name).get("a"), { type: "closed" });
 });
 
+onBoth("groups and searches include offline writes, also live", "json", async ({ name, start }) => {
+  await core.must("PUT", `/v1/collections/${name}/indexes/words`, { fields: ["$words(title)", "$words(notes)"] });
+  const lines = [{ sku: "hose", count: 2 }];
+  await core.put(name, "a", { title: "Zähler", notes: "Pumpe am Öltank", shop: "north", price: 0.1, lines });
+  await core.put(name, "b", { title: "abfluss", shop: "south", price: "7", at: "2026-03-01T23:30:00Z" });
+  const app = await start();
+  await app.edge.setOnline(false);
+  const orders = app.collection(name);
+  const group = { by: ["shop"], values: { n: "$count", total: { $sum: "price" } } };
+  const where = { $search: { text: "oltank pum", fields: ["title", "notes"] } };
+  const sums = await app.follow({ collection: name, method: "watchGroups", query: group });
+  const found = await app.follow({ collection: name, query: { where } });
+  const south = { shop: "south", n: 1, total: 0 };
+  const result = (...groups) => ({ complete: true, groups, more: false, skipped: { total: 1 } });
+  await until(sums, result({ shop: "north", n: 1, total: 0.1 }, south));
+  await until(async () => keys(await found()), ["a"]);
+
+  await orders.put("c", { title: "ÖLTANK: Pumpe", shop: "north", price: 0.2, lines });
+  const offline = await until(sums, result({ shop: "north", n: 2, total: 0.3 }, south));
+  await until(async () => keys(await found()), ["c", "a"]);
+  assert.deepEqual(keys(await orders.find({ sort: ["$folded(title)"] })), ["b", "c", "a"]);
+  assert.deepEqual(await orders.group({ ...group, sort: ["total"], limit: 1 }), { ...result(south), more: true });
+  const sold = await orders.group({ where, by: ["lines[].sku"], values: { sold: { $sum: "lines[].count" } } });
+  assert.deepEqual(sold.groups, [{ "lines[].sku": "hose", sold: 4 }]);
+  const days = await orders.group({ prefix: "b", by: ["$day(at)"], offset: "+01:00" });
+  assert.deepEqual(days.groups, [{ "$day(at)": "2026-03-02" }]);
+  await assert.rejects(orders.group({ values: { middle: { $median: "price" } } }), { type: "malformed" });
+
+  await app.edge.setOnline(true);
+  await app.edge.sync();
+  assert.deepEqual(await core.must("POST", `/v1/collections/${name}/query`, { group }), offline);
+});
+
 onBoth("a conflict is shown and settled, in order with later writes", "json", async ({ name, start }) => {
   await core.put(name, "lamp", { price: 10 });
   const app = await start();

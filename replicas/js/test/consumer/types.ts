@@ -1,7 +1,7 @@
 // Compiles only if the package's types fit their use.
 
-import { open, SkerryError, type Doc } from "@skerry/edge";
-import { useQuery } from "@skerry/edge/react";
+import { open, SkerryError, type Doc, type EdgeCollection, type GroupQuery, type Json, type Search } from "@skerry/edge";
+import { useGroups, useQuery } from "@skerry/edge/react";
 
 interface Item {
   name: string;
@@ -18,4 +18,47 @@ export async function use(): Promise<Doc<Item>[] | undefined> {
   await items.patch("rope", { name: 5 });
   await items.delete("rope").catch((error) => error instanceof SkerryError && error.type === "document-not-found");
   return useQuery(items, { where: { "size.length": { $gt: 1 } }, sort: ["-name"] }).page?.documents;
+}
+
+interface Order {
+  status: "open" | "paid";
+  at: string;
+  customer?: { name: string };
+  lines: { sku: string; count: number }[];
+}
+
+/** A call compiles only if the argument has exactly the type `Expected`. */
+declare function is<Expected>(): <Found extends Expected>(
+  found: Found,
+  ...mismatch: [Expected] extends [Found] ? [] : [never]
+) => void;
+
+export async function groupAndSearch(orders: EdgeCollection<Order>, untyped: EdgeCollection, stored: GroupQuery<Order>) {
+  const { groups } = await orders.group({
+    by: ["status", "customer.name", "$day(at)", "$folded(status)", "lines[].sku"],
+    values: { lines: "$count", sold: { $sum: "lines[].count" }, mean: { $avg: "lines[].count" }, last: { $max: "at" } },
+    sort: ["-sold", "$day(at)"],
+  });
+  is<{
+    status: "open" | "paid";
+    "customer.name": string | null;
+    "$day(at)": string | null;
+    "$folded(status)": string;
+    "lines[].sku": string;
+    lines: number;
+    sold: number;
+    mean: number | null;
+    last: string | null;
+  }>()(groups[0]);
+  is<{ n: number }[] | undefined>()(useGroups(orders, { values: { n: "$count" } }).result?.groups);
+  is<{ at: string }[] | undefined>()(useGroups(orders, { by: ["at"] }).result?.groups);
+  is<{ "a.b": Json }[] | undefined>()(untyped.watchGroups({ by: ["a.b"] }).current?.groups);
+  await orders.group(stored);
+  // @ts-expect-error The groups have no such field.
+  await orders.group({ by: ["status"], sort: ["at"] });
+  // @ts-expect-error There is no such aggregate.
+  await orders.group({ values: { middle: { $median: "at" } } });
+
+  const $search: Search<Order> = { text: "tea", fields: ["customer.name", "lines"] };
+  await orders.find({ where: { status: "open", $search }, sort: ["$folded(customer.name)"] });
 }

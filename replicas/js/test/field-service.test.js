@@ -73,6 +73,27 @@ class Screen {
     await this.page.waitForFunction(() => !document.querySelector("form[inert]"));
   }
 
+  /** Replaces the text of the search box, key by key. */
+  async search(text) {
+    await this.page.bringToFront();
+    await this.page.click("[type=search]", { count: 3 });
+    await this.page.keyboard.press("Backspace");
+    await this.page.keyboard.type(text);
+  }
+
+  /** Types further text, and returns each different list of titles that the search has shown meanwhile. */
+  async continueSearch(text) {
+    await this.page.evaluate(() => {
+      const titles = () => Array.from(document.querySelectorAll("#matches a"), ({ textContent }) => textContent).join();
+      const lists = (globalThis.lists = [titles()]);
+      const note = () => titles() === lists.at(-1) || lists.push(titles());
+      new MutationObserver(note).observe(document.body, { subtree: true, childList: true });
+    });
+    await this.page.keyboard.type(text);
+    await this.page.waitForSelector("#matches:not([aria-busy])");
+    return this.page.evaluate(() => globalThis.lists);
+  }
+
   async setOffline(offline) {
     await this.page.bringToFront();
     await this.page.click("[role=switch]");
@@ -136,6 +157,21 @@ test("the field-service app in Chromium", async (t) => {
     await bo.shows("orders", /Tap at the quay.*for Bo.*Only the office can (make this change|change the assignee)\./);
     for (const button of ["Start", "Close", "Reopen"]) await bo.submit("Tap at the quay", button);
     await bo.shows("orders", /Tap at the quay closed.*This order is closed\. Only the office can change it\./);
+  });
+
+  await step("the dashboard adds up the orders of its user, with offline work", async () => {
+    await bo.shows("dashboard", /Value closed 1 €75\.00 open 1 €180\.00 Technician .* team north 1 €180\.00 Bo 1 €75\.00$/);
+    await dee.shows("dashboard", /Value open 4 €585\.00 Technician .* Ann 1 €240\.00 team north 1 €180\.00 Cy 1 €90\.00 Bo 1 €75\.00$/);
+  });
+
+  await step("the search finds the orders of its user, also offline, and does not flicker", async () => {
+    await bo.search("DÄHL");
+    await bo.shows("matches", /^(?=.*Pump at the fish market)(?=.*Tap at the quay)/);
+    assert.deepEqual((await bo.continueSearch(" fish mark")).slice(1), [PUMP]);
+    await fay.search("dahl fish");
+    await fay.shows("matches", /^No order has these words\.$/);
+    await bo.search("");
+    await bo.shows("matches", /^$/);
   });
 
   await step("the parts of two technicians add up, and leave their vans", async () => {
@@ -254,9 +290,13 @@ test("the field-service app in Chromium", async (t) => {
 
   await step("only the operator erases a customer, whose orders leave all devices of that company", async () => {
     assert.equal((await callAs("dee", "POST", `${documentPath("orders", "52b9")}/erase`)).status, 403);
+    await dee.search("jon dahl");
+    await dee.shows("matches", /Pump at the fish market/);
     await core.run("erase", "orders", "--where", JSON.stringify({ company: "harbour", customer: "Jon Dahl" }), "--yes");
     await bo.hasOrders(BOILER);
     await dee.hasOrders(BOILER, RADIATOR);
+    await dee.shows("matches", /^No order/);
+    await dee.shows("dashboard", /Value closed 1 €90\.00 open 1 €240\.00 Technician/);
     assert.equal((await core.get("orders", "09af")).customer, "Jon Dahl");
   });
 });

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { byAction, idInClaim, writesOf, writeToOrder } from "./entries.js";
 import { PARTS } from "./ledger.js";
+import { checkQueries } from "./queries.js";
 import { COMPANIES } from "./world.js";
 
 /** Returns the ids of the actions that still wait for a decision. */
@@ -13,8 +14,11 @@ export async function checkAtRest(world) {
   const { node } = world.cluster;
   const atCore = { orders: await node.documents("orders"), stock: await node.documents("stock") };
   const waiting = await checkRefusedWork(world, atCore);
-  checkCore(world.ledger.expected(waiting), atCore);
+  const expected = world.ledger.expected(waiting);
+  checkCore(expected, atCore);
   for (const user of world.users) await checkDevice(world, user, atCore);
+  // The ledger does not know the status.
+  await checkQueries(world, Object.entries(expected.orders).map(([key, order]) => ({ ...order, key, status: atCore.orders[key].status })));
   assert.deepEqual(world.ledger.leaks, []);
   for (const [key, versions] of [...world.earlierHistories, ...(await world.histories())]) checkHistory(world, key, versions);
   return waiting;

@@ -32,6 +32,10 @@ const METHODS = {
     return edge.collection(collection).patch(key, value, { ifMatch, idempotencyKey });
   },
   find: async (collection) => (await edge.collection(collection).find({ limit: 1000 })).documents,
+  query(name, { group, ...query }) {
+    const collection = edge.collection(name);
+    return group ? collection.group({ ...group, ...query }) : collection.find(query);
+  },
   read: (names) => edge.batch([], { read: names }),
   sync: () => edge.sync(),
   status: () => present(edge.status),

@@ -90,6 +90,10 @@ export class NativeDevice {
     return (await this.#call("POST", `/v1/collections/${collection}/query`, { limit: 1000 })).documents;
   }
 
+  query(collection, body) {
+    return this.#call("POST", `/v1/collections/${collection}/query`, body);
+  }
+
   write(writes, idempotencyKey) {
     const headers = { "idempotency-key": idempotencyKey };
     const [{ patch, value, ifMatch }] = writes;
@@ -156,6 +160,7 @@ export class PackageDevice {
   sync = () => this.#call("sync");
   status = () => this.#call("status");
   find = (collection) => this.#call("find", collection);
+  query = (collection, body) => this.#call("query", collection, body);
   read = (names) => this.#call("read", names);
   write = (writes, idempotencyKey) => this.#call("write", writes, idempotencyKey);
   stranded = () => this.#call("stranded");

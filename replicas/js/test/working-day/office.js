@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { documentPath, until } from "../support/index.js";
 import { idInClaim } from "./entries.js";
+import { TITLES } from "./queries.js";
 import { COMPANIES, TEAMS } from "./world.js";
 
 /** A document begins a new epoch when its history exceeds 1 MiB. */
@@ -12,7 +13,8 @@ const PLAN_BYTES = 270_000;
 export async function createOrder(world, company = world.random.pick(COMPANIES), owner = pickOwner(world, company)) {
   const digits = world.random.hex(12);
   const key = `order-${digits}`;
-  world.ledger.setFields(key, { company, title: "Boiler", customer: `customer-${digits}`, price: 10_000, ...owner });
+  const title = TITLES[world.ledger.orders.size % TITLES.length];
+  world.ledger.setFields(key, { company, title, customer: `customer-${digits}`, price: 10_000, ...owner });
   const { fields } = world.ledger.orders.get(key);
   await world.officeMust(company, "PUT", documentPath("orders", key), { ...fields, status: "open", parts: {}, notes: {} });
   world.note("orders", `${key} ${company} ${JSON.stringify(owner)}`);

@@ -51,6 +51,7 @@ export async function setUp(core, plugin, issuer) {
   await call(core, "PUT", "collections/orders/schema", ORDER_SCHEMA);
   await call(core, "PUT", "collections/orders/indexes/by-assignee", { fields: ["company", "assignee"] });
   await call(core, "PUT", "collections/orders/indexes/by-team", { fields: ["company", "team"] });
+  await call(core, "PUT", "collections/orders/indexes/words", { fields: ["$words(title)", "$words(customer)", "$words(notes)"] });
   await call(core, "PUT", "collections/orders/expiry", EXPIRY);
   await call(core, "PUT", "collections/stock", { policy: "counter" });
   // Users get their rights last, when the rule is in force.

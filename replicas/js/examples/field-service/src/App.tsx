@@ -1,11 +1,13 @@
 // The layout of the page, with the vans and the state of the connection.
 
 import { useLive } from "@skerry/edge/react";
+import { Dashboard } from "./Dashboard";
 import { edge, setOnline, signOut, user } from "./device";
 import { Form } from "./Form";
 import { NewOrder, OrderCard } from "./Orders";
 import { Questions } from "./Questions";
 import { OwnRefusedWork, RefusedWork } from "./RefusedWork";
+import { Search } from "./Search";
 import { counted, nameOf } from "./words";
 import { useWork, type Work } from "./work";
 
@@ -19,6 +21,7 @@ export function App() {
         <Status />
       </header>
       {error && <p role="alert">{error.message}</p>}
+      <Search />
       <main>
         <div id="orders">
           {work.orders.length === 0 && <section>You have no orders.</section>}
@@ -28,6 +31,7 @@ export function App() {
           <OwnRefusedWork />
           {user.role === "dispatcher" && <Questions />}
           {user.role === "dispatcher" && <RefusedWork orders={work.orders} />}
+          <Dashboard />
           <Vans stock={work.stock} />
           {user.role === "dispatcher" && <NewOrder />}
         </div>

@@ -4,7 +4,7 @@
 import { PEOPLE } from "../people.js";
 import { orders, user, type Order } from "./device";
 import { Form } from "./Form";
-import { counted, money, nameOf } from "./words";
+import { counted, money, ownerOf } from "./words";
 import { takePart, type Work } from "./work";
 
 const NEXT_STEPS = {
@@ -21,7 +21,6 @@ const cents = (euros: string) => Math.round(Number(euros) * 100);
 export function OrderCard({ id, order, van }: { id: string; order: Order; van: Work["stock"] }) {
   const next = NEXT_STEPS[order.status];
   const isOver = next.status === "open";
-  const owner = order.assignee ? nameOf(order.assignee) : order.team ? `team ${order.team}` : "nobody yet";
 
   /** This one write takes the order off one device, and puts it on another. */
   function assign({ to = "" }) {
@@ -38,11 +37,11 @@ export function OrderCard({ id, order, van }: { id: string; order: Order; van: W
   }
 
   return (
-    <section>
+    <section id={`order-${id}`}>
       <h2>{order.title}</h2>
       <Form run={advance}>
         <p>
-          {order.status}, {money(order.price)}, {order.filed ? "filed away" : `for ${owner}`}
+          {order.status}, {money(order.price)}, {order.filed ? "filed away" : `for ${ownerOf(order)}`}
           <small>Parts: {counted(Object.entries(order.parts).filter(([, count]) => count !== 0)) || "none"}</small>
           {order.customer && <small>Customer: {order.customer}</small>}
           {Object.entries(order.notes).map(([key, note]) => <small key={key}>{note}</small>)}

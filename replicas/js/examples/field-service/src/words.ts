@@ -5,6 +5,9 @@ import { PEOPLE } from "../people.js";
 
 export const nameOf = (sub: string) => PEOPLE.find((person) => person.sub === sub)?.name ?? sub;
 
+export const ownerOf = ({ assignee, team }: { assignee?: string | null; team?: string | null }) =>
+  assignee ? nameOf(assignee) : team ? `team ${team}` : "nobody yet";
+
 export const money = (cents: number) => (cents / 100).toLocaleString("en", { style: "currency", currency: "EUR" });
 
 export const counted = (parts: [string, number][]) => parts.map(([part, count]) => `${count} × ${part}`).join(", ");

@@ -220,7 +220,7 @@ export type Aggregate<T = JsonObject> =
 /** By the name of the field that gets the result. */
 export type Aggregates<T = JsonObject> = Record<string, Aggregate<T>>;
 
-export interface GroupQuery<T = JsonObject, By extends string = GroupPath<T>, Values = Aggregates<T>> {
+export interface GroupQuery<T = JsonObject, By = GroupPath<T>, Values = Aggregates<T>> {
   where?: Filter<T>;
   /** Without it, there is exactly one group. */
   by?: readonly By[];
@@ -228,7 +228,7 @@ export interface GroupQuery<T = JsonObject, By extends string = GroupPath<T>, Va
   /** The offset from UTC at which days begin, such as `"+01:00"`. */
   offset?: string;
   /** Items of `by` and names of `values`; `"-total"` is descending. The values of `by` break ties. */
-  sort?: readonly NotInferred<`${"" | "-"}${By | (keyof Values & string)}`>[];
+  sort?: readonly NotInferred<`${"" | "-"}${(By | keyof Values) & string}`>[];
   /** 10,000 by default and at most. */
   limit?: number;
   /** Only keys that begin with this text. */
@@ -236,7 +236,7 @@ export interface GroupQuery<T = JsonObject, By extends string = GroupPath<T>, Va
 }
 
 /** Has one field for each item of `by`, and one for each of the `values`. */
-export type Group<T, By extends string, Values> = { [Field in By]: GroupValue<T, Field> } & {
+export type Group<T, By, Values> = { [Field in By & string]: GroupValue<T, Field> } & {
   -readonly [Name in keyof Values]: AggregateResult<T, Values[Name]>;
 };
 

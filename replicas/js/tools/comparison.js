@@ -163,6 +163,7 @@ export class Comparison {
  * @type {(type: ts.Type) => boolean}
  */
 function isOpen(type) {
+  if (type.flags & ts.TypeFlags.TemplateLiteral) return /** @type {ts.TemplateLiteralType} */ (type).types.some(isOpen);
   const flags = ts.TypeFlags.InstantiableNonPrimitive | ts.TypeFlags.Index;
   return type.isIntersection() ? type.types.some(isOpen) : (type.flags & flags) !== 0;
 }

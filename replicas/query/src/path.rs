@@ -37,8 +37,15 @@ impl Path {
         if text == "$key" {
             return Ok(Self::Key);
         }
+        if text.starts_with('$') && text.ends_with(')') {
+            return Err(refuse(
+                "cannot stand here: $folded is for sorts and indexes, $words for indexes, and $day for groups",
+            ));
+        }
         if text.starts_with('$') {
-            return Err(refuse("is not $key: write \\$ for a field name that begins with $"));
+            return Err(refuse(
+                "is not $key: name a field without $, or write \\$ for a field name that begins with $",
+            ));
         }
         let (mut names, mut name, mut characters) = (Vec::new(), String::new(), text.chars());
         loop {

@@ -6,7 +6,7 @@
 use caseless::Caseless as _;
 use unicode_general_category::{GeneralCategory, get_general_category};
 use unicode_normalization::UnicodeNormalization as _;
-use unicode_normalization::char::canonical_combining_class;
+use unicode_normalization::char::{canonical_combining_class, compose};
 
 use crate::limits::WORD_CHARS_MAX;
 
@@ -37,21 +37,28 @@ pub(crate) fn fold(text: &str) -> String {
         folded.push_str(&rest[..ascii]);
         rest = &rest[ascii..];
         let (others, behind) = rest.split_at(rest.bytes().position(|byte| byte.is_ascii()).unwrap_or(rest.len()));
-        // Decomposed, a symbol such as ™ would become a part of its neighbour.
-        let is_symbol = |character| get_general_category(character) == GeneralCategory::OtherSymbol;
-        for part in others.split_inclusive(is_symbol) {
-            let letters = part.trim_end_matches(is_symbol);
-            letters.nfkd().default_case_fold().nfkd().for_each(|character| push_plain(&mut folded, character));
-            folded.push_str(&part[letters.len()..]);
-        }
+        let spaced = others.chars().flat_map(|character| {
+            let space = stands_alone(character).then_some(' ');
+            [space, Some(character), space]
+        });
+        // Case folding would make a letter of the Greek iota subscript.
+        let decomposed = spaced.flatten().nfkd().filter(|character| *character != '\u{345}');
+        decomposed.default_case_fold().nfkd().for_each(|character| push_plain(&mut folded, character));
         rest = behind;
     }
     folded.make_ascii_lowercase();
     folded
 }
 
+/// Whether a sign such as ™ or ½ decomposes into letters or digits that are no part of its neighbours.
+fn stands_alone(character: char) -> bool {
+    let is_sign =
+        matches!(get_general_category(character), GeneralCategory::OtherSymbol | GeneralCategory::OtherNumber);
+    character == 'ℹ' || (is_sign && character.nfkd().count() > 1)
+}
+
 fn push_plain(out: &mut String, character: char) {
-    out.push_str(match character {
+    let plain = match character {
         'ø' => "o",
         'ł' => "l",
         'đ' | 'ð' => "d",
@@ -62,13 +69,25 @@ fn push_plain(out: &mut String, character: char) {
         'œ' => "oe",
         'þ' => "th",
         'ʼ' => "'",
-        // The grapheme joiner, the Arabic tatweel, and variation selectors.
-        '\u{34f}' | '\u{640}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => "",
+        // Persian keyboards have another kaf and yeh, and both have their own digits.
+        '\u{6a9}' => "\u{643}",
+        '\u{6cc}' => "\u{64a}",
+        '\u{660}'..='\u{669}' | '\u{6f0}'..='\u{6f9}' => &"0123456789"[character as usize % 16..][..1],
+        // The okina, the grapheme joiner, the Arabic tatweel, and variation selectors.
+        'ʻ' | '\u{34f}' | '\u{640}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => "",
+        // Apart from its voicing mark, か would be a prefix of が.
+        '\u{3099}' | '\u{309a}'
+            if let Some(voiced) = out.chars().next_back().and_then(|kana| compose(kana, character)) =>
+        {
+            out.pop();
+            return out.push(voiced);
+        }
         // The classes in between are voicing marks, viramas and vowels, without which a word is another one.
         _ if matches!(canonical_combining_class(character), 1..=7 | 10..=36 | 200..) => "",
         _ if get_general_category(character) == GeneralCategory::Format => "",
         _ => return out.push(character),
-    });
+    };
+    out.push_str(plain);
 }
 
 /// Visits the folded words of a text in their order.

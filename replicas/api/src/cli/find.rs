@@ -201,6 +201,9 @@ impl Find {
         let mut answer = patiently("grouping", watch.next()).await?;
         loop {
             groups::show(&answer, columns, output)?;
+            if !output.is_json() {
+                output.line("")?;
+            }
             answer = reconnecting(&mut watch, |watch| Box::pin(watch.next()), output).await?;
         }
     }

@@ -95,7 +95,9 @@ impl Aggregation {
             return Some(pieces.date().to_string());
         };
         let shift = self.offset.unwrap_or(Offset::UTC).duration_since(written);
-        Some(pieces.date().to_datetime(time).checked_add(shift).ok()?.date().to_string())
+        // The first and the last day often stand for "never", and have no neighbour.
+        let shifted = pieces.date().to_datetime(time).checked_add(shift).ok().filter(|shifted| shifted.year() >= 0);
+        Some(shifted.map_or(pieces.date(), |shifted| shifted.date()).to_string())
     }
 
     fn add(&mut self, name: &str, (function, path): (Function, &str)) -> Result<(), Problem> {

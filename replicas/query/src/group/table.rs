@@ -105,7 +105,7 @@ impl GroupTable {
             if is_kept && value.len() > GROUP_VALUE_BYTES_MAX + 2 {
                 return Err(too_costly(format!(
                     "a value of {} exceeds the limit of {GROUP_VALUE_BYTES_MAX} bytes",
-                    quoted(&column.name)
+                    quoted(&path.to_string())
                 )));
             }
         }

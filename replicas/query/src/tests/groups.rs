@@ -65,11 +65,18 @@ proptest! {
 
 #[test]
 fn days_begin_at_the_offset() {
-    let times =
-        json!(["2024-03-01T04:59:59Z", "2024-02-29T20:00:00.5-09:00", "2024-03-01", "2024-02-30", "20240301", 7]);
+    let times = json!([
+        "2024-03-01T04:59:59Z",
+        "2024-02-29T20:00:00.5-09:00",
+        "2024-03-01",
+        "2024-02-30",
+        "20240301",
+        7,
+        "0000-01-01T00:00:00Z"
+    ]);
     let groups = answer(&times, &json!({"group": {"by": ["$day(a)"], "offset": "-05:00", "values": {"n": "$count"}}}));
-    let expected =
-        [(None, 3), (Some("2024-02-29"), 1), (Some("2024-03-01"), 2)].map(|(day, n)| json!({"$day(a)": day, "n": n}));
+    let expected = [(None, 3), (Some("0000-01-01"), 1), (Some("2024-02-29"), 1), (Some("2024-03-01"), 2)]
+        .map(|(day, n)| json!({"$day(a)": day, "n": n}));
     assert_eq!(groups.unwrap()["groups"], json!(expected));
 }
 

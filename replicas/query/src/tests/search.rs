@@ -26,9 +26,11 @@ fn case_and_accents_are_ignored_in_every_script() {
         ("ΟΔΌΣ Ёлка", &["οδος елка"], &["οδα"]),
         ("مُحَمَّد שָׁלוֹם", &["محمد שלום"], &["احمد"]),
         ("किताब 한국어", &["किता", "하", "한국"], &["कताब", "국어"]),
-        ("東京都のｶﾞｽpump", &["京都", "都 pump", "ガス", "ス"], &["東都", "カス"]),
+        ("東京都のｶﾞｽpump", &["京都", "都 pump", "ガス", "ス"], &["東都", "カス", "のカ"]),
         ("ปั๊มน้ำเสีย", &["น้ำ", "เสีย"], &["นำ"]),
-        ("Acme™ ﬁl\u{ad}ter", &["acme filter"], &["tm"]),
+        ("Acme™ ﬁl\u{ad}ter", &["acme filter"], &["acmet"]),
+        ("1½ 20℃ ℹ️Info Hawaiʻi", &["1 1/2", "20°C", "info hawaii"], &["11"]),
+        ("τῷ λόγῳ کتاب ١٢٣", &["τω λογω", "كتاب 123"], &["124"]),
     ] {
         for indexes in [&[][..], &[WORDS]] {
             let mut one = collection(indexes, [json!({"a": [stored]})]);
@@ -50,7 +52,7 @@ fn the_words_of_each_character_never_change() {
     for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
         words::split(&format!("a{character}b"), &mut |word, _| all.write(&[word.as_bytes(), b" "].concat()));
     }
-    assert_eq!(all.finish(), 9_153_677_238_076_132_253);
+    assert_eq!(all.finish(), 16_876_894_343_061_528_688);
     assert_eq!(index(WORDS).unwrap().entries(&key("k"), &view(&json!({"a": "Ä a"}))), [b"\x01\x032b\0\x03l\0"]);
 }
 

@@ -61,7 +61,10 @@ pub(super) fn show(answer: &Groups, columns: &[String], output: Output) -> std::
         table.to_string()
     })?;
     for (name, count) in &answer.skipped {
-        output.warn(&format!("values that {} leaves out for their type: {count}", plain(name)));
+        output.warn(&format!(
+            "values that {} leaves out for their type: {count}. For the elements of a list, write LIST[]",
+            plain(name)
+        ));
     }
     if answer.more {
         output.note("there are more groups than --limit");

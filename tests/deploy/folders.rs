@@ -1,6 +1,7 @@
 //! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
 mod claims;
+mod erasures;
 mod first_release;
 mod issuer;
 mod questions;
@@ -140,6 +141,7 @@ fn make_folders() {
     claims::make(binaries, &format);
     refused::make(binaries, &format);
     questions::make(binaries, &format);
+    erasures::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

@@ -32,6 +32,8 @@ use crate::checkers::jobs::{JobVersions, SECRET, Technician, check_marks, marks}
 const ROUND: Duration = Duration::from_millis(500);
 /// A device offers one comparison after a hello, but the line repeats and delays frames.
 const COMPARISONS_MAX: u32 = 16;
+/// A device asks for whole documents until one answer arrives.
+const WHOLE_PULLS_MAX: u32 = 200;
 
 #[derive(Default)]
 pub(super) struct VersionWatch {
@@ -76,6 +78,7 @@ pub(super) async fn answer(
         request.with.rights = Some(real.rights.digest());
     }
     count_comparisons(&request, &company);
+    count_whole_pulls(&request.message, &company);
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(sync.sync_envelope(request, &sender)).await?;
@@ -95,6 +98,16 @@ pub(super) async fn answer(
         company.0.lock().wrong.get_or_insert(format!("{technician:?} has {wrong}"));
     }
     frame::encode(&answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))
+}
+
+/// A device that gets only the latest changes of a document that it lacks would ask for ever.
+fn count_whole_pulls(request: &Request, company: &Company) {
+    let (Request::Pull(pull), books) = (request, &mut *company.0.lock()) else { return };
+    let count = books.whole_pulls.entry(pull.replica.clone()).or_default();
+    *count = if pull.takes_patches { 0 } else { *count + u32::from(!pull.cursors.is_empty()) };
+    if *count > WHOLE_PULLS_MAX {
+        books.wrong.get_or_insert(format!("{} does not get a document whole", pull.replica));
+    }
 }
 
 /// A device that offers a comparison in each pull would never catch up with a busy core.

@@ -6,7 +6,7 @@
 mod checks;
 mod work;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +52,10 @@ struct Books {
     teams: BTreeMap<String, &'static str>,
     /// How many pulls of each device have offered a comparison since its last hello.
     comparisons: BTreeMap<Origin, u32>,
+    /// How many pulls of each device in a row have asked for whole documents.
+    whole_pulls: BTreeMap<Origin, u32>,
+    /// The marks of the work that the office has applied.
+    applied: BTreeSet<String>,
     counts: Counts,
 }
 

@@ -37,6 +37,7 @@ impl Crew {
         let own = LASTING.into_iter().chain(FLEETING).map(|key| (key, shown_by(&edge, &address(JOBS, key))));
         let own: Vec<_> = own.filter(|(_, job)| job["to"] == *name).collect();
         let (choice, number) = (self.random.random_range(0..20), company.next_mark());
+        self.devices[at].spawn(retry_applied(edge.clone(), company.clone()));
         if choice < 3 {
             return self.devices[at].spawn(decide_at_device(edge, company, number, choice == 0));
         }
@@ -61,7 +62,7 @@ impl Crew {
             _ => vec![json!({ &mark: 0 })],
         };
         let is_counted = LASTING.contains(&key) && !matches!(choice, 7 | 8);
-        let hours = (is_counted && choice >= 15).then(|| format!("{name}/{number}"));
+        let hours = (is_counted && choice >= 12).then(|| format!("{name}/{number}"));
         company.0.lock().ledger.hours.extend(hours.clone().map(|counter| (mark.clone(), counter)));
         self.devices[at].spawn(async move {
             for patch in patches {
@@ -163,6 +164,15 @@ async fn lend(Services { documents, .. }: Services, job: Address, to: &str, numb
     }
 }
 
+/// Retries the work that the office has applied, of which the device has not heard yet.
+async fn retry_applied(edge: Edge, company: Company) {
+    for entry in edge.stranded(None, usize::MAX).await.unwrap_or_default() {
+        if marks_of(&entry.operation).iter().any(|mark| company.0.lock().applied.contains(mark)) {
+            drop(edge.retry_stranded(entry.id).await);
+        }
+    }
+}
+
 /// Retries or discards one of the stranded entries.
 async fn decide_at_device(edge: Edge, company: Company, choice: u32, discards: bool) {
     let all = edge.stranded(None, usize::MAX).await.unwrap_or_default();
@@ -193,6 +203,7 @@ pub(super) async fn decide_in_office(services: Services, company: Company, choic
         let clicks = (0..1 + choice.unwrap_or(1) % 2).map(|_| services.transactions.apply_work(&office, listed.id));
         if is_wanted && futures::future::join_all(clicks).await.iter().any(Result::is_ok) {
             company.0.lock().counts.add(FaultKind::WorkApplied);
+            company.0.lock().applied.extend(marks);
             // Then its device can retry the work before it hears of this.
             if let Some(write) = listed.work.writes.iter().find(|write| write.at.collection.as_str() == JOBS) {
                 let back = json!({ "to": listed.writer.trim_start_matches("app:"), "status": "open" });

@@ -1,5 +1,5 @@
 //! Compares Skerry's edges with automerge-repo, in one run on this machine, and tries them with real data. The tests
-//! check no times. Queries are compared with MongoDB.
+//! check no times. Queries are compared with MongoDB and SQLite.
 
 #[cfg(test)]
 mod automerge_repo;
@@ -15,3 +15,5 @@ mod friends;
 mod long_lived;
 #[cfg(test)]
 mod mongodb;
+#[cfg(test)]
+mod sqlite;

@@ -17,6 +17,7 @@ Intended differences from FTS5's `unicode61 remove_diacritics 2` (words.py):
 - Greek, Cyrillic, Hebrew and Arabic lose their marks too.
 - The letters ß ø ł đ ð ħ ŧ ı æ œ þ are spelled in ASCII.
 - The words of Chinese, Japanese and Thai are pairs of characters, and the last of a run. One alone is a prefix.
+- Korean syllables are split into their letters, so a prefix can end within one.
 - Only the first 64 characters of a word count.
 """
 

@@ -11,6 +11,7 @@ LETTERS = dict(zip("ßøłđðħŧıæœþ", ["ss", "o", "l", "d", "d", "h", "t"
 VARIANTS = re.compile("[\ufb00-\ufb06\ufe70-\ufefc\uff01-\uff9f]+")
 GREEK_CYRILLIC_HEBREW_ARABIC = re.compile("[\u0370-\u06ff\u1f00-\u1fff]+")
 THAI_KANA_HAN = re.compile("[\u0e01-\u0e4e\u3041-\u30fa\u30fc\u4e00-\u9fff]+")
+HANGUL = re.compile("[\uac00-\ud7a3]+")
 CHARACTER = re.compile(".[\u0e31\u0e34-\u0e3a\u0e47-\u0e4e\u3099\u309a]*")  # with its marks
 
 
@@ -21,6 +22,7 @@ def without_marks(text: str) -> str:
 def respelled(text: str) -> str:
     text = "".join(LETTERS.get(c.lower(), c) for c in text if unicodedata.category(c) != "Cf")
     text = VARIANTS.sub(lambda run: unicodedata.normalize("NFKC", run[0]), unicodedata.normalize("NFC", text))
+    text = HANGUL.sub(lambda run: unicodedata.normalize("NFD", run[0]), text)
     return GREEK_CYRILLIC_HEBREW_ARABIC.sub(lambda run: without_marks(run[0]), text)
 
 

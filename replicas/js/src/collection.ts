@@ -13,15 +13,7 @@ type HttpConflicts = Omit<Public.Conflicts, "conflicts" | "notes"> & {
   notes?: Public.JsonObject;
 };
 
-interface HttpQuery {
-  where?: object;
-  count?: true;
-  group?: object;
-}
-
-type AnyGroupQuery<T> = Omit<Public.GroupQuery<T, string>, "sort">;
-
-export class EdgeCollection<T> implements Public.EdgeCollection<T> {
+export class EdgeCollection<T> implements Public.Collection<T> {
   readonly name: string;
   readonly #client: Client;
 
@@ -85,21 +77,9 @@ export class EdgeCollection<T> implements Public.EdgeCollection<T> {
   }
 
   watch({ prefix, ...query }: Public.LiveQuery<T> = {}): Public.Live<Public.Page<T>> {
-    return this.#watch(prefix, query);
-  }
-
-  async group<Row>({ prefix, ...query }: AnyGroupQuery<T>): Promise<Public.Groups<Row>> {
-    return this.#client.call(this.#query(prefix), encodeQuery(nestGrouping(query)));
-  }
-
-  watchGroups<Row>({ prefix, ...query }: AnyGroupQuery<T>): Public.Live<Public.Groups<Row>> {
-    return this.#watch(prefix, nestGrouping(query));
-  }
-
-  #watch<Result>(prefix: string | undefined, query: HttpQuery): Public.Live<Result> {
     return new LiveValue((emit, fail) => {
       try {
-        const parse = (result: string) => emit(JSON.parse(result) as Result);
+        const parse = (page: string) => emit(JSON.parse(page) as Public.Page<T>);
         return this.#client.watch(this.#query(prefix), encodeQuery(query), parse, fail);
       } catch (error) {
         queueMicrotask(() => fail(error as SkerryError));
@@ -128,11 +108,7 @@ export class EdgeCollection<T> implements Public.EdgeCollection<T> {
   }
 }
 
-function nestGrouping<T>({ by, values, offset, ...query }: AnyGroupQuery<T>): HttpQuery {
-  return { group: { by, values, offset }, ...query };
-}
-
-function encodeQuery(query: HttpQuery): string {
+function encodeQuery(query: { where?: object; count?: true }): string {
   if (query.where !== undefined) checkFilter(query.where);
   return encode(query, "the query");
 }

@@ -100,9 +100,9 @@ class OpenEdge implements Public.Edge {
     );
   }
 
-  collection<T>(name: string): Public.EdgeCollection<T> {
+  collection<T>(name: string): Public.Collection<T> {
     if (!this.#collections.has(name)) this.#collections.set(name, new EdgeCollection(this.#client, name));
-    return this.#collections.get(name) as Public.EdgeCollection<T>;
+    return this.#collections.get(name) as Public.Collection<T>;
   }
 
   batch(writes: Public.BatchWrite[], options?: Public.BatchOptions): Promise<Public.BatchResult> {

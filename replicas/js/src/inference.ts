@@ -15,9 +15,9 @@ export type GroupValue<T, Path> = Path extends "$key"
   ? string
   : Path extends `$${"day" | "month" | "year"}(${string})`
     ? string | null
-    : Path extends `$folded(${infer Inner})`
-      ? Folded<GroupValue<T, Inner>>
-      : ValueAt<T, Path>;
+    : ValueAt<T, Path>;
+
+export type GroupOrder<Field extends string> = `${"" | "-"}${Field | `$folded(${Field})`}`;
 
 export type AggregateResult<T, Aggregate> = Aggregate extends "$count" | { $sum: string }
   ? number
@@ -40,5 +40,4 @@ type FieldOf<T, Name> = T extends null
 
 type ElementOf<List> = List extends readonly (infer Element)[] ? Element : Json;
 type UndefinedAsNull<V> = V extends undefined ? null : V;
-type Folded<V> = V extends string ? string : V extends null ? null : Json;
 type Comparable<V> = V extends Scalar | null ? V : Scalar;

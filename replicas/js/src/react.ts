@@ -2,19 +2,9 @@
 
 import { useMemo, useSyncExternalStore } from "react";
 import type { SkerryError } from "./error.js";
+import { watchGroups } from "./groups.js";
 import type { NoValues } from "./inference.js";
-import type {
-  Aggregates,
-  Collection,
-  EdgeCollection,
-  Group,
-  GroupPath,
-  GroupQuery,
-  Groups,
-  Live,
-  LiveQuery,
-  Page,
-} from "./types.js";
+import type { Aggregates, Collection, Group, GroupPath, GroupQuery, Groups, Live, LiveQuery, Page } from "./types.js";
 
 export interface QueryState<T> {
   /** `undefined` until the first result of this query, unless it is `stale`. After an error, the last result. */
@@ -57,12 +47,12 @@ export function useQuery<T>(collection: Collection<T>, query: LiveQuery<T> = {})
   }, [state]);
 }
 
-/** The live result of `collection.group`. The query can be a new object in each render. */
+/** The live result of `group`. The query can be a new object in each render. */
 export function useGroups<T, By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
-  collection: Collection<T> & Pick<EdgeCollection<T>, "watchGroups">,
+  collection: Collection<T>,
   query: GroupQuery<T, By, Values>,
 ): GroupsState<Group<T, By, Values>> {
-  return useResult(collection, query, () => collection.watchGroups(query));
+  return useResult(collection, query, () => watchGroups(collection, query));
 }
 
 function useResult<Result>(collection: object, query: object, watch: () => Live<Result>): State<Result> {

@@ -1,7 +1,7 @@
 // The public types of the package.
 
 import type { SkerryError } from "./error.js";
-import type { AggregateResult, GroupValue, NotInferred, NoValues } from "./inference.js";
+import type { AggregateResult, GroupOrder, GroupValue, NotInferred } from "./inference.js";
 
 export type Json = null | boolean | number | string | Json[] | JsonObject;
 export interface JsonObject {
@@ -42,7 +42,7 @@ export interface OpenOptions {
 
 /** A local copy of the core's documents. All tabs that open the same name share it. */
 export interface Edge {
-  collection<T = JsonObject>(name: string): EdgeCollection<T>;
+  collection<T = JsonObject>(name: string): Collection<T>;
   /** Stores all writes or none. The core also accepts or refuses them together. */
   batch(writes: BatchWrite[], options?: BatchOptions): Promise<BatchResult>;
   /** Its `current` value is there from the start. */
@@ -85,18 +85,6 @@ export interface Collection<T = JsonObject> {
   count(where?: Filter<T>, options?: { prefix?: string }): Promise<number>;
   /** Keeps the first page of a query current. Before the first contact with a core it waits. */
   watch(query?: LiveQuery<T>): Live<Page<T>>;
-}
-
-/** The result of `edge.collection`. New methods go here, because programs may implement {@link Collection} themselves. */
-export interface EdgeCollection<T = JsonObject> extends Collection<T> {
-  /** Counts and adds up the matching documents. */
-  group<By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
-    query: GroupQuery<T, By, Values>,
-  ): Promise<Groups<Group<T, By, Values>>>;
-  /** Keeps the result of `group` current. Before the first contact with a core it waits. */
-  watchGroups<By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
-    query: GroupQuery<T, By, Values>,
-  ): Live<Groups<Group<T, By, Values>>>;
 }
 
 /** A value that changes. A query runs only while it has subscribers. */
@@ -212,7 +200,7 @@ export interface Page<T = JsonObject> {
 }
 
 /** A path, a part of a time such as `"$day(at)"`, or a path into each element of a list such as `"lines[].sku"`. */
-export type GroupPath<T> = Path<T> | `$${"day" | "month" | "year" | "folded"}(${keyof T & string})`;
+export type GroupPath<T> = Path<T> | `$${"day" | "month" | "year"}(${keyof T & string})`;
 
 export type Aggregate<T = JsonObject> =
   "$count" | { $sum: Path<T> } | { $avg: Path<T> } | { $min: Path<T> } | { $max: Path<T> };
@@ -228,7 +216,7 @@ export interface GroupQuery<T = JsonObject, By = GroupPath<T>, Values = Aggregat
   /** The offset from UTC at which days begin, such as `"+01:00"`. */
   offset?: string;
   /** Items of `by` and names of `values`; `"-total"` is descending. The values of `by` break ties. */
-  sort?: readonly NotInferred<`${"" | "-"}${(By | keyof Values) & string}`>[];
+  sort?: readonly NotInferred<GroupOrder<(By | keyof Values) & string>>[];
   /** 10,000 by default and at most. */
   limit?: number;
   /** Only keys that begin with this text. */

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { group } from "@skerry/edge";
 import { inChromium, inNode, startSite } from "./support/app.js";
 import { documentPath, fileScope, startCore, until } from "./support/index.js";
 
@@ -151,9 +152,9 @@ onBoth("groups and searches include offline writes, also live", "json", async ({
   const app = await start();
   await app.edge.setOnline(false);
   const orders = app.collection(name);
-  const group = { by: ["shop"], values: { n: "$count", total: { $sum: "price" } } };
+  const byShop = { by: ["shop"], values: { n: "$count", total: { $sum: "price" } } };
   const where = { $search: { text: "oltank pum", fields: ["title", "notes"] } };
-  const sums = await app.follow({ collection: name, method: "watchGroups", query: group });
+  const sums = await app.follow({ collection: name, query: { group: byShop } });
   const found = await app.follow({ collection: name, query: { where } });
   const south = { shop: "south", n: 1, total: 0 };
   const result = (...groups) => ({ complete: true, groups, more: false, skipped: { total: 1 } });
@@ -164,16 +165,16 @@ onBoth("groups and searches include offline writes, also live", "json", async ({
   const offline = await until(sums, result({ shop: "north", n: 2, total: 0.3 }, south));
   await until(async () => keys(await found()), ["c", "a"]);
   assert.deepEqual(keys(await orders.find({ sort: ["$folded(title)"] })), ["b", "c", "a"]);
-  assert.deepEqual(await orders.group({ ...group, sort: ["total"], limit: 1 }), { ...result(south), more: true });
-  const sold = await orders.group({ where, by: ["lines[].sku"], values: { sold: { $sum: "lines[].count" } } });
+  assert.deepEqual(await group(orders, { ...byShop, sort: ["total"], limit: 1 }), { ...result(south), more: true });
+  const sold = await group(orders, { where, by: ["lines[].sku"], values: { sold: { $sum: "lines[].count" } } });
   assert.deepEqual(sold.groups, [{ "lines[].sku": "hose", sold: 4 }]);
-  const days = await orders.group({ prefix: "b", by: ["$day(at)"], offset: "+01:00" });
+  const days = await group(orders, { prefix: "b", by: ["$day(at)"], offset: "+01:00" });
   assert.deepEqual(days.groups, [{ "$day(at)": "2026-03-02" }]);
-  await assert.rejects(orders.group({ values: { middle: { $median: "price" } } }), { type: "malformed" });
+  await assert.rejects(group(orders, { values: { middle: { $median: "price" } } }), { type: "malformed" });
 
   await app.edge.setOnline(true);
   await app.edge.sync();
-  assert.deepEqual(await core.must("POST", `/v1/collections/${name}/query`, { group }), offline);
+  assert.deepEqual(await core.must("POST", `/v1/collections/${name}/query`, { group: byShop }), offline);
 });
 
 onBoth("a conflict is shown and settled, in order with later writes", "json", async ({ name, start }) => {

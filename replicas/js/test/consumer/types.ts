@@ -1,6 +1,7 @@
 // Compiles only if the package's types fit their use.
 
-import { open, SkerryError, type Doc, type EdgeCollection, type GroupQuery, type Json, type Search } from "@skerry/edge";
+import { group, open, SkerryError, watchGroups } from "@skerry/edge";
+import type { Collection, Doc, GroupQuery, Json, Search } from "@skerry/edge";
 import { useGroups, useQuery } from "@skerry/edge/react";
 
 interface Item {
@@ -33,9 +34,9 @@ declare function is<Expected>(): <Found extends Expected>(
   ...mismatch: [Expected] extends [Found] ? [] : [never]
 ) => void;
 
-export async function groupAndSearch(orders: EdgeCollection<Order>, untyped: EdgeCollection, stored: GroupQuery<Order>) {
-  const { groups } = await orders.group({
-    by: ["status", "customer.name", "$day(at)", "$folded(status)", "lines[].sku"],
+export async function groupAndSearch(orders: Collection<Order>, untyped: Collection, stored: GroupQuery<Order>) {
+  const { groups } = await group(orders, {
+    by: ["status", "customer.name", "$day(at)", "lines[].sku"],
     values: { lines: "$count", sold: { $sum: "lines[].count" }, mean: { $avg: "lines[].count" }, last: { $max: "at" } },
     sort: ["-sold", "$day(at)"],
   });
@@ -43,7 +44,6 @@ export async function groupAndSearch(orders: EdgeCollection<Order>, untyped: Edg
     status: "open" | "paid";
     "customer.name": string | null;
     "$day(at)": string | null;
-    "$folded(status)": string;
     "lines[].sku": string;
     lines: number;
     sold: number;
@@ -52,12 +52,12 @@ export async function groupAndSearch(orders: EdgeCollection<Order>, untyped: Edg
   }>()(groups[0]);
   is<{ n: number }[] | undefined>()(useGroups(orders, { values: { n: "$count" } }).result?.groups);
   is<{ at: string }[] | undefined>()(useGroups(orders, { by: ["at"] }).result?.groups);
-  is<{ "a.b": Json }[] | undefined>()(untyped.watchGroups({ by: ["a.b"] }).current?.groups);
-  await orders.group(stored);
+  is<{ "a.b": Json }[] | undefined>()(watchGroups(untyped, { by: ["a.b"] }).current?.groups);
+  await group(orders, stored);
   // @ts-expect-error The groups have no such field.
-  await orders.group({ by: ["status"], sort: ["at"] });
+  await group(orders, { by: ["status"], sort: ["at"] });
   // @ts-expect-error There is no such aggregate.
-  await orders.group({ values: { middle: { $median: "at" } } });
+  await group(orders, { values: { middle: { $median: "at" } } });
 
   const $search: Search<Order> = { text: "tea", fields: ["customer.name", "lines"] };
   await orders.find({ where: { status: "open", $search }, sort: ["$folded(customer.name)"] });

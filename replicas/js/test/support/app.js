@@ -86,16 +86,15 @@ class App {
   }
 
   /**
-   * Subscribes to `"status"`, `"stranded"` or `{ collection, query, method }`. Returns a function that gives the latest
-   * value, or `{ error: TYPE }`.
+   * Subscribes to `"status"`, `"stranded"` or `{ collection, query }`. Returns a function that gives the latest value,
+   * or `{ error: TYPE }`.
    */
   async follow(source) {
     const id = `follower${++this.#lastFollower}`;
     await this.run(
       (state, { id, source }) => {
         const { edge } = state;
-        const { collection, query, method = "watch" } = source;
-        const live = typeof source === "string" ? edge[source] : edge.collection(collection)[method](query);
+        const live = typeof source === "string" ? edge[source] : edge.collection(source.collection).watch(source.query);
         live.subscribe(
           (value) => (state[id] = value),
           (error) => (state[id] = { error: error.type }),

@@ -1,6 +1,6 @@
 // The process of a `PackageDevice`: it runs the calls that its parent sends.
 
-import { open } from "@skerry/edge";
+import { group, open } from "@skerry/edge";
 
 let edge;
 let token;
@@ -32,9 +32,9 @@ const METHODS = {
     return edge.collection(collection).patch(key, value, { ifMatch, idempotencyKey });
   },
   find: async (collection) => (await edge.collection(collection).find({ limit: 1000 })).documents,
-  query(name, { group, ...query }) {
+  query(name, { group: grouping, ...query }) {
     const collection = edge.collection(name);
-    return group ? collection.group({ ...group, ...query }) : collection.find(query);
+    return grouping ? group(collection, { ...grouping, ...query }) : collection.find(query);
   },
   read: (names) => edge.batch([], { read: names }),
   sync: () => edge.sync(),

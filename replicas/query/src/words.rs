@@ -69,10 +69,12 @@ fn push_plain(out: &mut String, character: char) {
         'œ' => "oe",
         'þ' => "th",
         'ʼ' => "'",
-        // Persian keyboards have another kaf and yeh, and both have their own digits.
+        // Persian keyboards have another kaf and yeh, and Arabic and Persian have their own digits.
         '\u{6a9}' => "\u{643}",
         '\u{6cc}' => "\u{64a}",
         '\u{660}'..='\u{669}' | '\u{6f0}'..='\u{6f9}' => &"0123456789"[character as usize % 16..][..1],
+        // A zero-width space ends a word. But in a script without spaces, users type across it.
+        '\u{200b}' if !out.ends_with(has_no_spaces) => " ",
         // The okina, the grapheme joiner, the Arabic tatweel, and variation selectors.
         'ʻ' | '\u{34f}' | '\u{640}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => "",
         // Apart from its voicing mark, か would be a prefix of が.
@@ -82,7 +84,7 @@ fn push_plain(out: &mut String, character: char) {
             out.pop();
             return out.push(voiced);
         }
-        // The classes in between are voicing marks, viramas and vowels, without which a word is another one.
+        // Accents. The other combining classes are voicing marks, viramas and vowels, which tell words apart.
         _ if matches!(canonical_combining_class(character), 1..=7 | 10..=36 | 200..) => "",
         _ if get_general_category(character) == GeneralCategory::Format => "",
         _ => return out.push(character),

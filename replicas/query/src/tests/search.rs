@@ -30,6 +30,7 @@ fn case_and_accents_are_ignored_in_every_script() {
         ("ปั๊มน้ำเสีย", &["น้ำ", "เสีย"], &["นำ"]),
         ("Acme™ ﬁl\u{ad}ter", &["acme filter"], &["acmet"]),
         ("1½ 20℃ ℹ️Info Hawaiʻi", &["1 1/2", "20°C", "info hawaii"], &["11"]),
+        ("oil\u{200b}pump น้ำ\u{200b}เสีย", &["pump oil", "น้ำเสีย"], &["oilp"]),
         ("τῷ λόγῳ کتاب ١٢٣", &["τω λογω", "كتاب 123"], &["124"]),
     ] {
         for indexes in [&[][..], &[WORDS]] {
@@ -52,7 +53,7 @@ fn the_words_of_each_character_never_change() {
     for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
         words::split(&format!("a{character}b"), &mut |word, _| all.write(&[word.as_bytes(), b" "].concat()));
     }
-    assert_eq!(all.finish(), 16_876_894_343_061_528_688);
+    assert_eq!(all.finish(), 17_515_119_729_141_854_230);
     assert_eq!(index(WORDS).unwrap().entries(&key("k"), &view(&json!({"a": "Ä a"}))), [b"\x01\x032b\0\x03l\0"]);
 }
 

@@ -15,7 +15,7 @@ Intended differences from FTS5's `unicode61 remove_diacritics 2` (words.py):
 - Marks are part of a word, and formatting characters are dropped.
 - Composed and decomposed text is the same, and so are ligatures and variants of width.
 - Greek, Cyrillic, Hebrew and Arabic lose their marks too.
-- The letters ß ø ł đ ð ħ ŧ ı æ œ þ are spelled in ASCII.
+- The letters ß ø ł đ ð ħ ŧ ı æ œ þ and Arabic digits are spelled in ASCII. The Persian kaf and yeh are Arabic.
 - The words of Chinese, Japanese and Thai are pairs of characters, and the last of a run. One alone is a prefix.
 - Korean syllables are split into their letters, so a prefix can end within one.
 - Only the first 64 characters of a word count.

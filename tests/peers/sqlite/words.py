@@ -8,6 +8,7 @@ from typing import Any
 
 TOKENIZER = "unicode61 remove_diacritics 2 categories 'L* N* M*'"
 LETTERS = dict(zip("ßøłđðħŧıæœþ", ["ss", "o", "l", "d", "d", "h", "t", "i", "ae", "oe", "th"]))
+LETTERS |= dict(zip("\u06a9\u06cc", "\u0643\u064a")) | {chr(0x660 + digit): str(digit) for digit in range(10)}
 VARIANTS = re.compile("[\ufb00-\ufb06\ufe70-\ufefc\uff01-\uff9f]+")
 GREEK_CYRILLIC_HEBREW_ARABIC = re.compile("[\u0370-\u06ff\u1f00-\u1fff]+")
 THAI_KANA_HAN = re.compile("[\u0e01-\u0e4e\u3041-\u30fa\u30fc\u4e00-\u9fff]+")

@@ -333,7 +333,7 @@ impl ShardStore {
     }
 
     /// The rows of `range` in order of `direction`. The row that reaches `limit` is the last one. Each run of
-    /// [`SCAN_STEP_ROWS`] rows is from one moment between two installs, and later runs may be from later moments. May
+    /// [`SCAN_STEP_ROWS`](crate::limits::SCAN_STEP_ROWS) rows is from one moment between two installs, and later runs may be from later moments. May
     /// read from the disk.
     ///
     /// # Errors

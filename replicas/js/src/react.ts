@@ -15,11 +15,7 @@ export interface QueryState<T> {
 }
 
 /** Like {@link QueryState}. */
-export interface GroupsState<Row> {
-  result: Groups<Row> | undefined;
-  error: SkerryError | undefined;
-  stale?: true;
-}
+export type GroupsState<Row> = State<Groups<Row>>;
 
 interface State<Result> {
   result: Result | undefined;

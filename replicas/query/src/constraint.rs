@@ -15,7 +15,7 @@ pub(crate) struct Constraints {
     /// The shortest list comes first.
     pub(crate) equalities: Vec<Equality>,
     pub(crate) bounds: Vec<(Path, Bound)>,
-    /// The first one.
+    /// The first `$search` that every matching document meets.
     pub(crate) search: Option<Arc<Search>>,
 }
 

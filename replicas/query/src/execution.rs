@@ -4,7 +4,7 @@
 //! Therefore the plans take turns, unless one dominates the others. They add to the same result, which is complete as soon as
 //! one plan has ended. Each plan has its own budget, so an index does not make a query fail that a scan can answer.
 //!
-//! Groups cannot tell a repeated document. So each plan has its own, and those of the first plan to end count.
+//! A sum would count a document twice if two plans found it. So each plan has its own groups, and the first plan to end has the answer.
 
 mod intersection;
 mod merge;
@@ -59,7 +59,7 @@ pub struct Execution {
 #[derive(Debug)]
 enum Matches {
     Page(PageBuilder),
-    /// Those of the replaced documents and the finished branches. At the end also the JSON of the first groups.
+    /// The groups of the replaced documents and the finished branches. At the end also the JSON of the first groups.
     Groups(GroupTable, Vec<u8>),
     /// Hashes of keys, for a count that may be offered a document twice.
     DistinctCount(BTreeSet<u128>),
@@ -124,7 +124,7 @@ impl Execution {
         all
     }
 
-    /// Before the first step: ignores what the source has for a key, and takes this document instead.
+    /// Before the first step: ignores the source's entries and document for a key, and takes this document instead.
     #[doc(hidden)]
     pub fn replace(&mut self, key: &DocumentKey, found: Option<Found>) -> Result<(), Problem> {
         let is_new = self.replaced.insert(hash(key));
@@ -135,7 +135,7 @@ impl Execution {
     #[doc(hidden)]
     #[must_use]
     pub fn group_bytes(&self) -> usize {
-        self.runs.iter().map(Run::bytes).sum()
+        self.runs.iter().map(Run::group_bytes).sum()
     }
 
     /// Examines about 1,000 rows or 4 MiB. Returns whether the query is done.
@@ -250,7 +250,7 @@ impl Execution {
         self.begun.push(plan.clone());
         let merge = Merge::new(&self.query.0, plan, self.shards, source);
         let groups = if let Matches::Groups(groups, _) = &self.matches { Some(groups.clone()) } else { None };
-        // Like a page, a count with a filter is told that it lacks an index.
+        // A count with a filter and no index has the budget of a page, so that its error suggests an index.
         let has_index = self.indexes_begun > 0 || self.waiting.iter().any(|plan| plan.index.is_some());
         let has_budget = groups.is_none() || (self.query.0.counts && !self.query.0.has_no_filter() && !has_index);
         Some(Run::new(merge, groups, has_budget))

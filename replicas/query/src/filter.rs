@@ -67,7 +67,7 @@ pub(crate) struct Matcher {
 }
 
 impl Filter {
-    /// Adds the paths that it tests. Returns whether their values in an index entry decide it.
+    /// Adds the tested paths. Returns whether an index entry with these paths is enough to evaluate the filter.
     pub(crate) fn collect_paths(&self, paths: &mut Vec<Path>) -> bool {
         match self {
             Self::And(parts) | Self::Or(parts) => parts.iter().all(|part| part.collect_paths(paths)),

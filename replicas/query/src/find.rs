@@ -71,7 +71,7 @@ impl Find {
         Self { filter, ..Self::default() }
     }
 
-    /// Also demands all words of a text in these fields, or without any in the whole document.
+    /// Adds a `$search` for the text. If `fields` is empty, it searches the whole document.
     #[must_use]
     pub fn search(mut self, text: &str, fields: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let fields: Vec<String> = fields.into_iter().map(Into::into).collect();
@@ -136,7 +136,7 @@ impl GroupedFind {
     /// Like [`Find::parse`], for a body that may have `group`.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Find::parse`], and an invalid `group`.
     pub fn parse(body: &[u8]) -> Result<Self, Problem> {
         const EXAMPLE: &str = r#"{"by": ["shop"], "values": {"orders": "$count"}}"#;
         let mut fields = parse_object(body)?;

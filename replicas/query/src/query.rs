@@ -211,12 +211,11 @@ impl Query {
         self.aggregates() && !(self.0.counts && self.0.has_no_filter())
     }
 
-    /// The same query with a larger page, since a live query has no second one.
+    /// The same query with a larger page, since a live query has no second page.
     #[doc(hidden)]
     #[must_use]
     pub fn live(&self) -> Self {
-        let branches = self.0.branches.iter().map(Self::live).collect();
-        Self(Arc::new(Compiled { page_bytes: limits::LIVE_BYTES_MAX, branches, ..Compiled::clone(&self.0) }))
+        Self(Arc::new(Compiled { page_bytes: limits::LIVE_BYTES_MAX, ..Compiled::clone(&self.0) }))
     }
 
     /// Checks that the result of a live query is not cut short.

@@ -2,7 +2,9 @@
 //!
 //! A change concerns a query if the document is in its result, or now matches and sorts into it. While a query runs, its
 //! result is not known yet. So changed keys are remembered from [`Registry::begin`] on, and compared at [`Registry::end`].
-//! Keys are kept as hashes: a collision only causes a needless run. The documents of groups are not kept, so each change concerns them.
+//! Keys are kept as hashes: a collision only causes a needless run.
+//!
+//! A query with groups does not remember its documents, so each change under its prefix concerns it.
 
 mod candidates;
 

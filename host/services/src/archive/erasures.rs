@@ -134,7 +134,7 @@ fn span(object: &Listed) -> Option<(VersionId, VersionId)> {
 
 async fn read_markers(store: &Store, listed: Listed) -> std::io::Result<Vec<Marker>> {
     let name = &listed.name;
-    // No erasure was acknowledged before another upload had its marker.
+    // An erasure is acknowledged only after a complete upload, so a torn upload is never its only marker.
     if span(&listed).is_none() {
         tracing::warn!(object = %name, "ignoring an incomplete upload of erasure markers");
         return Ok(Vec::new());

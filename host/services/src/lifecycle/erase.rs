@@ -121,7 +121,7 @@ impl LifecycleService {
         }
     }
 
-    /// Repeats the erasures of an archive that the cluster has lost.
+    /// Erases the documents that have a marker in the archive, but whose erasure the shard has lost.
     pub(super) async fn repeat_lost_erasures(self, shard: Arc<Shard>) {
         let mut checked = None;
         loop {

@@ -36,7 +36,7 @@ pub struct Find {
     /// The fields for --search, the most important first [default: the whole document, without an index]
     #[arg(long = "in", value_name = "FIELDS", value_delimiter = ',', value_parser = field, requires = "search")]
     search_fields: Vec<String>,
-    /// Sort by these fields, separated by commas. A minus reverses the order, as in -total [default: by key]
+    /// Sort by these fields, separated by commas. A minus reverses the order, as in -total [default: by best match, then by key]
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', allow_hyphen_values = true, value_parser = field)]
     sort: Vec<String>,
     /// Show only these fields, separated by commas

@@ -208,7 +208,7 @@ impl Table {
 
     /// Adds a row.
     pub fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
-        self.rows.push(cells.iter().map(|cell| plain(&cell.to_string())).collect());
+        self.push(cells.iter().map(ToString::to_string));
     }
 }
 

@@ -10,7 +10,7 @@ use crate::tasks::Instant;
 /// Queries with many groups run one at a time.
 static LARGE: Semaphore = Semaphore::const_new(1);
 
-/// What one run of a query may still use.
+/// The deadline of a running query, and its permit for large groups.
 pub struct Allowance {
     deadline: Option<Instant>,
     turn: Option<SemaphorePermit<'static>>,

@@ -69,9 +69,14 @@ pub(super) fn page(api: &Api, name: &CollectionName) -> Result<Markup, Problem> 
     })
 }
 
-/// The fields of the first word index that serves any search, as a list.
+/// Empty if the visitor may not list indexes.
+fn visible(api: &Api, collection: &CollectionName) -> Result<Vec<IndexStatus>, Problem> {
+    Ok(api.get_if_allowed::<IndexList>(&path(collection))?.map(|list| list.indexes).unwrap_or_default())
+}
+
+/// The fields of the first index that has only words, as a list.
 pub(super) fn word_fields(api: &Api, collection: &CollectionName) -> Result<String, Problem> {
-    let known = api.get_if_allowed::<IndexList>(&path(collection))?.map(|list| list.indexes).unwrap_or_default();
+    let known = visible(api, collection)?;
     let of_words = |field: &String| Some(field.strip_prefix("$words(")?.strip_suffix(')')?.to_owned());
     let fields = known.iter().find_map(|index| index.fields.iter().map(of_words).collect::<Option<Vec<_>>>());
     Ok(list_text(&fields.unwrap_or_default()))
@@ -108,7 +113,7 @@ fn state(index: &IndexStatus) -> Markup {
 
 /// Offers the index that a query needs, or shows its progress.
 pub(super) fn offer(api: &Api, collection: &CollectionName, fields: &[String]) -> Result<Markup, Problem> {
-    let known = api.get_if_allowed::<IndexList>(&path(collection))?.map(|list| list.indexes).unwrap_or_default();
+    let known = visible(api, collection)?;
     let words = fields.iter().flat_map(|field| field.split(|next: char| !next.is_ascii_alphanumeric()));
     let mut stem =
         ["by"].into_iter().chain(words.filter(|word| !word.is_empty())).collect::<Vec<_>>().join("-").to_lowercase();

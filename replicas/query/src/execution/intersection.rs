@@ -33,7 +33,7 @@ impl Intersection {
         Self { index, terms: terms.into_iter().map(term).collect() }
     }
 
-    /// Reads from the source once, and returns the number of entries. `None` once that is no longer worth it.
+    /// Reads from the source once, and returns the number of entries. `None` once reading documents is cheaper.
     pub(super) fn read(&mut self, source: &mut dyn Source) -> Result<Option<usize>, Problem> {
         let worth =
             self.ended().map(|term| term.keys.len() * ENTRIES_PER_DOCUMENT).fold(INTERSECTED_ENTRIES_MAX, usize::min);

@@ -23,7 +23,7 @@ use crate::{Found, Index, Source, order};
 pub(super) struct Run {
     pub(super) merge: Merge,
     pub(super) groups: Option<GroupTable>,
-    /// Without one, only the work of each step is limited.
+    /// Without a budget, only the work of each step is limited.
     has_budget: bool,
     matcher: Matcher,
     rows: usize,
@@ -65,8 +65,8 @@ impl Run {
         }
     }
 
-    /// The memory for its groups.
-    pub(super) fn bytes(&self) -> usize {
+    /// The memory of the groups and of the keys that they have counted.
+    pub(super) fn group_bytes(&self) -> usize {
         self.groups.as_ref().map_or(0, |groups| groups.bytes + self.seen.len() * size_of::<u128>())
     }
 
@@ -187,7 +187,7 @@ impl Execution {
             (Some(groups), _) | (None, Matches::Groups(groups, _)) => {
                 groups.add_document(&found.key, Json(found.view.bytes()))?
             }
-            (None, Matches::Page(page)) => page.add(&self.query.0, found),
+            (None, Matches::Page(page)) => page.add(&self.whole.0, found),
             (None, Matches::DistinctCount(keys)) => _ = keys.insert(hash(&found.key)),
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! A checked [`Grouping`].
 
+use std::sync::Arc;
+
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use serde_json::Value;
@@ -13,10 +15,10 @@ use crate::{Find, malformed, quoted};
 /// The default only counts.
 #[derive(Debug, Default)]
 pub(crate) struct Aggregation {
-    /// First those of `by`, then the values.
+    /// First the fields of `by`, then the values.
     pub(super) columns: Vec<Column>,
     /// The list whose elements are the rows.
-    pub(super) list: Option<Path>,
+    pub(super) list: Option<Arc<Path>>,
     offset: Option<Offset>,
     pub(super) sort: Vec<SortColumn>,
     pub(super) limit: usize,
@@ -115,7 +117,7 @@ impl Aggregation {
             return Path::parse(text).map(Input::Document);
         };
         let list = Path::parse(list)?;
-        let is_only_list = *self.list.get_or_insert_with(|| list.clone()) == list && !within.contains("[]");
+        let is_only_list = **self.list.get_or_insert_with(|| list.clone().into()) == list && !within.contains("[]");
         match within.strip_prefix('.') {
             Some(path) if is_only_list => Path::parse(path).map(Input::Element),
             None if is_only_list && within.is_empty() => Ok(Input::Element(Path::ROOT)),

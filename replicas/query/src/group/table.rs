@@ -23,9 +23,9 @@ pub(crate) struct GroupTable {
     by: usize,
     /// For the values of `by`, the cells of the other columns.
     groups: BTreeMap<Vec<u8>, Vec<Cell>>,
-    /// For each column.
+    /// For each column, the number of values of a wrong type.
     skipped: Vec<u64>,
-    /// The next row, and its values of `by`.
+    /// Buffers for the next row: its encoded columns, and its key in `groups`.
     row: Vec<Vec<u8>>,
     group: Vec<u8>,
     pub(crate) rows: u64,
@@ -60,9 +60,9 @@ impl GroupTable {
         let read =
             |path: &Path, from: Json<'_>, out: &mut Vec<u8>| order::push(out, Json(&path.value(key, from)), false);
         self.fill(false, |path, out| read(path, root, out))?;
-        let Some(list) = &self.aggregation.list else { return self.add_row() };
+        let Some(list) = self.aggregation.list.clone() else { return self.add_row() };
         let mut result = Ok(());
-        list.clone().any(key, root, &mut |value| {
+        list.any(key, root, &mut |value| {
             let value = value.unwrap_or(Json::NULL);
             let single = Some(value).filter(|value| !matches!(value.kind(), JsonType::Array | JsonType::Null));
             result = value.elements().chain(single).try_for_each(|element| {

@@ -31,9 +31,9 @@ use super::{COMPARE_EVERY, HEAL_US_MAX, Setup, World};
 use crate::checkers::ledger::Listing;
 
 const PEOPLE: &str = "people";
-/// They expire while their time is extended.
+/// The prefix of the documents that expire while their time is extended.
 pub(super) const GUESTS: &str = "people/guest-";
-/// Is deleted, edited and robbed of its history at the same time.
+/// Clients delete this document, edit it and erase its history, all at the same time.
 pub(super) const RETURNING: &str = "people/returning";
 const EXTENDED: &str = "2999-01-01T00:00:00Z";
 /// The chance that a client begins something in a tick.
@@ -63,7 +63,6 @@ struct Ledger {
 
 pub(super) struct Removals {
     random: StdRng,
-
     /// The number of the person who is erased next.
     next: u32,
     ledger: Arc<Mutex<Ledger>>,
@@ -248,7 +247,6 @@ impl World {
     fn first_open_removal(&self, listed: &[Listing]) -> Option<String> {
         let voters = |city: &Self| Vec::from_iter(city.voters().into_iter().filter_map(|at| city.machines[at].node()));
         let nodes: Vec<_> = self.cities().flat_map(voters).collect();
-
         for (at, fate) in self.cities().flat_map(|city| &city.removals).flat_map(|it| it.ledger.lock().fates.clone()) {
             let edges = self
                 .cities()

@@ -184,7 +184,7 @@ impl<'a> LinkFeed<'a> {
             return Ok(None);
         }
         let end = self.cut.end().scn;
-        let keys = keys_after.map(|keys| self.keys((keys, end), true)).transpose()?;
+        let mut keys = keys_after.map(|keys| self.keys((keys, end), true)).transpose()?;
         let up_to = keys.as_ref().map_or(end, |keys| keys.complete_to);
         let Entries { units, mut more, awaits_shards } = self.entries(after, up_to)?;
         // Read after the entries. An entry up to here may also stand for earlier ones of its document, which are deleted.
@@ -209,14 +209,11 @@ impl<'a> LinkFeed<'a> {
             }
             changed.tie(&tied);
         }
+        let announced = keys.as_mut().map(|keys| std::mem::take(&mut keys.announced)).unwrap_or_default();
         let (keys, keys_to) = keys.map(|keys| keys.up_to(if more { to.scn } else { up_to })).unzip();
         let is_piece = changed.documents.values().any(|document| document.is_piece);
-        let delivery = Delivery {
-            documents: self.finish(changed, swept)?,
-            keys: keys.unwrap_or_default(),
-            announced: Vec::new(),
-            is_piece,
-        };
+        let delivery =
+            Delivery { documents: self.finish(changed, swept)?, keys: keys.unwrap_or_default(), announced, is_piece };
         let (to, more) = (Position::Feed { after: to }, more || is_piece || up_to < end);
         Ok(Some(LinkBatch { delivery, to, keys: keys_to, more, is_comparison: false, awaits_shards }))
     }

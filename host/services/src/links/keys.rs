@@ -32,8 +32,8 @@ pub(super) struct StoredKeys {
     /// Also has the SCNs of the answers that do not travel, so that the cursor passes them.
     by_scn: Vec<(Scn, Vec<LinkedKey>)>,
     pub(super) complete_to: Scn,
-    /// The keys that were only announced to the source itself.
-    announced: Vec<AnnouncedKey>,
+    /// The keys that were only announced to the source itself. A batch that passes them must carry them, because their pieces follow.
+    pub(super) announced: Vec<AnnouncedKey>,
 }
 
 impl StoredKeys {
@@ -244,4 +244,38 @@ fn is_other_commit(own: &Answer, theirs: &Answer) -> bool {
     let versions: BTreeMap<_, _> = own.documents.iter().map(|outcome| (&outcome.at, &outcome.version)).collect();
     own.scn != theirs.scn
         || theirs.documents.iter().any(|it| versions.get(&it.at).is_some_and(|own| **own != it.version))
+}
+
+#[cfg(test)]
+mod tests {
+    use skerry_channel::pull::Position;
+    use skerry_model::{Origin, Timeline, VersionId};
+    use skerry_store::simulated::Disk;
+    use skerry_store::{Batch, Durability, LogDb as _};
+
+    use super::*;
+    use crate::consensus::state_machine::Progress;
+    use crate::links::feed::Budget;
+    use crate::shard::catalog::Catalog;
+    use crate::sync::cut::Cut;
+
+    /// A third cluster pulls after the relay has heard an announcement, and before the relay has the pieces.
+    #[test]
+    fn a_batch_carries_the_announcements_that_it_passes() {
+        let (rows, mut batch, name, scn) = (Disk::new(1).log(), Batch::new(), hash(&"payment"), Scn::at_millis(5));
+        batch.put(
+            answer::key(name),
+            answer::encode(&StoredAnswer { request: name, result: Err(Problem::unavailable(Outcome::Unknown, "")) }),
+        );
+        batch.put(answer::age_key(scn, name), answer::encode_age(1));
+        rows.commit(batch, Durability::Synced).unwrap();
+        let shards = [(Progress { scn, resolved: scn, ..Progress::default() }, &rows as &dyn OrderedStore)];
+        let (catalog, [timeline, reader]) = (&Catalog::default(), [[1; 16], [2; 16]].map(Timeline::from_bytes));
+        let (own_name, budget) = (Origin::core(), Budget::new(LINK_BATCH_BYTES_MAX));
+        let mut feed =
+            LinkFeed { cut: Cut(&shards), catalog, own_name, timeline, reader, now_ms: 0, compared: Scn::ZERO, budget };
+        let batch = feed.batch(&Position::Feed { after: VersionId::ZERO }, Some(Scn::ZERO)).unwrap();
+        assert_eq!((batch.keys, batch.delivery.is_piece), (Some(scn), false));
+        assert_eq!(Vec::from_iter(batch.delivery.announced.iter().map(|it| it.key.name)), [name]);
+    }
 }

@@ -231,6 +231,7 @@ impl LinkService {
             let has_news = is_comparison
                 || !documents.is_empty()
                 || !delivery.keys.is_empty()
+                || !delivery.announced.is_empty()
                 || delivery.is_piece
                 || sends_catalog(question, known, &catalog)
                 || (awaits_removals && knows_removals(&catalog));

@@ -22,6 +22,7 @@ use tower::{Service, service_fn};
 use crate::access::{Admission, Principal};
 use crate::guard::Guard;
 use crate::openapi::assert_shared_status;
+use crate::priority::PRIORITIES;
 use crate::problem::ProblemResponse;
 use crate::rounding;
 use crate::routes::{DOCUMENT, DocumentRoutes, QUERY, QueryHandler, queried_collection};
@@ -101,6 +102,7 @@ impl Dispatcher {
     async fn dispatch(&self, mut request: Request, client: Option<&Client>, admission: Admission) -> Response {
         let Admission { principal, tenure } = admission;
         let (method, began) = (request.method().clone(), Instant::now());
+        let is_background = PRIORITIES.classify(request.headers());
         let (route, responding): (_, BoxFuture<'_, _>) = if let Some(documents) = &self.documents
             && let Some(at) = document_of(&request)
         {
@@ -114,7 +116,8 @@ impl Dispatcher {
             if let Some(tenure) = tenure {
                 request.extensions_mut().insert(tenure);
             }
-            return self.route(request, client).await;
+            let routing = self.route(request, client);
+            return if is_background { Box::pin(PRIORITIES.in_background(routing)).await } else { routing.await };
         };
         let response = responding.await.unwrap_or_else(IntoResponse::into_response);
         if cfg!(debug_assertions) {

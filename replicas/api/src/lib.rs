@@ -42,6 +42,9 @@ pub mod openapi;
 pub mod origin;
 #[cfg(feature = "http")]
 pub mod payload;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod priority;
 pub mod problem;
 pub mod proxy;
 pub mod queries;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
+use skerry_api::priority::PRIORITIES;
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Match};
@@ -100,7 +101,7 @@ impl LifecycleService {
                     .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
                     .unwrap_or(None))
             };
-            self.documents.rewrite(shard, &ids, Arc::new(delete)).await?;
+            PRIORITIES.in_background(self.documents.rewrite(shard, &ids, Arc::new(delete))).await?;
             let Some(cursor) = page.cursor else { break };
             find.cursor = Some(cursor);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue};
+use axum::http::header::{CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue};
 use axum::http::{Method, StatusCode};
 use bytes::{Bytes, BytesMut};
 use percent_encoding::percent_decode_str;
@@ -88,14 +88,12 @@ impl Request {
         &self,
         http: &reqwest::Client,
         node: &str,
-        authorization: Option<&HeaderValue>,
+        common: &HeaderMap,
         left: Option<Duration>,
     ) -> Result<Answer, Error> {
         let timeout = left.unwrap_or(self.timeout);
         let mut headers = self.headers.clone();
-        if let Some(token) = authorization {
-            headers.insert(AUTHORIZATION, token.clone());
-        }
+        headers.extend(common.clone());
         let request = http.request(self.method.clone(), format!("{node}{}", self.path)).headers(headers);
         let exchange = async {
             let sent = request.body(self.body.clone()).send().await;

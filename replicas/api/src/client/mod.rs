@@ -31,6 +31,7 @@ use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{AUTHORIZATION, HeaderMap};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use skerry_model::document::View;
@@ -72,7 +73,8 @@ pub struct Client {
     tls: Arc<ClientConfig>,
     nodes: Arc<[String]>,
     preferred: Arc<AtomicUsize>,
-    authorization: Option<HeaderValue>,
+    /// Sent with every request.
+    headers: HeaderMap,
     retries: usize,
     timeout: Option<Duration>,
     notice: Option<fn(&str)>,
@@ -124,7 +126,7 @@ impl Client {
             tls: Arc::new(tls),
             nodes: nodes.into(),
             preferred: Arc::default(),
-            authorization: token.map(bearer).transpose()?,
+            headers: token.map(bearer).transpose()?.into_iter().map(|token| (AUTHORIZATION, token)).collect(),
             retries: 0,
             timeout: None,
             notice: None,
@@ -162,6 +164,14 @@ impl Client {
     #[must_use]
     pub fn waiting_for_core(self) -> Self {
         Self { wait_query: "?wait=core", ..self }
+    }
+
+    /// Lets its requests yield to those of other clients.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_background(mut self) -> Self {
+        self.headers.extend([crate::priority::BACKGROUND.clone()]);
+        self
     }
 
     /// The path of a write or a commit, with its query.
@@ -746,7 +756,7 @@ impl Client {
         let mut failed: Option<Error> = None;
         for at in (0..self.nodes.len()).map(|step| (preferred + step) % self.nodes.len()) {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            match request.send(&self.http, &self.nodes[at], self.authorization.as_ref(), left).await {
+            match request.send(&self.http, &self.nodes[at], &self.headers, left).await {
                 // The answer of a node says more than a failed connection. Otherwise the first error counts.
                 Err(error) if error.is_of_this_node(request.only_reads) => {
                     let is_better =

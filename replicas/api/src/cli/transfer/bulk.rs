@@ -49,6 +49,7 @@ impl BulkChange<'_> {
         is_dry_run: bool,
         output: Output,
     ) -> Result<(), Error> {
+        let source = Matches { client: &source.client.clone().in_background(), ..source };
         let (target, verbs) = match self {
             Self::Delete => (source.collection, ["delete", "deleted"]),
             Self::Patch(_) => (source.collection, ["patch", "patched"]),

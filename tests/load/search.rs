@@ -19,6 +19,8 @@ const COUNTS: [u32; 2] = [100_000, 1_000_000];
 const SHOPS: u32 = 1_000;
 /// Searches ask for the most frequent words, each of which is in 1 to 6 % of the texts.
 const SEARCHED_WORDS: u32 = 100;
+/// The default engine of MongoDB 8.3 needs eight times as long for these sums.
+const CLASSIC_ENGINE: &str = "--setParameter=internalQueryFrameworkControl=forceClassicEngine";
 const ROUND: Duration = Duration::from_secs(2);
 
 /// The text has a word of its own, and 19 of 50,000 others by Zipf's law, without the stop words.
@@ -54,7 +56,7 @@ struct Servers {
 
 impl Servers {
     fn filled(count: u32) -> Self {
-        let (mongo, skerry) = (MongoDb::start(), Cluster::start(Binaries::release(), 1, 1));
+        let (mongo, skerry) = (MongoDb::start_with(&[CLASSIC_ENGINE]), Cluster::start(Binaries::release(), 1, 1));
         let path = skerry.folder().join("orders.jsonl");
         let mut file = BufWriter::new(std::fs::File::create(&path).unwrap());
         for batch in Vec::from_iter(0..count).chunks(5_000) {

@@ -25,11 +25,18 @@ impl MongoDb {
     /// Starts the program that SKERRY_MONGOD names, or `mongod` on the PATH. conda-forge has the package `mongodb`.
     #[must_use]
     pub fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    #[must_use]
+    pub fn start_with(further: &[&str]) -> Self {
         let program = std::env::var("SKERRY_MONGOD").unwrap_or_else(|_| "mongod".to_owned());
         Command::new(&program).arg("--version").output().expect("mongod is on the PATH, or SKERRY_MONGOD names it");
         let (folder, port) = (tempfile::tempdir().expect("there is a temporary folder"), free_port());
         let mut options = vec![format!("--dbpath={}", folder.path().display()), format!("--port={port}")];
-        options.extend(["--bind_ip=127.0.0.1", "--nounixsocket", "--quiet"].map(String::from));
+        options.extend(
+            ["--bind_ip=127.0.0.1", "--nounixsocket", "--quiet"].iter().chain(further).map(ToString::to_string),
+        );
         let (process, address) = (Process::start(&program, &options), SocketAddr::from(([127, 0, 0, 1], port)));
         let connection = until("MongoDB", || TcpStream::connect(address).ok());
         Self { address, connection, _process: process, _folder: folder }

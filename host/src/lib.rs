@@ -9,9 +9,9 @@ pub mod cli;
 pub use skerry_host_fusion as fusion;
 pub use skerry_host_node::{lost_quorum, membership, node};
 pub use skerry_host_server::{api, cache, server, telemetry};
-#[doc(hidden)]
-pub use skerry_host_services::lifecycle;
 pub use skerry_host_services::{access, archive, documents, evaluator, links, plugins, queries, sync, transactions};
+#[doc(hidden)]
+pub use skerry_host_services::{attachments, lifecycle};
 pub use skerry_host_shard::{messages, shard};
 
 pub mod consensus {

@@ -15,6 +15,6 @@ pub mod telemetry;
 use skerry_host_fusion as fusion;
 use skerry_host_node::{consensus, env, membership, node};
 use skerry_host_services::{
-    access, archive, documents, evaluator, lifecycle, links, plugins, queries, sync, transactions,
+    access, archive, attachments, documents, evaluator, lifecycle, links, plugins, queries, sync, transactions,
 };
 use skerry_host_shard::{evaluate, messages, shard};

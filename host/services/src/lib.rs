@@ -8,6 +8,8 @@
 
 pub mod access;
 pub mod archive;
+#[doc(hidden)]
+pub mod attachments;
 pub mod documents;
 pub mod evaluator;
 #[doc(hidden)]

@@ -44,7 +44,7 @@ pub(super) enum Backup {
     /// List the backups of the running cluster, or everything in an archive
     #[command(after_help = "Example:\n  skerry backup list")]
     List(Source),
-    /// Prove that the archive can be restored: restores it into a temporary folder, and deletes that afterwards
+    /// Prove that the archive can be restored: restores it into a temporary folder, reads all attachments, and deletes the folder
     #[command(after_help = "Example:\n  skerry backup verify")]
     Verify(Verify),
     /// Delete backups and logs that are too old. Restore points stay
@@ -265,7 +265,8 @@ fn list(backups: &Backups) -> String {
 impl Verify {
     async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let folder = self.scratch.folder()?;
-        let target = Target::copy(copy::free_addresses().await?);
+        let addresses = copy::free_addresses().await?;
+        let target = Target::copy(addresses);
         let moment = restore::parse_moment(self.at.as_deref())?;
         let expected = match (&self.source.from, &moment) {
             (None, MomentText::End) => client.backups().await?.archived_to,
@@ -283,6 +284,17 @@ impl Verify {
             let short = Error::Short { until };
             restore::note_damage(&archive, &short, output).await;
             return Err(short);
+        }
+        let files = folder
+            .during(Box::pin(async {
+                let copy = copy::RunningCopy::start(&data, addresses, self.source.key()?).await?;
+                let verified = super::attachments::verify(&copy.client, output).await;
+                copy.stop().await;
+                Ok::<_, Error>(verified?)
+            }))
+            .await??;
+        if files > 0 {
+            output.note(&format!("verified attachments: {files}"));
         }
         if moment == MomentText::End
             && let Err(error) = archive.prove(restored.scn, SystemClock.now_ms()).await

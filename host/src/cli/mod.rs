@@ -1,6 +1,7 @@
 //! The `skerry` command line. Data goes to standard output, everything else to standard error. A command that fails
 //! prints one sentence and exits with 1; wrong arguments exit with 2.
 
+mod attachments;
 mod backup;
 mod bench;
 mod bulk;
@@ -70,6 +71,13 @@ enum Command {
     Put(Put),
     #[command(after_help = "Example:\n  skerry delete items lantern")]
     Delete(Delete),
+    #[command(after_help = "Example:\n  skerry attach orders 17 /photo roof.jpg")]
+    Attach(skerry_api::cli::attachments::Attach),
+    #[command(after_help = "Example:\n  skerry attachment orders 17 /photo --out roof.jpg")]
+    Attachment(skerry_api::cli::attachments::ReadAttachment),
+    /// Set, show and verify the store of attached files
+    #[command(subcommand, after_help = "Example:\n  skerry attachments status")]
+    Attachments(attachments::Attachments),
     #[command(after_help = "Example:\n  skerry txn transfer.json --key 17")]
     Txn(skerry_api::cli::Txn),
     #[command(visible_aliases = ["ls", "list"], after_help = "Example:\n  skerry scan items --prefix lan")]
@@ -286,6 +294,9 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::Get(get) => get.run(&client()?, output).await?,
         Command::Put(put) => put.run(&client()?, output).await?,
         Command::Delete(delete) => delete.run(&client()?, output).await?,
+        Command::Attach(attach) => attach.run(&client()?, output).await?,
+        Command::Attachment(read) => read.run(&client()?, output).await?,
+        Command::Attachments(command) => command.run(&client()?, output).await?,
         Command::Txn(txn) => txn.run(&client()?, output).await?,
         Command::Scan(scan) => scan.run(&client()?, output).await?,
         Command::Watch(watch) => watch.run(&client()?, output).await?,

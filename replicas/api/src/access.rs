@@ -29,6 +29,7 @@ use skerry_model::{ClusterId, CollectionName, Nonce, Origin, PublicKey};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use crate::attachments::routes::is_download;
 use crate::limits::{TENURE_CHECKED_EVERY, TENURE_PAUSE_MIN};
 use crate::routes::queried_collection;
 use crate::serve::{Client, set_anonymous};
@@ -491,7 +492,8 @@ async fn identify(
     let mut headers = headers.get_all(AUTHORIZATION).iter();
     let Some(header) = headers.next() else {
         let detail = "this server needs a token: send it as `Authorization: Bearer …`, or set SKERRY_TOKEN";
-        let is_stream = method == Method::GET && (uri.path() == AUTOMERGE || has_events(uri.path()));
+        let is_stream =
+            method == Method::GET && (uri.path() == AUTOMERGE || has_events(uri.path()) || is_download(uri.path()));
         let ticket = ticket_in(uri).filter(|_| is_stream);
         return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(invalid_ticket);
     };
@@ -579,6 +581,10 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         ["v1", "collections", collection, "indexes"] if is_read => {
             Needed::Right(Right::Read(Some(Entry { collection: collection.parse()?, prefix: String::new() })))
         }
+        // The service checks the document of a file.
+        ["v1", "attachments", "transfers", ..] => Needed::Credentials,
+        ["v1", "collections", collection, "documents", _, "attachments"] => Needed::SomeWrite(collection.parse()?),
+        ["v1", "collections", collection, "documents", _, "attachments", _] => Needed::Some(Some(collection.parse()?)),
         ["v1", "sync", "ticket"] if !is_read => Needed::Some(None),
         ["v1", "collections", collection, "documents", key]
         | ["v1", "collections", collection, "documents", key, "conflicts" | "operations" | "history"] => {

@@ -5,6 +5,8 @@
 
 #[cfg(feature = "http")]
 pub mod access;
+#[doc(hidden)]
+pub mod attachments;
 pub mod bodies;
 #[cfg(feature = "http")]
 pub mod cbor;

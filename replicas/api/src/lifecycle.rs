@@ -45,6 +45,8 @@ pub struct RemainingCopy {
 pub enum Holder {
     Node,
     Archive,
+    /// The store of attachments.
+    Store,
     Cluster,
     Edge,
 }

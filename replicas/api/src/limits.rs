@@ -185,3 +185,10 @@ const _: () = assert!(ANSWER_BYTES_MAX > PLUGIN_BYTES_MAX);
 
 /// The longest ETag that a write names as its base, in bytes.
 pub const BASE_BYTES_MAX: usize = 1_024;
+
+/// How long a part of a file waits for memory. Meanwhile it holds memory that documents need too.
+#[cfg(feature = "http")]
+pub(crate) const FILE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client waits for one part of a file. That is enough for 30 kbit/s.
+#[cfg(feature = "http")]
+pub(crate) const FILE_PART_TIMEOUT: Duration = Duration::from_secs(300);

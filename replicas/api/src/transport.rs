@@ -141,6 +141,13 @@ impl Transport {
         Self { route, parts: Pace::new(route.bytes_max) }
     }
 
+    /// The same, with parts so short that other requests hardly wait behind them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_background(route: FrameRoute) -> Self {
+        Self { route, parts: Pace::in_background(route.bytes_max) }
+    }
+
     /// Sends a frame, in parts if it is long, and waits until the answer begins.
     ///
     /// # Errors
@@ -204,9 +211,7 @@ impl Transport {
             };
             match receipt {
                 Ok(FrameReceived { received }) => {
-                    if part > 0 {
-                        self.parts.went(part, part, began.elapsed());
-                    }
+                    self.parts.went(part, end - at, began.elapsed());
                     if received > at {
                         pauses = self.pauses();
                     } else if received < at {

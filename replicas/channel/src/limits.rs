@@ -87,6 +87,8 @@ pub const PACE_BYTES_MIN: usize = 4 << 10;
 pub const PACE_QUICK: Duration = Duration::from_secs(3);
 /// After a slower message, the next ones are smaller.
 pub const PACE_SLOW: Duration = Duration::from_secs(10);
+/// How long a message of a transfer in the background may occupy the line.
+pub(crate) const BACKGROUND_DELAY_MAX: Duration = Duration::from_millis(300);
 
 /// The length of a name in a message of automerge-repo's protocol.
 pub const CLIENT_NAME_CHARS_MAX: usize = 200;

@@ -1,22 +1,31 @@
 //! Adapts the size of messages to the speed of a connection. After a slow message the next one is smaller, so that a broken
 //! connection loses little. After a fast one it may be larger.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::limits::{PACE_BYTES_FIRST, PACE_BYTES_MIN, PACE_QUICK, PACE_SLOW};
+use crate::limits::{BACKGROUND_DELAY_MAX, PACE_BYTES_FIRST, PACE_BYTES_MIN, PACE_QUICK, PACE_SLOW};
 
 /// The target size of a message, within bounds.
 #[derive(Debug)]
 pub struct Pace {
     bytes: AtomicUsize,
     max: AtomicUsize,
+    /// For traffic in the background: the shortest time of a message, in microseconds.
+    round_trip_us: Option<AtomicU64>,
 }
 
 impl Pace {
     #[must_use]
     pub fn new(max: usize) -> Self {
-        Self { bytes: PACE_BYTES_FIRST.min(max).into(), max: max.into() }
+        Self { bytes: PACE_BYTES_FIRST.min(max).into(), max: max.into(), round_trip_us: None }
+    }
+
+    /// Keeps the time short that a message adds to the queues of a line, as LEDBAT does (RFC 6817).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_background(max: usize) -> Self {
+        Self { round_trip_us: Some(u64::MAX.into()), ..Self::new(max) }
     }
 
     /// How many bytes to send or to ask for.
@@ -26,9 +35,18 @@ impl Pace {
 
     /// Reports that a message of `bytes` took this long. `pace` is the target size with which it was made.
     pub fn went(&self, pace: usize, bytes: usize, took: Duration) {
-        if took > PACE_SLOW {
+        let (quick, slow) = self.round_trip_us.as_ref().map_or((PACE_QUICK, PACE_SLOW), |round_trip_us| {
+            let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+            // The device may be on another line by now.
+            if pace == PACE_BYTES_MIN {
+                round_trip_us.store(took_us, Ordering::Relaxed);
+            }
+            let round_trip = Duration::from_micros(round_trip_us.fetch_min(took_us, Ordering::Relaxed).min(took_us));
+            (round_trip + BACKGROUND_DELAY_MAX / 2, round_trip + BACKGROUND_DELAY_MAX)
+        });
+        if took > slow {
             self.slow_down(pace);
-        } else if took < PACE_QUICK && bytes >= pace / 2 {
+        } else if took < quick && bytes >= pace / 2 {
             self.change(pace, (pace * 2).min(self.max.load(Ordering::Relaxed)));
         }
     }

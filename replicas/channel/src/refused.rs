@@ -128,6 +128,17 @@ pub enum Edit {
     Operation(Bytes, Option<ByteArray<32>>),
 }
 
+impl Edit {
+    #[must_use]
+    pub fn json(&self) -> &[u8] {
+        match self {
+            Self::Put(document) => document.bytes(),
+            Self::Patch(json) | Self::Operation(json, _) => json,
+            Self::Delete => &[],
+        }
+    }
+}
+
 impl Base {
     #[must_use]
     pub const fn view(&self) -> Option<&View> {
@@ -174,12 +185,7 @@ impl RefusedWork {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let of_write = |RefusedWrite { at, base, edit, .. }: &RefusedWrite| {
-            let edit = match edit {
-                Edit::Put(document) => document.bytes().len(),
-                Edit::Patch(json) | Edit::Operation(json, _) => json.len(),
-                Edit::Delete => 0,
-            };
-            FRAME_BYTES + at.key.as_str().len() + base.view().map_or(0, |view| view.bytes().len()) + edit
+            FRAME_BYTES + at.key.as_str().len() + base.view().map_or(0, |view| view.bytes().len()) + edit.json().len()
         };
         2 * FRAME_BYTES
             + self.refusal.kind.len()

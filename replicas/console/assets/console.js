@@ -174,6 +174,7 @@ function show(fresh) {
     draft = null;
   }
   update(page, fresh);
+  page.querySelectorAll("[data-picture]").forEach(drawPicture);
   if (isNewPage && !wasEmpty) {
     scrollTo(0, 0);
     page.querySelector("main").focus({ preventScroll: true });
@@ -216,6 +217,49 @@ function stay(url) {
   history.replaceState(null, "", url);
   // A request that is under way sees the new address when it ends. So the slider has one request at a time.
   if (!loading) load();
+}
+
+// Attachments
+
+/** The width in which pictures are decoded, in pixels. */
+const PICTURE_WIDTH = 640;
+/** The first bytes and the extension of common files. Any other file gets none, so that no click opens it as a page. */
+const SIGNATURES = { "\xff\xd8\xff": ".jpg", "\x89PNG": ".png", GIF8: ".gif", "%PDF": ".pdf" };
+
+const fileAt = async (element) => (await request(element.closest("[data-file]").dataset.file)).blob();
+
+async function drawPicture(place) {
+  const { picture } = place.dataset;
+  delete place.dataset.picture;
+  try {
+    const options = { resizeWidth: PICTURE_WIDTH, resizeQuality: "medium" };
+    const bitmap = await createImageBitmap(await fileAt(place), options).catch(() => null);
+    if (bitmap === null) return place.replaceChildren();
+    const canvas = document.createElement("canvas");
+    Object.assign(canvas, { width: bitmap.width, height: bitmap.height, role: "img", ariaLabel: `Picture ${picture}` });
+    canvas.getContext("2d").drawImage(bitmap, 0, 0);
+    place.replaceChildren(canvas);
+  } catch (error) {
+    // The next refresh of the page tries again.
+    place.dataset.picture = picture;
+    place.textContent = `It cannot be shown: ${error.message}.`;
+  }
+}
+
+async function download(button) {
+  button.ariaBusy = "true";
+  try {
+    const file = await fileAt(button);
+    const start = String.fromCharCode(...new Uint8Array(await file.slice(0, 4).arrayBuffer()));
+    const [, extension = ""] = Object.entries(SIGNATURES).find(([signature]) => start.startsWith(signature)) ?? [];
+    const href = URL.createObjectURL(file);
+    Object.assign(document.createElement("a"), { href, download: button.dataset.download + extension }).click();
+    setTimeout(() => URL.revokeObjectURL(href), PAGE_TIMEOUT_MS);
+  } catch (error) {
+    say(`The file was not downloaded: ${error.message}.`);
+  } finally {
+    button.ariaBusy = null;
+  }
 }
 
 // Events
@@ -372,6 +416,7 @@ addEventListener("click", (event) => {
     notice.replaceChildren();
     page.querySelector("main")?.focus({ preventScroll: true });
   }
+  if (event.target.dataset.download && !event.target.ariaBusy) download(event.target);
   const link = event.target.closest("a");
   if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   event.preventDefault();

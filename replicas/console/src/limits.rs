@@ -70,3 +70,9 @@ pub(crate) const NAMED_EDGES_MAX: usize = 5;
 pub(crate) const WORK_SHOWN_MAX: usize = 20;
 /// Groups on a page: the days of a year fit.
 pub(crate) const GROUPS_SHOWN_MAX: u32 = 400;
+/// Attachments that a page lists.
+pub(crate) const FILES_SHOWN_MAX: usize = 100;
+/// The first ones of these are shown as pictures, if they are any.
+pub(crate) const PICTURES_MAX: usize = 12;
+/// A larger picture is only offered for download.
+pub(crate) const PICTURE_BYTES_MAX: u64 = 20 << 20;

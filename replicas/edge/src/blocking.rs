@@ -2,10 +2,12 @@
 //! answered. Do not use it within a tokio runtime.
 
 use std::io;
+use std::io::Read as _;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use skerry_api::bodies::SyncStatus;
+use skerry_model::attachment::{Attachment, PART_BYTES};
 use skerry_model::request::{Address, Page, Read, Scan, WriteRequest, Written};
 use skerry_model::transaction::{IdempotencyKey, Transaction};
 use skerry_model::{CollectionName, DocumentKey};
@@ -159,6 +161,34 @@ impl Edge {
     ) -> Answer<impl Iterator<Item = Answer<Groups>>> {
         let mut results = self.runtime.block_on(self.edge.watch_groups(collection, request))?;
         Ok(std::iter::from_fn(move || self.runtime.block_on(results.next())))
+    }
+
+    /// Like [`edge::Edge::attach`].
+    ///
+    /// # Errors
+    /// A [`skerry_model::problem::Problem`].
+    pub fn attach(&self, at: Address, mut content: impl io::Read + Send) -> Answer<Attachment> {
+        let parts = std::iter::from_fn(|| {
+            let mut part = Vec::new();
+            (&mut content)
+                .take(PART_BYTES as u64)
+                .read_to_end(&mut part)
+                .map(|bytes| (bytes > 0).then_some(part))
+                .transpose()
+        });
+        self.runtime.block_on(self.edge.attach(at, futures::stream::iter(parts)))
+    }
+
+    /// Like [`edge::Edge::attachment`]. Each step waits for the next part.
+    pub fn attachment(&self, at: Address, name: Attachment) -> impl Iterator<Item = Answer<bytes::Bytes>> {
+        let mut parts = self.edge.attachment(at, name);
+        std::iter::from_fn(move || self.runtime.block_on(parts.next()))
+    }
+
+    /// Like [`edge::Edge::attachment_status`].
+    #[must_use]
+    pub fn attachment_status(&self) -> crate::AttachmentStatus {
+        self.edge.attachment_status()
     }
 
     /// Like [`edge::Edge::explain`].

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use skerry_channel::selection::Selection;
+use skerry_model::CollectionName;
 use skerry_model::memory::{MemoryBudget, ServerKind, TooLittleMemory};
 use skerry_store::disk::FolderDisk;
 
+use crate::attachments::FileOptions;
 use crate::blocking;
 use crate::edge::folder::EdgeOptions;
 use crate::edge::{Edge, OpenError};
@@ -22,6 +24,7 @@ pub struct EdgeBuilder {
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) selection: Option<Selection>,
     pub(crate) app: Option<String>,
+    pub(crate) files: FileOptions,
 }
 
 /// How an edge executes plugins. Results and fuel are the same on all back ends.
@@ -47,6 +50,7 @@ impl Edge {
             token_file: None,
             selection: None,
             app: None,
+            files: FileOptions::default(),
         }
     }
 }
@@ -76,6 +80,18 @@ impl EdgeBuilder {
     /// The name and version of the application, such as `till 2.1`. `skerry replica list` shows its first 100 characters.
     pub fn app(self, app: impl Into<String>) -> Self {
         Self { app: Some(app.into()), ..self }
+    }
+
+    /// Downloads the attachments of a collection as soon as its documents name them, and not only when they are read.
+    pub fn eager_attachments(mut self, collection: CollectionName) -> Self {
+        self.files.eager.insert(collection);
+        self
+    }
+
+    /// The disk space for downloaded attachments, in bytes. The default is 1 GiB.
+    pub fn attachment_cache(mut self, bytes: u64) -> Self {
+        self.files.cache_bytes = bytes;
+        self
     }
 
     /// The memory budget, from which the sizes of caches and buffers derive. The default is 64 MiB.

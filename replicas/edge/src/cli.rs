@@ -25,7 +25,7 @@ use skerry_api::{client, open_files};
 use skerry_channel::enrolment::{EdgeNames, EnrolmentToken};
 use skerry_channel::selection::{BadSelection, Scope, Selection};
 use skerry_model::memory::ServerKind;
-use skerry_model::{Origin, ids};
+use skerry_model::{CollectionName, Origin, ids};
 use skerry_tls::PemFile;
 use tokio_util::sync::CancellationToken;
 
@@ -36,9 +36,9 @@ use crate::edge::folder::{self, CoreTrust, EdgeOptions};
 use crate::edge::{Edge, OpenError};
 use crate::enrolment::{self, Enrolment};
 use crate::http::{self, TokenStore};
-use crate::limits;
 use crate::owner::Stopped;
 use crate::replica;
+use crate::{AttachmentStatus, EdgeBuilder, limits};
 
 /// The edges that a command talks to without `--url`: the first one that answers. `skerry-edge serve` listens on port
 /// 7500, and the first edge of `skerry dev` on 7501.
@@ -87,6 +87,12 @@ enum Command {
     Put(cli::Put),
     /// Delete a document
     Delete(cli::Delete),
+    #[command(after_help = "Example:\n  skerry-edge attach orders 17 /photo roof.jpg")]
+    Attach(cli::attachments::Attach),
+    #[command(after_help = "Example:\n  skerry-edge attachment orders 17 /photo --out roof.jpg")]
+    Attachment(cli::attachments::ReadAttachment),
+    /// Show the progress of uploads, and of eager downloads
+    Attachments,
     #[command(after_help = "Example:\n  skerry-edge txn order.json --key order-17")]
     Txn(cli::Txn),
     /// List the documents of a collection, or the collections
@@ -158,6 +164,12 @@ struct Serve {
     #[arg(long, default_value_t = limits::KEPT_BYTES_MAX, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(..=limits::KEPT_BYTES_MAX))]
     kept_bytes: u64,
+    /// Download the attachments of this collection before they are read. Repeat the option for more
+    #[arg(long, value_name = "COLLECTION")]
+    eager_attachments: Vec<CollectionName>,
+    /// Disk space for downloaded attachments, such as 500MB [default: 1GiB]
+    #[arg(long, value_name = "SIZE", value_parser = memory::size)]
+    attachment_cache: Option<u64>,
     #[command(flatten)]
     memory: MemoryArguments,
     /// Start although the disk has damaged the journal. The file is kept as a copy, and unsent changes behind the damage are
@@ -299,7 +311,7 @@ fn command_line() -> clap::Command {
     let mut all = all.mut_subcommand("conflicts", |conflicts| conflicts.mut_subcommands(with_own_name));
     all.build();
     // An edge keeps only the newest versions.
-    let all = ["get", "scan", "export", "find"]
+    let all = ["get", "attachment", "scan", "export", "find"]
         .into_iter()
         .fold(all, |all, read| all.mut_subcommand(read, |command| cli::without_options(command, &["as_of"])));
     // With `serve`, token and authority are those for the core.
@@ -364,13 +376,23 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
         Command::Put(put) => Ok(put.run(&client()?, output).await?),
         Command::Txn(txn) => Ok(txn.run(&client()?, output).await?),
         Command::Delete(delete) => Ok(delete.run(&client()?, output).await?),
+        Command::Attach(attach) => Ok(attach.run(&client()?, output).await?),
+        Command::Attachment(read) => Ok(read.run(&client()?, output).await?),
+        Command::Attachments => Ok(output.show(&client()?.attachment_status().await?, transfers)?),
         Command::Scan(scan) => Ok(scan.run(&client()?, output).await?),
         Command::Find(find) => Ok(find.run(&client()?, output).await?),
         Command::Watch(watch) => Ok(watch.run(&client()?, output).await?),
         Command::Index(index) => Ok(index.run(&client()?, output).await?),
         Command::Import(import) => Ok(import.run(&client()?, output).await?),
         Command::Export(export) => Ok(export.run(&client()?, output).await?),
-        Command::Status => Ok(output.show(&client()?.sync_status().await?, people)?),
+        Command::Status => {
+            output.show(&client()?.sync_status().await?, people)?;
+            // An older edge has no attachments.
+            if let Ok(AttachmentStatus { unsent: unsent @ 1.., .. }) = client()?.attachment_status().await {
+                output.note(&format!("unsent attachments: {unsent}, see `skerry-edge attachments`"));
+            }
+            Ok(())
+        }
         Command::Conflicts(conflicts) => Ok(conflicts.run(&client()?, output).await?),
         Command::Sync => Ok(output.show(&patiently("syncing", client()?.sync_now()).await?, people)?),
         Command::Offline => {
@@ -446,6 +468,8 @@ impl Serve {
             Some(selection) => builder.selection(selection),
             None => builder,
         };
+        let builder = self.eager_attachments.iter().cloned().fold(builder, EdgeBuilder::eager_attachments);
+        let builder = self.attachment_cache.into_iter().fold(builder, EdgeBuilder::attachment_cache);
         let builder = match &remote.token {
             Some(file) => builder.token_file(file.path()),
             None => builder,
@@ -544,6 +568,11 @@ fn people(status: &SyncStatus) -> String {
     }
     lines.extend(error.iter().map(|error| format!("error        {}", cli::plain(error))));
     lines.join("\n")
+}
+
+fn transfers(AttachmentStatus { unsent, unsent_bytes, missing, stored_bytes, error, .. }: &AttachmentStatus) -> String {
+    let error = error.as_ref().map(|error| format!("\nerror    {}", cli::plain(error))).unwrap_or_default();
+    format!("unsent   {unsent}, {unsent_bytes} bytes to go\nmissing  {missing}\nstored   {stored_bytes} bytes{error}")
 }
 
 #[cfg(test)]

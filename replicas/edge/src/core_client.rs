@@ -148,6 +148,14 @@ impl CoreClient {
         self.first_answer(|url| wire.exchange_envelope(url, body.clone(), silence)).await
     }
 
+    pub(crate) async fn exchange_file(&self, frame: Bytes) -> Result<Bytes, Error> {
+        let wire = self
+            .wire
+            .envelopes()
+            .ok_or_else(|| Error::Unreachable { url: self.url(), source: "the wire carries no files".into() })?;
+        self.first_answer(|url| wire.exchange_file(url, frame.clone())).await
+    }
+
     /// Whether the wire carries the additions of messages.
     pub(crate) fn has_envelopes(&self) -> bool {
         self.wire.envelopes().is_some()

@@ -21,6 +21,7 @@ use skerry_model::{CollectionName, DocumentKey};
 use skerry_store::disk::DiskMonitor;
 use tokio::sync::{Semaphore, watch};
 
+use crate::attachments::{FileOptions, Files, Surroundings};
 use crate::changes::Changes;
 use crate::core_client::{self, CoreClient};
 use crate::limits;
@@ -32,6 +33,7 @@ use crate::sync::{self, Exchange};
 use crate::sync_loop::{LinkState, SyncLoop};
 use crate::wire::Wire;
 
+mod attachments;
 mod bulk;
 mod feed;
 #[cfg(not(target_family = "wasm"))]
@@ -132,6 +134,7 @@ pub struct Edge {
     disk: Arc<DiskMonitor>,
     memory: MemoryBudget,
     live_queries: LiveQueries,
+    files: Arc<Files>,
 }
 
 impl Edge {
@@ -140,10 +143,10 @@ impl Edge {
     /// # Errors
     /// [`OpenError`].
     pub fn assemble(parts: Parts) -> Result<Self, OpenError> {
-        Self::assemble_selecting(parts, None, None)
+        Self::assemble_selecting(parts, None, None, FileOptions::default())
     }
 
-    /// Like [`Edge::assemble`], with a selection in place of the subscription, and the name of the application.
+    /// Like [`Edge::assemble`], with a selection in place of the subscription, the name of the application, and attachments.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -152,18 +155,20 @@ impl Edge {
         parts: Parts,
         selection: Option<Selection>,
         app: Option<String>,
+        files: FileOptions,
     ) -> Result<Self, OpenError> {
-        Self::assemble_within(parts, selection, app, MemoryBudget::standard(ServerKind::Edge))
+        Self::assemble_within(parts, selection, app, files, MemoryBudget::standard(ServerKind::Edge))
     }
 
     fn assemble_within(
         parts: Parts,
         selection: Option<Selection>,
         app: Option<String>,
+        files: FileOptions,
         memory: MemoryBudget,
     ) -> Result<Self, OpenError> {
         let Parts { replica: options, cores, wire, runs, disk } = parts;
-        let core = CoreClient::new(wire, &cores)?;
+        let (core, for_files) = (CoreClient::new(Arc::clone(&wire), &cores)?, CoreClient::new(wire, &cores)?);
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
         let resolvers = Arc::clone(&options.resolvers);
         let memoized = Arc::new(Memoized::new(Arc::clone(&resolvers)));
@@ -173,7 +178,7 @@ impl Edge {
             replica.select(selection)?;
             replica.commit()?;
         }
-        let reader = replica.reader();
+        let (reader, stored_files) = (replica.reader(), replica.stored_files()?);
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
         let (line, activity) = (Arc::new(LineSpeed::new(memory.bytes())), Arc::default());
         let scheduler = Scheduler::start(owner.clone(), reader.clone());
@@ -190,6 +195,16 @@ impl Edge {
         let (link, online, retry) =
             (watch::Sender::new(LinkState::default()), watch::Sender::new(true), watch::Sender::new(0));
         let renewed = watch::Sender::new(());
+        let surroundings = Surroundings {
+            owner: owner.clone(),
+            reader: reader.clone(),
+            core: for_files,
+            clock: Arc::clone(&exchange.clock),
+            random: Arc::clone(&random),
+            disk: Arc::clone(&disk),
+            online: online.subscribe(),
+            link: link.subscribe(),
+        };
         let sync_loop = SyncLoop {
             renewed: renewed.clone(),
             exchange: exchange.clone(),
@@ -214,6 +229,7 @@ impl Edge {
             disk,
             memory,
             live_queries: LiveQueries::default(),
+            files: Files::start(surroundings, files, stored_files),
         })
     }
 
@@ -455,7 +471,7 @@ impl Edge {
     }
 
     /// Sends all unsent changes to the core and pulls to the end of the core's change feed. The background sync continues
-    /// at the same time. Changes that are written meanwhile may remain unsent.
+    /// at the same time. Changes that are written meanwhile may remain unsent. Then it uploads the attachments that the core names.
     ///
     /// # Errors
     /// [`sync::Error`]; everything that was synced before the error is kept.
@@ -474,6 +490,11 @@ impl Edge {
             Ok(()) => {
                 self.link.send_replace(LinkState::up());
                 self.retry.send_modify(|attempts| *attempts += 1);
+                let failed = |Problem { kind, detail, .. }| {
+                    let detail = format!("the documents are synced, but not an attachment of {detail}");
+                    sync::Error::Refused(message::Refusal { kind: kind.name().to_owned(), detail })
+                };
+                Box::pin(self.files.upload_all()).await.map_err(failed)?;
                 Ok(self.status())
             }
             Err(error) => Err(error),

@@ -32,6 +32,7 @@ use skerry_model::{CollectionName, DocumentKey, TokenName};
 use crate::edge::Edge;
 use crate::limits;
 
+mod attachments;
 mod changes;
 mod deprecated;
 mod metrics;
@@ -73,7 +74,7 @@ fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         return Ok(needed);
     }
     Ok(Needed::Right(match (method.is_safe(), &path[..]) {
-        (true, ["v1", "sync", "status" | "subscription"]) => Right::Monitor,
+        (true, ["v1", "sync", "status" | "subscription" | "attachments"]) => Right::Monitor,
         (true, ["v1", "changes"]) => Right::Read(part_in_query(uri, None)?),
         _ => Right::Admin,
     }))
@@ -102,6 +103,7 @@ fn dispatcher(edge: Edge, tokens: TokenStore, access: Access, allowed: Allowed, 
         .with_state(edge.clone());
     let all = own
         .merge(changes::routes(edge.clone()))
+        .merge(attachments::routes(edge.clone()))
         .merge(tokens::routes(tokens))
         .merge(stranded::routes(edge.clone()))
         .merge(metrics::routes(edge.clone(), shared))
@@ -142,6 +144,7 @@ fn with_description(router: Router, access: &Access) -> Router {
     let mut subscribe = api.put(SUBSCRIPTION, "Chooses the documents that this edge holds");
     subscribe.takes::<SubscriptionBody>().answers::<SubscriptionBody>(200).problems(&[ProblemKind::NotWritableHere]);
     changes::describe_routes(&mut api);
+    attachments::describe_routes(&mut api);
     stranded::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     api.get("/metrics", "The metrics of this edge").answers_as(200, OPEN_METRICS);

@@ -44,6 +44,8 @@
 #![forbid(unsafe_code)]
 
 mod account;
+#[doc(hidden)]
+pub mod attachments;
 #[cfg(not(target_family = "wasm"))]
 pub mod blocking;
 #[cfg(not(target_family = "wasm"))]
@@ -91,9 +93,11 @@ pub use owner::{RunsOn, Stopped};
 pub use replica::{CoreVerdict, FeedDocument, FeedPage, FeedRequest, Receipt, Since, Transacted};
 pub use sync::Error as SyncError;
 
+pub use skerry_api::attachments::bodies::AttachmentStatus;
 pub use skerry_api::bodies::SyncStatus;
 pub use skerry_channel::selection::{BadSelection, Selection};
 pub use skerry_channel::subscription::Subscription;
+pub use skerry_model::attachment::Attachment;
 pub use skerry_model::document::View;
 pub use skerry_model::engine::{Settled, Settlement, Write};
 pub use skerry_model::memory::{MemoryBudget, TooLittleMemory};

@@ -99,6 +99,7 @@ use crate::keys::{self, DocumentId, KeyPart, OutboxSlot, Rows};
 use crate::table::Table;
 
 mod advance;
+pub(crate) mod attachments;
 mod audit;
 mod base;
 mod change_log;

@@ -53,6 +53,9 @@ pub trait Wire: Debug + Send + Sync + 'static {
 /// A [`Wire`] that carries the additions of protocol 3.
 #[doc(hidden)]
 pub trait EnvelopeWire: Send + Sync {
+    /// Carries one step in the transfer of a file.
+    fn exchange_file<'a>(&'a self, url: &'a str, frame: Bytes) -> BoxFuture<'a, Result<Bytes, Error>>;
+
     /// Like [`Wire::exchange`].
     fn exchange_envelope<'a>(
         &'a self,

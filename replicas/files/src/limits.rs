@@ -4,6 +4,8 @@ use skerry_model::limits::DOCUMENT_BYTES_MAX;
 
 /// The longest row or JSON object: twice the largest document, plus 64 KiB for the key, white space and escapes.
 pub const RECORD_BYTES_MAX: usize = 2 * DOCUMENT_BYTES_MAX + (64 << 10);
+/// The Base64 of CouchDB's inline attachments in one object, beyond [`RECORD_BYTES_MAX`].
+pub(crate) const INLINE_BYTES_MAX: usize = 128 << 20;
 /// Columns of a table. Spreadsheets have the same limit.
 pub const COLUMNS_MAX: usize = 16_384;
 /// Bytes that are read at once.

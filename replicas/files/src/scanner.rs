@@ -57,9 +57,10 @@ impl<'a> Scanner<'a> {
         Ok(read > 0)
     }
 
-    /// The offset of the first wanted byte from `offset` on. Also stops at the end, and beyond [`RECORD_BYTES_MAX`].
+    /// The offset of the first wanted byte from `offset` on. Also stops at the end, and after [`RECORD_BYTES_MAX`] more.
     pub(crate) fn find(&mut self, mut offset: usize, is_wanted: impl Fn(u8) -> bool) -> io::Result<usize> {
-        while offset <= RECORD_BYTES_MAX && self.peek(offset)?.is_some() {
+        let last = offset + RECORD_BYTES_MAX;
+        while offset <= last && self.peek(offset)?.is_some() {
             match self.ahead()[offset..].iter().position(|byte| is_wanted(*byte)) {
                 Some(found) => return Ok(offset + found),
                 None => offset = self.end - self.start,

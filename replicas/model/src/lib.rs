@@ -10,6 +10,7 @@
 //! | how documents merge | [`engine`], then [`engine::json`] or [`engine::state`] |
 
 pub mod archive;
+pub mod attachment;
 pub mod automerge_id;
 pub mod bytecode;
 pub mod causes;

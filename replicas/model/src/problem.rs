@@ -91,6 +91,7 @@ pub const NO_BASE: &str =
 
 /// The finer name of [`Problem::erased`], and the kind of such a refusal at an edge.
 pub const ERASED: &str = "erased";
+const PENDING_DETAIL: &str = "the document names the file, but its upload is not complete yet: try again later";
 const ERASED_DETAIL: &str = "the document was erased, and its key takes no write again";
 
 impl ProblemKind {
@@ -175,6 +176,19 @@ impl Problem {
     #[must_use]
     pub fn is_erased(&self) -> bool {
         self.kind == ProblemKind::Refused && self.detail.ends_with(ERASED_DETAIL)
+    }
+
+    /// A file is named, but has not arrived.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn attachment_pending() -> Self {
+        Self::new(ProblemKind::Changed, PENDING_DETAIL)
+    }
+
+    /// Whether a file was read before its upload was complete.
+    #[must_use]
+    pub fn is_attachment_pending(&self) -> bool {
+        self.kind == ProblemKind::Changed && self.detail.ends_with(PENDING_DETAIL)
     }
 
     /// A problem of this kind, without an outcome.

@@ -2,13 +2,14 @@
 //! (ARCHITECTURE.md, "Map").
 
 /// The folders, from the highest to the lowest.
-const ROOMS: [&str; 25] = [
+const ROOMS: [&str; 26] = [
     "cli",
     "cache",
     "server",
     "api",
     "telemetry",
     "lifecycle",
+    "attachments",
     "links",
     "sync",
     "plugins",

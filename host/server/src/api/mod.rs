@@ -1,5 +1,6 @@
 //! The HTTP routes of a core node. The document routes, which edges have as well, are in skerry-api.
 
+mod attachments;
 mod audit;
 mod automerge;
 mod backups;
@@ -51,6 +52,7 @@ use skerry_model::problem::{Outcome, Problem};
 
 use crate::access::AccessService;
 use crate::archive::{self, ArchiveService};
+use crate::attachments::AttachmentService;
 use crate::documents::DocumentService;
 use crate::lifecycle::LifecycleService;
 use crate::links::{LinkOptions, LinkService};
@@ -86,6 +88,13 @@ impl Services {
     pub fn lifecycle(&self) -> LifecycleService {
         let Self { node, documents, queries, archive, access, sync, links, .. } = self.clone();
         LifecycleService { node, documents, queries, archive, access, sync, links }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn attachments(&self) -> AttachmentService {
+        let Self { node, documents, archive, links, .. } = self.clone();
+        AttachmentService { node, documents, archive, links }
     }
 
     pub(crate) fn new(
@@ -167,6 +176,7 @@ pub(crate) fn dispatcher(
         .merge(rules::routes(services.clone()))
         .merge(lifecycle::routes(services.lifecycle()))
         .merge(backups::routes(archive))
+        .merge(attachments::administration(services.attachments()))
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
@@ -179,6 +189,7 @@ pub(crate) fn dispatcher(
     let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())
+        .merge(attachments::transfers(services.attachments()))
         .merge(links::routes(services.clone(), &frames))
         .merge(history::routes(documents.clone()))
         .merge(stranded::routes(services.clone()))

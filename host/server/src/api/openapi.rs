@@ -7,8 +7,9 @@ use skerry_api::routes;
 use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
-    audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history, indexes, issuers,
-    lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, stranded, sync, tickets, tokens,
+    attachments, audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history,
+    indexes, issuers, lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, stranded, sync,
+    tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -33,6 +34,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     restores::describe_routes(&mut api);
     schemas::describe_routes(&mut api);
     lifecycle::describe_routes(&mut api);
+    attachments::describe_routes(&mut api);
     rules::describe_routes(&mut api);
     audit::describe_routes(&mut api);
     sync::describe_routes(&mut api);

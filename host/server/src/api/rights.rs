@@ -20,9 +20,14 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         }
         // These routes check themselves which documents an entry names.
         (_, ["v1", "stranded-documents", ..]) => return Ok(Needed::Credentials),
-        (true, ["v1", "cluster"] | ["v1", "replicas"] | ["v1", "replicas", _] | ["v1", "collections", _, "size"]) => {
-            Right::Monitor
-        }
+        (
+            true,
+            ["v1", "cluster"]
+            | ["v1", "attachments", "store"]
+            | ["v1", "replicas"]
+            | ["v1", "replicas", _]
+            | ["v1", "collections", _, "size"],
+        ) => Right::Monitor,
         (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {
             Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))

@@ -57,7 +57,12 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(links.clone().share_reports());
     tasks.spawn(links.clone().keep_described());
     tasks.spawn(links.clone().salvage_deleted());
-    services.lifecycle().duties().into_iter().for_each(|duty| drop(tasks.spawn(duty)));
+    services
+        .lifecycle()
+        .duties()
+        .into_iter()
+        .chain(services.attachments().duties())
+        .for_each(|duty| drop(tasks.spawn(duty)));
     tasks.spawn(collect_contacts(services.documents.clone(), sync.clone()));
     for (shard, submitted) in node.shards().iter().zip(submitted) {
         tasks.spawn(node.clone().gather(Arc::clone(shard), submitted));

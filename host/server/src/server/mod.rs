@@ -36,7 +36,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::archive;
 use crate::archive::encryption::Key;
 use crate::archive::limits::ARCHIVE_FINISH_TIMEOUT;
-use crate::archive::store::SystemStores;
+use crate::archive::store::{NodeStores, SystemStores};
 use crate::consensus::snapshot::Thresholds;
 use crate::documents::sweep::Retention;
 use crate::env::executor::Threads;
@@ -291,7 +291,7 @@ fn check_folder(data: &Path) -> Result<(), StartError> {
 
 fn node_options(options: &ServeOptions, network: Arc<dyn Network>) -> Result<start::Options, StartError> {
     let folder = |name: &str| make_folder(&options.data.join(name));
-    let stores = SystemStores { key: options.archive_key.clone() };
+    let stores = NodeStores { system: SystemStores { key: options.archive_key.clone() }, data: options.data.clone() };
     let log: Arc<dyn LogDb> = Arc::new(open_log(&folder("log")?)?);
     let state = open_state(&folder("state")?)?;
     let overlay_bytes = Share::Overlay.bytes().min(NODE_OVERLAY_BYTES_MAX);

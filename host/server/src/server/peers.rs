@@ -287,6 +287,9 @@ impl PeerServer {
                     Response::Token(Box::new(done))
                 })
             }
+            Request::ReadIndex if let Some(store) = &with.store => {
+                Response::Audited(Box::new(self.services.attachments().probe(store).await))
+            }
             Request::ReadIndex => reached(self.node().local_read_index(shard).await),
             Request::Reader(from, request) => match node.answer_reader(shard, ReaderId::Node(from), request).await {
                 Ok(reply) => Response::Reader(reply),

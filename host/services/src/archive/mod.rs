@@ -36,6 +36,7 @@ pub mod base;
 mod delegated;
 pub mod encryption;
 mod erasures;
+pub(crate) mod files;
 pub mod folder;
 pub mod inventory;
 pub mod limits;
@@ -194,6 +195,7 @@ struct Inner {
     options: Options,
     /// The store that was opened last, with its URL.
     open: Mutex<Option<(String, Store)>>,
+    files: files::OpenFiles,
     /// In the order of the shards.
     shards: Vec<ShardArchive>,
     /// When the last base backup was complete, in milliseconds since 1970. Only known at the leader of shard 0.
@@ -215,6 +217,7 @@ impl ArchiveService {
             node,
             options,
             open: Mutex::default(),
+            files: files::OpenFiles::default(),
             marked: Mutex::default(),
             shards,
             last_base: Mutex::default(),

@@ -62,6 +62,12 @@ pub trait Stores: Send + Sync + 'static {
     /// # Errors
     /// [`Error::Url`], [`Error::Folder`], [`Error::NoFolder`] and [`Error::Open`].
     fn open(&self, url: &str, is_new: bool) -> Result<Store, Error>;
+
+    /// The URL of this node's folder for attachments.
+    #[doc(hidden)]
+    fn own_folder(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Folders of this machine, and S3 servers with the credentials from the environment (`AWS_ACCESS_KEY_ID` and others).
@@ -85,8 +91,12 @@ impl Stores for SystemStores {
                 } else if !path.is_dir() {
                     return Err(Error::NoFolder { path });
                 }
-                let folder = LocalFileSystem::new_with_prefix(path).map_err(open)?.with_fsync(true);
-                Ok(Store { key: self.key.clone(), ..Store::new(Arc::new(folder), Path::default()) })
+                let folder = LocalFileSystem::new_with_prefix(&path).map_err(open)?.with_fsync(true);
+                Ok(Store {
+                    key: self.key.clone(),
+                    folder: Some(Arc::new(path)),
+                    ..Store::new(Arc::new(folder), Path::default())
+                })
             }
             "s3" if parsed.has_host() => {
                 let bucket = s3::open(url).map_err(open)?;
@@ -95,6 +105,28 @@ impl Stores for SystemStores {
             }
             _ => Err(refused()),
         }
+    }
+}
+
+/// The stores of a node with this data folder.
+#[doc(hidden)]
+pub struct NodeStores {
+    pub system: SystemStores,
+    pub data: PathBuf,
+}
+
+impl NodeStores {
+    /// The default store of attachments in a data folder.
+    pub const FOLDER: &str = "attachments";
+}
+
+impl Stores for NodeStores {
+    fn open(&self, url: &str, is_new: bool) -> Result<Store, Error> {
+        self.system.open(url, is_new)
+    }
+
+    fn own_folder(&self) -> Option<String> {
+        Url::from_file_path(std::path::absolute(self.data.join(Self::FOLDER)).ok()?).ok().map(Into::into)
     }
 }
 
@@ -107,6 +139,8 @@ pub struct Store {
     /// Requests that the store has not answered, also those for which nobody waits any more.
     requests: Arc<Semaphore>,
     medium: Medium,
+    /// Where the root is, if it is a folder of this machine.
+    folder: Option<Arc<PathBuf>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -134,7 +168,29 @@ impl Store {
             key: None,
             requests: Arc::new(Semaphore::new(STORE_REQUESTS_MAX)),
             medium: Medium::Folder,
+            folder: None,
         }
+    }
+
+    /// The same store, with one of its folders as the root.
+    pub(crate) fn below(self, name: &str) -> Self {
+        Self { root: self.path(name), folder: self.folder.as_ref().map(|folder| Arc::new(folder.join(name))), ..self }
+    }
+
+    /// Deletes all objects below a path, also those that a killed process has left unfinished.
+    pub(crate) async fn delete_folder(&self, name: &str) -> Result<(), Error> {
+        let Some(folder) = self.folder.as_ref().map(|root| root.join(name)) else {
+            return self
+                .delete_all(&Vec::from_iter(self.list(name).await?.into_iter().map(|object| object.name)))
+                .await;
+        };
+        let remove = move || match std::fs::remove_dir_all(folder) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(object_store::Error::Generic { store: "folder", source: error.into() })
+            }
+            Ok(()) | Err(_) => Ok(()),
+        };
+        self.ask(name, 0, async |_| tokio::task::spawn_blocking(remove).await?).await
     }
 
     /// Whether the objects are encrypted.
@@ -150,6 +206,18 @@ impl Store {
     pub async fn put(&self, name: &str, content: Bytes) -> Result<(), Error> {
         let content = self.key.as_ref().map_or(content.clone(), |key| key.encrypt(name, &content));
         retried(|| self.put_once(name, content.clone())).await
+    }
+
+    /// Like [`Self::put`], but each attempt has a name of its own. So a torn one cannot replace an object that others have seen.
+    pub(crate) async fn put_fresh(&self, name: impl Fn(u32) -> String, content: Bytes) -> Result<(), Error> {
+        let mut attempts = 0;
+        retried(|| {
+            attempts += 1;
+            let name = name(attempts);
+            let content = self.key.as_ref().map_or(content.clone(), |key| key.encrypt(&name, &content));
+            async move { self.put_once(&name, content).await }
+        })
+        .await
     }
 
     async fn put_once(&self, name: &str, content: Bytes) -> Result<(), Error> {

@@ -10,6 +10,7 @@ use skerry_store::{Direction, Limit};
 
 use super::LifecycleService;
 use super::limits::{EDGES_LISTED, ERASURES_LISTED};
+use crate::attachments::AttachmentService;
 use crate::documents::limits::SCAN_STEP;
 use crate::node::steps::known;
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
@@ -43,6 +44,7 @@ impl LifecycleService {
         let of_nodes = newest.clone();
         let (mut copies, clean_since) = self.read_aside(move |service| service.at_nodes(&of_nodes, last)).await?;
         copies.extend(self.in_archive(clean_since).await);
+        copies.extend(self.in_file_store(at.as_ref()).await?);
         let doubt = all.iter().find_map(|(_, erasure)| self.doubt_about(erasure));
         copies.extend(self.at_clusters(&newest, at.as_ref(), doubt));
         let edges = self.at_edges(&newest, doubt).await?;
@@ -128,6 +130,19 @@ impl LifecycleService {
             },
         };
         Some(RemainingCopy::new(Holder::Archive, url, &reason))
+    }
+
+    async fn in_file_store(&self, at: Option<&Address>) -> Result<Option<RemainingCopy>, Problem> {
+        let Some(store) = self.node.catalog_shard().state.catalog().file_store().cloned() else { return Ok(None) };
+        let Self { node, documents, archive, links, .. } = self.clone();
+        let reason = if store.owner.0 != node.timeline() {
+            "attachments from before the restore, until `skerry attachments resume`"
+        } else if (AttachmentService { node, documents, archive, links }).has_erased(at).await? {
+            "attachments: they are deleted within seconds, if the store can be reached"
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(RemainingCopy::new(Holder::Store, store.url, reason)))
     }
 
     fn at_clusters(&self, newest: &Newest, asked: Option<&Address>, doubt: Option<&str>) -> Vec<RemainingCopy> {

@@ -18,6 +18,7 @@ use super::wire::{Connection, Target};
 use super::{LinkService, count};
 use crate::access::clusters::credential;
 use crate::links::limits::{LINK_BATCH_BYTES_MAX, LINK_CLOCKS_APART_MAX, LINK_PAUSE_MAX, LINK_PAUSE_MIN, LINK_POLL};
+use crate::shard::format::{Format, Release};
 use crate::shard::keys::link::RemoteShard;
 
 /// One direction of one shard.
@@ -59,6 +60,22 @@ impl LinkService {
         }
     }
 
+    /// The clusters with which this node exchanges attachments.
+    pub(crate) fn file_targets(&self) -> Vec<(ClusterId, Target)> {
+        let catalog = self.catalog();
+        let has_files = |task: &Task| {
+            catalog.links.other(task.cluster).is_ok_and(|(other, _)| {
+                Release::read_announced(&other.release).reads.min(catalog.format) >= Format::SELECTORS
+            })
+        };
+        let first = self.tasks().into_iter().filter(|task| task.flow == Flow::Bring(ShardId::new(0)));
+        first.filter(has_files).map(|task| (task.cluster, task.target)).collect()
+    }
+
+    pub(crate) fn dial(&self, target: Target) -> Result<Connection, Problem> {
+        Connection::new(&*self.options.dialer, target)
+    }
+
     fn tasks(&self) -> Vec<Task> {
         let catalog = self.catalog();
         let links = &catalog.links;
@@ -87,7 +104,7 @@ impl LinkService {
 
     async fn run(self, Task { cluster, flow, target }: Task) {
         let connection = loop {
-            match Connection::new(&*self.options.dialer, target.clone()) {
+            match self.dial(target.clone()) {
                 Ok(connection) => break connection,
                 Err(problem) => self.report_failure(cluster, &problem),
             }

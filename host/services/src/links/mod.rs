@@ -125,7 +125,7 @@ pub struct LinkService {
     node: Node,
     documents: DocumentService,
     plugins: PluginService,
-    random: Arc<dyn Random>,
+    pub(crate) random: Arc<dyn Random>,
     options: LinkOptions,
     reports: Arc<Reports>,
     counts: Arc<LinkCounts>,
@@ -191,7 +191,7 @@ impl LinkService {
     }
 
     /// This cluster's round on the link with another one. Fails unless the two may exchange documents now.
-    fn round(&self, cluster: ClusterId) -> Result<Round, Problem> {
+    pub(crate) fn round(&self, cluster: ClusterId) -> Result<Round, Problem> {
         let catalog = self.catalog();
         let (_, link) = catalog.links.other(cluster)?;
         if link.is_paused {
@@ -227,7 +227,7 @@ impl LinkService {
     }
 
     /// Waits until this cluster has been linked for the first time.
-    async fn until_linked(&self) {
+    pub(crate) async fn until_linked(&self) {
         let mut progress = self.node.catalog_shard().state.watch();
         // The sender lives as long as the node.
         let _ = progress.wait_for(|_| self.catalog().links.own.is_some()).await;

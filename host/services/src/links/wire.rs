@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::stream::{StreamExt as _, TryStreamExt as _};
 use reqwest::StatusCode;
 use reqwest::header::ETAG;
+use skerry_api::attachments::{FILE_FRAME_BYTES_MAX, TRANSFERS};
 use skerry_api::limits::{CONNECT_TIMEOUT, LINK_RESUMES_MAX};
 use skerry_api::transport::{Endpoint, Error, FrameRoute, HttpRequest, NetworkError, Response, Transport, within};
 use skerry_api::wire::problem_in;
@@ -28,6 +29,8 @@ const LINK: FrameRoute = FrameRoute {
     silence: LINK_SILENCE_MAX,
     resumes_max: LINK_RESUMES_MAX,
 };
+
+const FILES: FrameRoute = FrameRoute { path: TRANSFERS, bytes_max: FILE_FRAME_BYTES_MAX, ..LINK };
 
 /// How to reach another cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,9 +55,15 @@ pub trait Dialer: Send + Sync {
 pub trait Wire: Send + Sync {
     /// Sends a request to the node with this base URL, and returns its reply.
     async fn post(&self, url: &str, frame: Bytes) -> Result<Bytes, Problem>;
+
+    /// The same for a step in the transfer of a file.
+    #[doc(hidden)]
+    async fn post_file(&self, url: &str, frame: Bytes) -> Result<Bytes, Problem> {
+        self.post(url, frame).await
+    }
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     wire: Box<dyn Wire>,
     /// At least one.
     urls: Vec<String>,
@@ -71,7 +80,7 @@ impl Connection {
     }
 
     /// Lets the next request go to another node.
-    pub(super) const fn turn_away(&mut self) {
+    pub(crate) const fn turn_away(&mut self) {
         self.failures += 1;
     }
 
@@ -88,6 +97,10 @@ impl Connection {
         let decoded =
             compute(readers, move || frame::decode_within(&reply, LINK_FRAME_BYTES_MAX)).await.ok_or_else(failed)?;
         decoded.map_err(|error| self.not_understood(&error))
+    }
+
+    pub(crate) async fn post_file(&self, frame: Bytes) -> Result<Bytes, Problem> {
+        self.wire.post_file(self.url(), frame).await
     }
 
     pub(super) fn not_understood(&self, reason: &dyn Display) -> Problem {
@@ -109,7 +122,13 @@ impl Dialer for OverHttp {
         };
         let http = HttpClients::new(builder, None).map_err(|error| refused(&error))?;
         let (token, transport) = (target.token.clone(), Transport::new(LINK));
-        Ok(Box::new(HttpWire { http, token, transport, sends_whole: AtomicBool::new(false) }))
+        Ok(Box::new(HttpWire {
+            http,
+            token,
+            transport,
+            files: Transport::in_background(FILES),
+            sends_whole: AtomicBool::new(false),
+        }))
     }
 }
 
@@ -117,6 +136,7 @@ struct HttpWire {
     http: HttpClients,
     token: Option<String>,
     transport: Transport,
+    files: Transport,
     /// Set if parts did not arrive: the other cluster is older, or a load balancer spreads them over its nodes. Parts get a
     /// new chance when a whole frame fails.
     sends_whole: AtomicBool,
@@ -125,22 +145,35 @@ struct HttpWire {
 #[async_trait]
 impl Wire for HttpWire {
     async fn post(&self, url: &str, frame: Bytes) -> Result<Bytes, Problem> {
-        let node = RemoteNode { wire: self, url };
-        let response = self.send(&node, &frame).await.map_err(|error| failure(url, error))?;
-        self.transport.receive(&node, response).await.map_err(|error| failure(url, error))
+        self.exchange(&self.transport, url, &frame).await
+    }
+
+    async fn post_file(&self, url: &str, frame: Bytes) -> Result<Bytes, Problem> {
+        self.exchange(&self.files, url, &frame).await
     }
 }
 
 impl HttpWire {
-    async fn send(&self, node: &RemoteNode<'_>, frame: &Bytes) -> Result<Response, Error<Refusal>> {
+    async fn exchange(&self, transport: &Transport, url: &str, frame: &Bytes) -> Result<Bytes, Problem> {
+        let node = RemoteNode { wire: self, url };
+        let response = self.send(transport, &node, frame).await.map_err(|error| failure(url, error))?;
+        transport.receive(&node, response).await.map_err(|error| failure(url, error))
+    }
+
+    async fn send(
+        &self,
+        transport: &Transport,
+        node: &RemoteNode<'_>,
+        frame: &Bytes,
+    ) -> Result<Response, Error<Refusal>> {
         if !self.sends_whole.load(Ordering::Relaxed) {
-            match self.transport.send(node, frame, LINK.silence).await {
+            match transport.send(node, frame, LINK.silence).await {
                 Err(Error::Refused(refusal)) if refusal.is_against_parts() => {}
                 Err(Error::PartsLost) => {}
                 answered => return answered,
             }
         }
-        let answered = self.transport.send_whole(node, frame, LINK.silence).await;
+        let answered = transport.send_whole(node, frame, LINK.silence).await;
         self.sends_whole.store(answered.is_ok(), Ordering::Relaxed);
         answered
     }

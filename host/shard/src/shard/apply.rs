@@ -28,8 +28,8 @@ use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, audit, automerge, catalog, change, decision, edge, ended, erasure, feed, fold, head, horizon, issuers,
-    lineage, plugin, token, tombstone, version,
+    archived, attachment, audit, automerge, catalog, change, decision, edge, ended, erasure, feed, fold, head, horizon,
+    issuers, lineage, plugin, token, tombstone, version,
 };
 use super::record::{Applied, Effect, Record};
 use super::transaction::IntentId;
@@ -276,6 +276,10 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
                 Some(FurtherEffect::HideHistory(all)) => erasures::hide_history(&mut batch, rows, all)?,
                 Some(FurtherEffect::Scrubbed(node, timeline, up_to)) => {
                     erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn)
+                }
+                Some(FurtherEffect::File(change)) => attachment::apply(&mut batch, rows, change, scn)?,
+                Some(FurtherEffect::FileCursor(cluster, is_pull, cursor)) => {
+                    batch.put(attachment::cursor_key(*cluster, *is_pull), cursor.clone())
                 }
                 Some(FurtherEffect::Step(_)) | None => {}
             }

@@ -2,6 +2,8 @@
 //! have. Shard 0 logs each step. Every other shard logs the same steps in the same order, and evaluates requests under
 //! the version that it has reached.
 
+#[doc(hidden)]
+pub mod attachments;
 pub mod deletions;
 #[doc(hidden)]
 pub mod expiry;
@@ -74,6 +76,8 @@ pub struct Catalog {
     rules: BTreeMap<CollectionName, RuleEntry>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     expiries: BTreeMap<CollectionName, expiry::Expiry>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    file_store: Option<attachments::FileStore>,
     #[serde(skip)]
     names: NameIndex,
 }

@@ -1,12 +1,17 @@
 //! What format 16 adds to the log. The released enums of effects, catalog steps and notes cannot get further variants. So an addition
 //! travels beside a variant that changes nothing, and an envelope without an addition has the bytes of its content.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skerry_model::{CatalogVersion, CollectionId, CollectionName, NodeId, Nonce, PluginName, Timeline, VersionId};
+use skerry_model::{
+    CatalogVersion, ClusterId, CollectionId, CollectionName, NodeId, Nonce, PluginName, Timeline, VersionId,
+};
 
 use super::catalog::CatalogStep;
+use super::catalog::attachments::FileStore;
 use super::catalog::expiry::Expiry;
 use super::format::Format;
+use super::keys::attachment::FileChange;
 use super::keys::erasure::Erasure;
 use super::keys::refused::ListedWork;
 use super::keys::reissued::Reissued;
@@ -18,9 +23,16 @@ const NO_COLLECTION: CollectionId = CollectionId::new(0);
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum FurtherStep {
     /// Sets or removes the write rule of a collection.
-    SetRule { name: CollectionName, plugin: Option<PluginName> },
+    SetRule {
+        name: CollectionName,
+        plugin: Option<PluginName>,
+    },
     /// Sets or removes the expiry of a collection.
-    SetExpiry { name: CollectionName, expiry: Option<Expiry> },
+    SetExpiry {
+        name: CollectionName,
+        expiry: Option<Expiry>,
+    },
+    SetFileStore(FileStore),
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -35,6 +47,9 @@ pub enum FurtherEffect {
     HideHistory(Vec<Erasure>),
     /// The files of a node have no trace of this shard's erasures up to a version.
     Scrubbed(NodeId, Timeline, VersionId),
+    File(Box<FileChange>),
+    /// How far the files from a linked cluster (`true`), or those for it, are copied.
+    FileCursor(ClusterId, bool, Bytes),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -55,7 +70,7 @@ impl StepEnvelope {
     pub const fn collection(&self) -> Option<&CollectionName> {
         match &self.with {
             Some(FurtherStep::SetRule { name, .. } | FurtherStep::SetExpiry { name, .. }) => Some(name),
-            None => self.step.collection(),
+            Some(FurtherStep::SetFileStore(_)) | None => self.step.collection(),
         }
     }
 

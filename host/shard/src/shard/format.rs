@@ -43,7 +43,7 @@ impl Format {
     /// Links carry whole transactions with their idempotency keys, and shared documents have epochs.
     pub const LINKED_TRANSACTIONS: Self = Self(15);
     /// Rights have selectors, and travel with writes. Issuers require claims. Collections have write rules, writes
-    /// have signatures, and shards list the refused work of edges. Documents can be erased, and can expire.
+    /// have signatures, and shards list the refused work of edges. Documents can be erased, can expire, and have attachments.
     pub const SELECTORS: Self = Self(16);
 
     /// The newest format that this program can read.

@@ -2,6 +2,8 @@
 //! are offline.
 
 use std::fmt::Write as _;
+use std::io;
+use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
@@ -17,9 +19,11 @@ use skerry_model::request::{Address, Conditions, Consistency, WriteRequest};
 use skerry_runtime::standard;
 
 use super::machine::{Error, Machine, line, local, node_at, program, until, url};
+use crate::archive::store::NodeStores;
 use crate::server::ServeOptions;
 use crate::server::folder::core_folder;
 use crate::server::limits::NODE_PORT_OFFSET;
+use crate::server::start::StartError;
 use crate::shard::raft::NodeAddress;
 
 /// HTTP ports of the core nodes. Their node ports are 8401 to 8403.
@@ -37,6 +41,10 @@ pub(super) async fn play(machine: &mut Machine) -> Result<(), Error> {
     for (node, port) in members {
         let (members, bootstrap) = (addresses.clone().collect(), port == CORE_PORTS[0]);
         let alone = node_at(data.join(core_folder(node)), port);
+        share_attachments(&alone.data).map_err(|source| Error::Core {
+            node,
+            source: StartError::Folder { path: data.to_owned(), source }.into(),
+        })?;
         machine.start_core(ServeOptions { node, bootstrap, members, example: Some(lantern()?), ..alone });
     }
     let client = machine.client(&CORE_PORTS).await?;
@@ -182,4 +190,11 @@ fn what_next() -> String {
 
 fn edge_name(at: usize) -> String {
     format!("shop-{}", at + 1)
+}
+
+/// Links a node's default store to one folder beside all nodes.
+fn share_attachments(node: &Path) -> io::Result<()> {
+    let (link, shared) = (node.join(NodeStores::FOLDER), Path::new("..").join(NodeStores::FOLDER));
+    skerry_store::folder::create(&node.join(&shared))?;
+    if link.exists() { Ok(()) } else { std::os::unix::fs::symlink(shared, link) }
 }

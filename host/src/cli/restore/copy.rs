@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,6 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::encryption::Key;
 use crate::cli::serve::stop_at_signal;
 use crate::server::{self, ServeOptions};
 
@@ -74,18 +76,22 @@ impl ScratchFolder {
 }
 
 /// A node that serves a restored copy.
-pub(super) struct RunningCopy {
-    pub(super) client: Client,
+pub(in crate::cli) struct RunningCopy {
+    pub(in crate::cli) client: Client,
     stop: CancellationToken,
     node: JoinHandle<Result<(), server::Error>>,
 }
 
 impl RunningCopy {
     /// Starts a node with this data folder. Returns once it answers.
-    pub(super) async fn start(data: &Path, [http, node]: [SocketAddr; 2]) -> Result<Self, Error> {
+    pub(in crate::cli) async fn start(
+        data: &Path,
+        [http, node]: [SocketAddr; 2],
+        archive_key: Option<Arc<Key>>,
+    ) -> Result<Self, Error> {
         let stop = CancellationToken::new();
         let client = Client::new(&[format!("http://{http}")], None)?;
-        let options = ServeOptions::of_one(data.to_owned(), http, node);
+        let options = ServeOptions { archive_key, ..ServeOptions::of_one(data.to_owned(), http, node) };
         let node = tokio::spawn(server::run(options, stop.clone(), || {}));
         let copy = Self { client, stop, node };
         let until = Instant::now() + START_TIMEOUT;
@@ -104,7 +110,7 @@ impl RunningCopy {
         }
     }
 
-    pub(super) async fn stop(self) {
+    pub(in crate::cli) async fn stop(self) {
         self.stop.cancel();
         if let Ok(Err(error)) = self.node.await {
             tracing::debug!(%error, "the copy did not stop in order");

@@ -227,7 +227,7 @@ impl Restore {
         let addresses = copy::free_addresses().await?;
         let work = async {
             self.restore_into((&data, Target::copy(addresses)), client, moment, output).await?;
-            let copy = RunningCopy::start(&data, addresses).await?;
+            let copy = RunningCopy::start(&data, addresses, self.source.key()?).await?;
             let past = Past { client: &copy.client, moment: None };
             let done = collection::restore(client, &wanted, past, output).await;
             copy.stop().await;
@@ -364,8 +364,11 @@ impl Source {
             Some(url) => url.clone(),
             None => client.backups().await?.archive.ok_or(Error::NoArchive)?,
         };
-        let key = self.key_file.as_deref().map(Key::read).transpose()?.map(Arc::new);
-        Ok(SystemStores { key }.open(&url, false)?)
+        Ok(SystemStores { key: self.key()? }.open(&url, false)?)
+    }
+
+    pub(super) fn key(&self) -> Result<Option<Arc<Key>>, Error> {
+        Ok(self.key_file.as_deref().map(Key::read).transpose()?.map(Arc::new))
     }
 
     /// All timelines of the archive. Without a URL, also says which of them the running cluster is on.

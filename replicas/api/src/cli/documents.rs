@@ -24,7 +24,7 @@ use crate::wire::WrittenBody;
 const EXCERPT_CHARS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Args)]
-struct At {
+pub(super) struct At {
     /// The collection of the document
     #[arg(add = complete::collections())]
     collection: CollectionName,
@@ -34,7 +34,7 @@ struct At {
 }
 
 impl At {
-    fn address(&self) -> Address {
+    pub(super) fn address(&self) -> Address {
         Address { collection: self.collection.clone(), key: self.key.clone() }
     }
 }
@@ -54,7 +54,7 @@ pub(super) struct State {
 pub struct Past {
     /// Read what was there at this moment: a time such as 2026-03-29T14:03:00Z, an SCN or an ETag
     #[arg(long, value_name = "MOMENT")]
-    as_of: Option<String>,
+    pub(super) as_of: Option<String>,
 }
 
 impl Past {

@@ -1,6 +1,8 @@
 //! The shared part of the command lines of core and edge: how to find a node, how to print, and the commands for
 //! documents and conflicts.
 
+#[doc(hidden)]
+pub mod attachments;
 pub mod complete;
 pub mod config;
 mod conflicts;

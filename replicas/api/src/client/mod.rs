@@ -2,6 +2,7 @@
 //! be reached. With retries, it repeats a request that provably changed nothing. It repeats other writes only if
 //! they cannot take effect twice: commits, and transactions with a key.
 
+mod attachments;
 mod bulk;
 mod changes;
 mod error;

@@ -28,7 +28,7 @@ pub(crate) struct ProblemBody {
     /// If a schema has refused the write: the keyword that the value breaks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
-    /// A finer name beside the type: `erased` for a write to an erased document.
+    /// A finer name beside the type: `erased` for a write to an erased document, or `attachment-pending`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }
@@ -36,14 +36,19 @@ pub(crate) struct ProblemBody {
 impl From<&Problem> for ProblemBody {
     fn from(problem: &Problem) -> Self {
         let violation = Violation::in_detail(&problem.detail).filter(|_| problem.kind == ProblemKind::Refused);
+        let is_pending = problem.is_attachment_pending();
         let (path, rule) = violation.map(|violation| (violation.path, violation.rule)).unzip();
         Self {
             r#type: format!("{PROBLEM_TYPE_PREFIX}{}", problem.kind.name()),
-            title: title(problem.kind).to_owned(),
+            title: if is_pending { "The file has not arrived yet" } else { title(problem.kind) }.to_owned(),
             status: status(problem.kind),
             detail: problem.detail.clone(),
             outcome: problem.outcome,
-            reason: problem.is_erased().then(|| skerry_model::problem::ERASED.to_owned()),
+            reason: problem
+                .is_erased()
+                .then_some(skerry_model::problem::ERASED)
+                .or(is_pending.then_some("attachment-pending"))
+                .map(str::to_owned),
             path,
             rule,
         }

@@ -61,6 +61,7 @@ pub(super) fn page(api: &Api, link: &DocumentLink) -> Result<Markup, Problem> {
             @if let Some((open, report)) = open.zip(report) {
                 (Explanation { api, at, open, reported: &report.conflicts, policy: &collection.spec.policy, may_write }.section())
             }
+            (super::attachments::section(at, &crate::api::json(&(&content, report))))
             @if let Some(versions) = versions { (versions) }
         }
     })

@@ -1,5 +1,6 @@
 //! The pages, each with the actions of its forms. This file chooses one and puts the navigation around it.
 
+mod attachments;
 mod collections;
 mod conflicts;
 mod document;

@@ -92,6 +92,7 @@ fn change(
             Wanted::Operation(operation) | Wanted::Settle(operation) => p { "Apply " (values::inline(operation)) },
             Wanted::Delete => p { "Delete the document." },
         }
+        (super::attachments::section(&at, &crate::api::json(wanted)))
         @if let Some(fields) = overlaps {
             p { strong { "Others have written these values since: " } (values::inline(&Value::Object(fields))) }
         } @else if present.is_none() && base.is_some() {

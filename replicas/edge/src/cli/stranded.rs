@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 
 use clap::{Args, Subcommand};
@@ -16,6 +16,7 @@ use super::Error;
 use crate::keys::OutboxSlot;
 use crate::limits::STRANDED_PAGE_MAX;
 use crate::replica::StrandedId;
+use crate::{Address, Attachment};
 
 /// Changes that the core refused. They wait at the edge until a person decides.
 #[derive(Debug, Subcommand)]
@@ -30,7 +31,7 @@ pub(super) enum Stranded {
     },
     /// Export all stranded changes, one line of JSON for each
     Export {
-        /// New file to write to [default: standard output]
+        /// New file to write to. Attachments go into the folder FILE.attachments [default: standard output]
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
@@ -70,13 +71,14 @@ impl Stranded {
             }
             Self::Export { out: None } => {
                 let mut stdout = BufWriter::new(output);
-                export(client, &mut stdout).await?;
+                export(client, &mut stdout, None, output).await?;
                 Ok(stdout.flush()?)
             }
             Self::Export { out: Some(path) } => {
                 let file = File::create_new(path).map_err(|source| Error::Export { path: path.clone(), source })?;
                 let mut file = BufWriter::new(file);
-                let written = export(client, &mut file).await?;
+                let written =
+                    export(client, &mut file, Some(&path.with_added_extension("attachments")), output).await?;
                 file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
                 output.note(&format!("stranded changes in {}: {written}", path.display()));
                 Ok(())
@@ -125,17 +127,43 @@ async fn list(client: &Client, output: Output) -> Result<(), Error> {
 }
 
 /// Writes all stranded changes to `out`, and returns how many there were.
-async fn export(client: &Client, out: &mut impl Write) -> Result<usize, Error> {
+async fn export(client: &Client, out: &mut impl Write, folder: Option<&Path>, output: Output) -> Result<usize, Error> {
     let mut pages = pin!(pages(client, "exporting"));
     let mut written = 0;
     while let Some(page) = pages.try_next().await? {
         for work in &page {
             serde_json::to_writer(&mut *out, work).map_err(io::Error::from)?;
             writeln!(out)?;
+            for change in
+                if work.transaction.is_empty() { std::slice::from_ref(&work.change) } else { &work.transaction }
+            {
+                export_files(client, change, folder, output).await?;
+            }
         }
         written += page.len();
     }
     Ok(written)
+}
+
+async fn export_files(
+    client: &Client,
+    work: &StrandedWork,
+    folder: Option<&Path>,
+    output: Output,
+) -> Result<(), Error> {
+    let Some(collection) = work.collection.clone() else { return Ok(()) };
+    let at = Address { collection, key: work.key.clone() };
+    for name in Attachment::named_in(in_full(work).as_bytes()) {
+        folder.map(std::fs::create_dir_all).transpose()?;
+        let saved = match folder {
+            Some(folder) => {
+                client.attachment(&at, name, &folder.join(name.hash()), drop).await.map_err(|problem| problem.detail)
+            }
+            None => Err("add --out".to_owned()),
+        };
+        saved.unwrap_or_else(|reason| output.warn(&plain(&format!("an attachment of {at} is left out: {reason}"))));
+    }
+    Ok(())
 }
 
 impl Which {

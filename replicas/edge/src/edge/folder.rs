@@ -12,6 +12,8 @@ use skerry_store::fjall::FjallLog;
 use skerry_store::limits::DISK_LOOK_INTERVAL;
 
 use super::{Edge, OpenError, Parts, memory};
+use crate::attachments::FileOptions;
+use crate::attachments::blobs::Folder;
 use crate::builder::EdgeBuilder;
 use crate::core_client::CoreClient;
 use crate::core_token::CoreToken;
@@ -61,12 +63,16 @@ impl Edge {
     pub(crate) async fn open_on(builder: EdgeBuilder, space: Arc<dyn DiskProbe>) -> Result<Self, OpenError> {
         let disk = Arc::new(DiskMonitor::new(space));
         let app = builder.app.clone();
+        let files = FileOptions {
+            blobs: Some(Arc::new(Folder(builder.options.data.join("attachments")))),
+            ..builder.files.clone()
+        };
         let (looking, selection, memory) = (Arc::clone(&disk), builder.selection.clone(), builder.memory);
         // This reads the database and compiles stored plugins, so it may block.
         let opening = tokio::task::spawn_blocking(move || {
             let parts = parts(builder, Arc::clone(&looking))?;
             looking.look();
-            Self::assemble_within(parts, selection, app, memory)
+            Self::assemble_within(parts, selection, app, files, memory)
         });
         let edge = opening.await.map_err(|_| OpenError::Stopping)??;
         tokio::spawn(watch_disk(disk, edge.owner.clone()));

@@ -2,6 +2,7 @@
 //! are big-endian, so that they sort. The key of a document's history contains its epoch. A value is a format byte
 //! followed by an [`Encoding`], or by plain bytes if the row is a blob.
 
+pub(crate) mod attachment;
 pub(crate) mod catalog;
 pub(crate) mod change;
 pub(crate) mod change_log;
@@ -87,6 +88,7 @@ enum RowKind {
     Indexes = 0x50,
     IndexEntry = 0x51,
     ChangeLog = 0x52,
+    Attachment = 0x60,
 }
 
 #[derive(Clone, Copy)]

@@ -53,7 +53,7 @@ impl Replica {
         Ok(())
     }
 
-    fn stranded_with_content(&self, place: &DocumentId) -> Result<Vec<(OutboxSlot, Stranded)>, Error> {
+    pub(super) fn stranded_with_content(&self, place: &DocumentId) -> Result<Vec<(OutboxSlot, Stranded)>, Error> {
         let mut found = Vec::new();
         for &(_, position) in self.stranded_places.range((place.clone(), 0)..=(place.clone(), u64::MAX)) {
             for slot in self.shards_with_stranded()?.into_iter().map(|shard| OutboxSlot { shard, position }) {

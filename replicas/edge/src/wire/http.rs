@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use skerry_api::attachments::{FILE_FRAME_BYTES_MAX, TRANSFERS};
 use skerry_api::transport::{self, Endpoint, FrameRoute, Response, Transport};
 use skerry_channel::envelope::AnswerEnvelope;
 use skerry_channel::message::Answer;
@@ -20,6 +21,7 @@ const SYNC: FrameRoute = FrameRoute {
     silence: limits::EXCHANGE_TIMEOUT,
     resumes_max: limits::RESUMES_MAX,
 };
+const FILES: FrameRoute = FrameRoute { path: TRANSFERS, bytes_max: FILE_FRAME_BYTES_MAX, ..SYNC };
 const PLUGINS: &[(&str, &str)] = &[("accept", "application/wasm")];
 
 /// A [`Wire`] over the HTTP client of a platform.
@@ -27,12 +29,13 @@ const PLUGINS: &[(&str, &str)] = &[("accept", "application/wasm")];
 pub struct HttpWire<C> {
     client: C,
     transport: Transport,
+    files: Transport,
 }
 
 impl<C: HttpClient> HttpWire<C> {
     /// A wire that sends its requests with this client.
     pub fn new(client: C) -> Self {
-        Self { client, transport: Transport::new(SYNC) }
+        Self { client, transport: Transport::new(SYNC), files: Transport::in_background(FILES) }
     }
 
     /// Like [`Wire::component`], but downloads the plugin's [`bytecode`].
@@ -42,6 +45,12 @@ impl<C: HttpClient> HttpWire<C> {
     pub async fn bytecode(&self, url: &str, name: &PluginName, digest: &PluginDigest) -> Result<Bytes, Error> {
         let path = format!("/v1/plugins/{name}?digest={digest}&target={}", bytecode::TARGET);
         self.download(url, path, limits::BYTECODE_BYTES_MAX).await
+    }
+
+    async fn carry(&self, transport: &Transport, url: &str, frame: &Bytes, silence: Duration) -> Result<Bytes, Error> {
+        let (node, failed) = (CoreNode { client: &self.client, url }, |error| failure(url, error));
+        let response = transport.send(&node, frame, silence).await.map_err(failed)?;
+        transport.receive(&node, response).await.map_err(failed)
     }
 
     async fn download(&self, url: &str, path: String, bytes_max: usize) -> Result<Bytes, Error> {
@@ -76,17 +85,17 @@ impl<C: HttpClient> Wire for HttpWire<C> {
 }
 
 impl<C: HttpClient> EnvelopeWire for HttpWire<C> {
+    fn exchange_file<'a>(&'a self, url: &'a str, frame: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move { self.carry(&self.files, url, &frame, FILES.silence).await })
+    }
+
     fn exchange_envelope<'a>(
         &'a self,
         url: &'a str,
         frame: Bytes,
         silence: Duration,
     ) -> BoxFuture<'a, Result<AnswerEnvelope, Error>> {
-        Box::pin(async move {
-            let (node, failed) = (CoreNode { client: &self.client, url }, |error| failure(url, error));
-            let response = self.transport.send(&node, &frame, silence).await.map_err(failed)?;
-            decode(self.transport.receive(&node, response).await.map_err(failed)?).await
-        })
+        Box::pin(async move { decode(self.carry(&self.transport, url, &frame, silence).await?).await })
     }
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use serde_json::Value;
 use skerry_model::document;
 
-use crate::limits::RECORD_BYTES_MAX;
+use crate::limits::{INLINE_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::scanner::{Scanner, is_line_end};
 use crate::{Error, RecordError, unicode_text};
 
@@ -53,18 +53,25 @@ impl Frame {
             return Ok(Self { length: length.max(text.ahead().len().min(1)), is_complete, ..frame });
         }
         let (mut depth, mut is_in_string, mut previous) = (0_u64, false, b',');
+        // The bytes of the texts after the name `_attachments`.
+        let mut inline = None;
         while let Some(byte) = text.peek(frame.length)? {
-            if frame.length >= RECORD_BYTES_MAX {
+            if frame.length >= RECORD_BYTES_MAX + inline.unwrap_or(0) {
                 text.advance(frame.length);
                 (frame.length, frame.is_too_long) = (0, true);
             }
             frame.length += 1;
             match (is_in_string, byte) {
-                (_, b'"') => is_in_string = !is_in_string,
+                (_, b'"') => {
+                    is_in_string = !is_in_string;
+                    inline = inline.or(text.ahead()[..frame.length].ends_with(b"\"_attachments\"").then_some(0));
+                }
                 (true, b'\r' | b'\n') => break,
                 (true, b'\\') => frame.length += usize::from(matches!(text.peek(frame.length)?, Some(b'"' | b'\\'))),
                 (true, _) => {
-                    frame.length = text.find(frame.length, |byte| matches!(byte, b'"' | b'\\' | b'\r' | b'\n'))?
+                    let end = text.find(frame.length, |byte| matches!(byte, b'"' | b'\\' | b'\r' | b'\n'))?;
+                    (inline, frame.length) =
+                        (inline.map(|bytes| INLINE_BYTES_MAX.min(bytes + end - frame.length)), end);
                 }
                 (false, b'{' | b'[') if !matches!(previous, b',' | b':' | b'[') => break,
                 (false, b'{' | b'[') => depth += 1,

@@ -31,6 +31,7 @@ use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
 use crate::messages::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
 use crate::shard::DocumentId;
 use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::attachments::FileStore;
 use crate::shard::envelope::{FurtherEffect, FurtherStep};
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::audit::AuditEntry;
@@ -78,6 +79,9 @@ pub struct RequestAdditions {
     /// For [`Request::ReadIndex`]: the leader erases these documents. It answers like [`Request::Token`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erase: Option<(ErasureScope, Vec<DocumentId>)>,
+    /// For [`Request::ReadIndex`]: any node opens this store. It answers like [`Request::Audit`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<Box<FileStore>>,
 }
 
 impl RequestAdditions {

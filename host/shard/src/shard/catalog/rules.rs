@@ -84,6 +84,7 @@ impl Catalog {
         match with {
             Some(FurtherStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref()),
             Some(FurtherStep::SetExpiry { name, expiry }) => self.check_expiry(name, expiry.as_ref()),
+            Some(FurtherStep::SetFileStore(store)) => self.check_file_store(store),
             None => Ok(self.check(step)?),
         }
     }
@@ -97,6 +98,9 @@ impl Catalog {
         {
             let entry = next.rules.entry(name.clone()).or_default();
             *entry = RuleEntry { revision: entry.revision.saturating_add(1), plugin: plugin.clone() };
+        }
+        if let Some(FurtherStep::SetFileStore(store)) = with {
+            next.file_store = Some(store.clone());
         }
         if let Some(FurtherStep::SetExpiry { name, expiry }) = with {
             next.set_expiry(name, expiry.as_ref());

@@ -11,6 +11,8 @@ use skerry_store::{KeyRange, value};
 
 pub mod answer;
 pub mod archived;
+#[doc(hidden)]
+pub mod attachment;
 pub mod audit;
 pub mod automerge;
 pub mod catalog;
@@ -98,8 +100,12 @@ pub(super) enum RowKind {
     RefusedWork = 0x56,
     RefusedByOwner = 0x57,
     ConsumedWork = 0x58,
+    RefusedWithFiles = 0x59,
     IndexStates = 0x60,
     IndexEntry = 0x61,
+    Attachment = 0x70,
+    AttachmentFeed = 0x71,
+    AttachmentCursor = 0x72,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

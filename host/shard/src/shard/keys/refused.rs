@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_channel::refused::{RefusedWork, WorkFate};
+use skerry_model::attachment::Attachment;
+use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, Nonce, Origin};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
@@ -59,6 +61,21 @@ fn of_writer(writer: &str) -> Vec<u8> {
     [&[RowKind::RefusedByOwner as u8][..], &blake3::hash(writer.as_bytes()).as_bytes()[..16]].concat()
 }
 
+fn of_document(at: &Address) -> Vec<u8> {
+    [&[RowKind::RefusedWithFiles as u8][..], &blake3::hash(at.to_string().as_bytes()).as_bytes()[..16]].concat()
+}
+
+fn file_keys(listed: &ListedWork) -> impl Iterator<Item = Bytes> {
+    let with_files = listed.work.writes.iter().filter(|write| Attachment::named_in(write.edit.json()).next().is_some());
+    with_files.map(|write| [&of_document(&write.at)[..], listed.id.as_bytes()].concat().into())
+}
+
+/// The ids of the entries that name files of a document.
+pub fn with_files(rows: &dyn OrderedStore, at: &Address) -> Result<Vec<Nonce>, Error> {
+    let found = rows.scan(&KeyRange::prefix(of_document(at)), Limit::rows(usize::MAX), Direction::Forward)?;
+    found.iter().map(|(_, row)| Ok(super::decode("id of refused work", row)?)).collect()
+}
+
 fn counted_key(listed: &ListedWork) -> Bytes {
     [&of_writer(&listed.writer)[..], listed.id.as_bytes()].concat().into()
 }
@@ -97,12 +114,14 @@ pub fn is_listed(rows: &dyn OrderedStore, id: Nonce) -> Result<bool, Error> {
 pub(crate) fn list(batch: &mut Batch, listed: &ListedWork) {
     batch.put(key(RowKind::RefusedWork, listed.id), super::encode(listed));
     batch.put(counted_key(listed), super::encode(&listed.work.bytes()));
+    file_keys(listed).for_each(|key| batch.put(key, super::encode(&listed.id)));
 }
 
 pub(crate) fn consume(batch: &mut Batch, rows: &dyn OrderedStore, id: Nonce, fate: WorkFate) -> Result<(), Error> {
     if let Some(listed) = read(rows, id)? {
         batch.delete(key(RowKind::RefusedWork, id));
         batch.delete(counted_key(&listed));
+        file_keys(&listed).for_each(|key| batch.delete(key));
     }
     batch.put(key(RowKind::ConsumedWork, id), super::encode(&fate));
     Ok(())

@@ -67,6 +67,16 @@ impl Writer<'_> {
             _ => old.map(|old| old.view.clone()),
         };
         let old = old.as_ref();
+        if let Some(old) = old {
+            let (Past { client, moment }, from) =
+                (self.source.0, Address { collection: self.source.1.clone(), ..at.clone() });
+            Box::pin(self.client.copy_files(
+                &at,
+                old.bytes(),
+                (client, &from, moment.as_ref().map(|moment| &*moment.0)),
+            ))
+            .await?;
+        }
         match self.write(&at, old, new.map(|new| &new.view), conditions).await {
             Err(Error::Client(error)) if has_kind(&error, ProblemKind::PreconditionFailed) => {}
             written => return written.map(|()| Undone::AsCompared),

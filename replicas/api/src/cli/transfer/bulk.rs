@@ -10,6 +10,7 @@ use skerry_files::Document;
 use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::ProblemKind;
+use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::Found;
 
@@ -63,18 +64,30 @@ impl BulkChange<'_> {
             writer.journal = Some(begin_journal(target)?);
         }
         let fields = (matches!(self, Self::Delete) && !is_dry_run).then_some(&[][..]);
-        let change = async |page| run.write(self.plan(source.client, page, &run).await?).await;
+        let change = async |page| run.write(self.plan(source, page, &run).await?).await;
         let pages = source.pages(filter, fields).map_err(Error::from).map_ok(&change);
         let ended = pages.try_buffered(BATCHES_IN_FLIGHT_MAX).try_for_each(|()| future::ok(())).await;
         run.finish(verbs, ended)
     }
 
-    async fn plan(&self, client: &Client, page: Vec<Found>, run: &Run<'_>) -> Result<Vec<PlannedWrite>, Error> {
+    async fn plan(
+        &self,
+        source @ Matches { client, .. }: Matches<'_>,
+        page: Vec<Found>,
+        run: &Run<'_>,
+    ) -> Result<Vec<PlannedWrite>, Error> {
         let keys: Vec<_> = page.iter().map(|found| &found.key).collect();
         let copies = match self {
             Self::Copy(Some(collection)) => Matches { client, collection }.look_up(&keys).await?,
             _ => [].into(),
         };
+        if let (Self::Copy(Some(target)), Some(_)) = (self, &run.writer) {
+            for found in page.iter().filter(|found| !copies.contains_key(&found.key)) {
+                let [from, to] =
+                    [source.collection, target].map(|it| Address { collection: it.clone(), key: found.key.clone() });
+                client.copy_files(&to, found.view.bytes(), (client, &from, None)).await?;
+            }
+        }
         let plan = |found: &Found| match (self, copies.get(&found.key)) {
             (Self::Delete, _) => Some(PlannedWrite::new(found.key.clone(), Seen::Version(found.etag.clone()), None)),
             (Self::Patch(patch), _) => Some(PlannedWrite::patching(found.key.clone(), Some(found), patch.clone()))

@@ -18,6 +18,7 @@ use skerry_model::request::{Consistency, Listed};
 use skerry_query::{Answer, Find, Query};
 
 use super::Error;
+use super::attachments::FolderArguments;
 use crate::cli::output::SPINNER_TICK;
 use crate::cli::{Output, Past};
 use crate::client::Client;
@@ -43,6 +44,8 @@ pub struct Export {
     format: Option<ExportFormat>,
     #[command(flatten)]
     past: Past,
+    #[command(flatten)]
+    folder: FolderArguments,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -184,6 +187,7 @@ impl Export {
         failed: &dyn Fn(io::Error) -> Error,
     ) -> Result<Tally, Error> {
         let all = client.scan_all(&self.collection, &self.prefix, self.past.consistency());
+        let attachments = self.folder.beside(self.file.as_deref(), client, &self.collection);
         let mut chunks = pin!(all.try_chunks(CHUNK));
         let (mut exported, mut table) = (Tally::default(), self.is_csv().then(CsvWriter::default));
         while let Some(chunk) = chunks.next().await {
@@ -191,6 +195,12 @@ impl Export {
                 0 => Error::Client(error.1),
                 exported => Error::Incomplete { exported, source: error.1 },
             })?;
+            for listed in &chunk {
+                attachments
+                    .export(listed, self.past.as_of.as_deref())
+                    .await
+                    .map_err(|source| Error::Incomplete { exported: exported.count, source })?;
+            }
             let written = match &mut table {
                 Some(table) => chunk.iter().try_for_each(|Listed { key, view, .. }| {
                     table.add(key.as_str(), &view.object().map_err(io::Error::other)?)
@@ -202,6 +212,7 @@ impl Export {
             bar.set_position(exported.count);
         }
         table.map_or(Ok(()), |table| table.finish(write)).map_err(failed)?;
+        bar.suspend(|| attachments.report(Output::new(false), "their uploads are not complete"));
         Ok(exported)
     }
 

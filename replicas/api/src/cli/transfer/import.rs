@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::Error;
 use super::arguments::FileArguments;
+use super::attachments::{Attachments, FolderArguments};
 use super::batches::Batcher;
 use super::bulk::{begin_journal, finish_journal};
 use super::field_types::{field_types, text_fields};
@@ -54,6 +55,8 @@ pub struct Import {
     patch: bool,
     #[command(flatten)]
     reading: FileArguments,
+    #[command(flatten)]
+    folder: FolderArguments,
 }
 
 impl Import {
@@ -120,8 +123,13 @@ impl Import {
         // The writes report why it cannot be read.
         let template =
             client.collection(&self.collection).await.ok().and_then(|known| known.spec.template).unwrap_or_default();
-        let planner =
-            Planner { template, patched: self.patch.then_some(Matches { client, collection: &self.collection }) };
+        let attachments = self.folder.beside(Some(&self.file), client, &self.collection);
+        let planner = Planner {
+            template,
+            attachments,
+            is_dry_run: self.dry_run,
+            patched: self.patch.then_some(Matches { client, collection: &self.collection }),
+        };
         let mut known_types = BTreeMap::new();
         if let Some(matches) = planner.patched {
             // The writes report why they cannot be read.
@@ -138,6 +146,7 @@ impl Import {
         } else {
             Self::write(chunks, (&planner, writer), &mut tally).await?;
         }
+        planner.attachments.report(output, "name the folder that has them with --attachments");
         tally.finish(from, self.dry_run, if self.patch { "patches" } else { "replaces" })
     }
 
@@ -206,12 +215,19 @@ impl Import {
 struct Planner<'a> {
     /// A second import must not remove what the first one got from here.
     template: Document,
+    attachments: Attachments<'a>,
+    is_dry_run: bool,
     /// With `--patch`: the present documents.
     patched: Option<Matches<'a>>,
 }
 
 impl Planner<'_> {
     async fn plan(&self, mut writes: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, client::Error> {
+        for PlannedWrite { key, result, .. } in &mut writes {
+            if let Some(document) = result {
+                self.attachments.import(key, document, self.is_dry_run).await?;
+            }
+        }
         if let Some(matches) = self.patched {
             let mut found = matches.look_up(&Vec::from_iter(writes.iter().map(|write| &write.key))).await?;
             let patch = |it: PlannedWrite| {

@@ -2,6 +2,7 @@
 //! The bulk changes of the core share their writer with `import`, and `undo` takes back both.
 
 mod arguments;
+mod attachments;
 mod batches;
 #[doc(hidden)]
 pub mod bulk;

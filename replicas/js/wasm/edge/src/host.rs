@@ -50,6 +50,9 @@ extern "C" {
         after: Option<String>,
     ) -> Result<String, JsValue>;
 
+    #[wasm_bindgen(method, catch)]
+    pub(crate) async fn blob(this: &Host, operation: &str, name: &str, at: usize, argument: JsValue) -> Result<JsValue, JsValue>;
+
     #[wasm_bindgen(method)]
     pub(crate) fn log(this: &Host, level: &str, message: &str);
     #[wasm_bindgen(method)]

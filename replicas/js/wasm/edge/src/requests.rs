@@ -61,8 +61,7 @@ enum Operation {
     Status,
     Sync,
     Online,
-    Token,
-}
+Token, Attachments, }
 
 impl Request {
     fn collection(&self) -> Answer<CollectionName> {
@@ -144,7 +143,8 @@ impl Service {
                 }
                 self.status(edge.status())
             }
-            Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),
+            Operation::Attachments => json(&edge.attachment_status()),
+Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),
         })
     }
 
@@ -154,7 +154,8 @@ impl Service {
             if matches!(request.op, Operation::Status) {
                 return Ok(self.edge.watch_status().map(move |status| Ok(self.status(status))).boxed_local());
             }
-            let query = request.query(&body)?;
+            if matches!(request.op, Operation::Attachments) { return Ok(self.edge.watch_attachments().map(|status| Ok(json(&status))).boxed_local()); }
+let query = request.query(&body)?;
             let pages = self.edge.watch_query(query.clone()).await?;
             Ok::<_, Problem>(
                 pages.map_ok(move |page| answer_text(&query, &skerry_query::Answer::Page(page))).boxed_local(),

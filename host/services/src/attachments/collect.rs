@@ -1,0 +1,241 @@
+//! Deletes the files that nothing needs, on the leader of their shard.
+//!
+//! An unnamed file stays while old versions can be read, while an offline edit can bring its name back, and while the archive can
+//! restore a moment before it lost its name. An erased file goes at once.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::TryStreamExt as _;
+use skerry_api::attachments::Answer;
+use skerry_model::attachment::Attachment;
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::Address;
+use skerry_model::{DocumentKey, Scn, VersionId};
+use skerry_store::Direction;
+use tokio::time::sleep;
+
+use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, FILES_STEP, POLL, UPLOAD_TIME_MAX};
+use super::naming::{NEWEST, was_named};
+use super::objects::Objects;
+use super::{AttachmentService, files_in, read_rows};
+use crate::node::Shard;
+use crate::node::steps::known;
+use crate::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
+use crate::shard::keys::erasure;
+use crate::shard::read;
+use crate::shard::transaction::earlier;
+
+/// What one pass over the files of a shard knows.
+struct Pass {
+    objects: Objects,
+    /// Nothing needs a file that has been unnamed since before this SCN.
+    needless_before: Scn,
+    /// The names in the documents that linked clusters could not merge.
+    stranded: BTreeSet<(DocumentKey, Attachment)>,
+}
+
+impl AttachmentService {
+    fn collects(&self, shard: &Shard) -> bool {
+        // A wrong clock is among the reasons not to lead.
+        shard.state.catalog().file_store().is_some() && shard.raft.is_leader() && !self.node.must_not_lead()
+    }
+
+    fn may_delete(&self, objects: &Objects, upload: &Upload) -> bool {
+        [upload.timeline, objects.setting.owner.0].contains(&self.node.timeline())
+    }
+
+    pub(super) async fn collect_garbage(self, shard: Arc<Shard>) {
+        for round in 0_u64.. {
+            sleep(self.documents.retention.history.clamp(POLL, COLLECTION_PAUSE_MAX)).await;
+            if self.collects(&shard)
+                && let Err(problem) = self.collect(&shard, round.is_multiple_of(COLLECTIONS_PER_LISTING)).await
+            {
+                tracing::warn!(shard = %shard.id, %problem, "unused attachments remain; trying again later");
+            }
+        }
+    }
+
+    async fn collect(&self, shard: &Shard, lists_store: bool) -> Answer<()> {
+        let (retention, now) = (self.documents.retention, Scn::at_millis(self.node.clock().now_ms()));
+        let mut needless_before =
+            earlier(now, retention.history.saturating_add(retention.read).saturating_add(retention.rejoin_window));
+        if self.archive.url().await?.is_some() {
+            needless_before = needless_before.min(self.archive.oldest_backup().await?.unwrap_or(Scn::ZERO));
+        }
+        let pass =
+            Pass { objects: self.objects(shard.id).await?, needless_before, stranded: self.stranded_names().await? };
+        self.node.read_index(shard).await?;
+        let (mut files, mut uploads) = (files_in(shard, attachment::all()), Vec::new());
+        while let Some(file) = files.try_next().await? {
+            uploads.push(file.upload.random);
+            let key = file.document.1.clone();
+            match self.review(shard, &pass, file).await {
+                Err(problem) if problem.kind != ProblemKind::Unavailable => {
+                    tracing::warn!(%key, %problem, "an attachment may be unused")
+                }
+                reviewed => reviewed?,
+            }
+        }
+        uploads.sort_unstable();
+        if lists_store { self.delete_orphans(&pass, &uploads, now).await } else { Ok(()) }
+    }
+
+    async fn stranded_names(&self) -> Answer<BTreeSet<(DocumentKey, Attachment)>> {
+        let (mut names, mut after) = (BTreeSet::new(), None);
+        loop {
+            let page = self.links.stranded(after, FILES_STEP).await?;
+            let Some((last, _)) = page.last() else { return Ok(names) };
+            after = Some(*last);
+            for (_, document) in &page {
+                let named = document.content.iter().flat_map(|view| Attachment::named_in(view.bytes()));
+                names.extend(named.map(|name| (document.at.key.clone(), name)));
+            }
+        }
+    }
+
+    async fn review(&self, shard: &Shard, pass: &Pass, file: StoredFile) -> Answer<()> {
+        let Some(file) = self.unless_erased(shard, &pass.objects, file).await? else { return Ok(()) };
+        let (id, name, head) = (&file.document, file.name, head_of(shard, &file).await?);
+        let is_named = pass.stranded.contains(&(id.1.clone(), name)) || self.is_named(shard, None, id, name).await?;
+        let from_now = FileState::Unnamed { since: self.node.next_scn(shard), head };
+        let state = match file.state {
+            _ if is_named => FileState::InUse,
+            FileState::Unnamed { since, head: checked } => {
+                let unseen = (checked.unwrap_or(VersionId::ZERO), NEWEST);
+                if head > checked && was_named(shard, None, id, name, unseen).await? != Some(false) {
+                    from_now
+                } else if since < pass.needless_before {
+                    return self.delete(shard, &pass.objects, file, head).await;
+                } else {
+                    FileState::Unnamed { since, head }
+                }
+            }
+            FileState::InUse | FileState::Deleting => from_now,
+        };
+        if state != file.state {
+            self.change(shard, FileChange::Put(StoredFile { state, ..file })).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes an erased file, and finishes an interrupted deletion. Returns the row of a file that stays.
+    async fn unless_erased(&self, shard: &Shard, objects: &Objects, file: StoredFile) -> Answer<Option<StoredFile>> {
+        let (collection, key) = file.document.clone();
+        let (floor, head) =
+            (read_rows(shard, move |rows| erasure::floor(rows, collection, &key)).await?, head_of(shard, &file).await?);
+        if file.state == FileState::Deleting || self.is_erased(shard, &file).await? {
+            return self.delete(shard, objects, file, head).await.map(|()| None);
+        }
+        let row = if floor > file.floor {
+            self.change(shard, FileChange::Put(StoredFile { floor, ..file })).await?
+        } else {
+            Some(file)
+        };
+        Ok(row.filter(|row| row.state != FileState::Deleting))
+    }
+
+    async fn delete(&self, shard: &Shard, objects: &Objects, file: StoredFile, head: Option<VersionId>) -> Answer<()> {
+        if self.may_delete(objects, &file.upload)
+            && let Some(row) =
+                self.change(shard, FileChange::PutAt(StoredFile { state: FileState::Deleting, ..file }, head)).await?
+            && row.state == FileState::Deleting
+        {
+            self.finish_deletion(shard, objects, row).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish_deletion(
+        &self,
+        shard: &Shard,
+        objects: &Objects,
+        row: StoredFile,
+    ) -> Answer<Option<StoredFile>> {
+        assert_eq!(row.state, FileState::Deleting);
+        objects.delete(&row.upload).await?;
+        self.change(shard, FileChange::Remove(row)).await
+    }
+
+    /// Deletes the uploads without a row: those of killed requests, and those that a restore has left behind.
+    async fn delete_orphans(
+        &self,
+        Pass { objects, needless_before, .. }: &Pass,
+        with_rows: &[u64],
+        now: Scn,
+    ) -> Answer<()> {
+        let resumed_ms = objects.setting.owner.1;
+        let is_needless = |upload: &Upload| match upload.timeline == self.node.timeline() {
+            true => upload.began_ms < earlier(now, 2 * UPLOAD_TIME_MAX).min(*needless_before).millis(),
+            // The archive may have moments of that timeline up to the restore.
+            false => {
+                self.may_delete(objects, upload)
+                    && upload.began_ms < resumed_ms
+                    && resumed_ms < needless_before.millis()
+            }
+        };
+        for bucket in objects.buckets().await? {
+            for upload in objects.uploads_in(&bucket).await? {
+                if with_rows.binary_search(&upload.random).is_err() && is_needless(&upload) {
+                    objects.delete(&upload).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn follow_erasures(self, shard: Arc<Shard>) {
+        let (mut setting, mut after) = (None, VersionId::ZERO);
+        loop {
+            sleep(POLL).await;
+            let present = shard.state.catalog().file_store().cloned();
+            if setting != present {
+                (setting, after) = (present, VersionId::ZERO);
+            }
+            if self.collects(&shard)
+                && let Err(problem) = self.delete_erased(&shard, &mut after).await
+            {
+                tracing::debug!(shard = %shard.id, %problem, "erased attachments remain; trying again");
+            }
+        }
+    }
+
+    async fn delete_erased(&self, shard: &Shard, after: &mut VersionId) -> Answer<()> {
+        loop {
+            let span = (*after, VersionId::last_of(shard.state.progress().resolved));
+            let Some(next) =
+                read_rows(shard, move |rows| erasure::between(rows, span, 1, Direction::Forward)).await?.pop()
+            else {
+                return Ok(());
+            };
+            let mut files = files_in(shard, attachment::of_document(&(next.collection, next.key)));
+            while let Some(file) = files.try_next().await? {
+                let objects = self.objects(shard.id).await?;
+                objects.check().await?;
+                self.unless_erased(shard, &objects, file).await?;
+            }
+            *after = next.version;
+        }
+    }
+
+    /// Whether the store still has erased files of one document, or of any.
+    pub(crate) async fn has_erased(&self, at: Option<&Address>) -> Answer<bool> {
+        for shard in self.node.shards() {
+            let only = at
+                .map(|at| known(&shard.state.catalog(), &at.collection).map(|known| (known.id, at.key.clone())))
+                .transpose()?;
+            let mut files = files_in(shard, only.as_ref().map_or_else(attachment::all, attachment::of_document));
+            while let Some(file) = files.try_next().await? {
+                if self.is_erased(shard, &file).await? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+async fn head_of(shard: &Shard, file: &StoredFile) -> Answer<Option<VersionId>> {
+    let (collection, key) = file.document.clone();
+    read_rows(shard, move |rows| Ok(read::head(rows, collection, &key)?.map(|head| head.version))).await
+}

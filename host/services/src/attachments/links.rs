@@ -1,0 +1,153 @@
+//! Copies files between linked clusters. On the side that connects, the leader of shard 0 follows the feed of complete files of each
+//! side, and offers them to the other. A file may so arrive before or after its document.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use futures::future::BoxFuture;
+use skerry_api::attachments::{
+    Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy,
+};
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::Address;
+use skerry_model::{ClusterId, Scn, cbor};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::limits::{FILES_STEP, LINK_RETRY_PAUSE, POLL};
+use super::{AttachmentService, read_rows};
+use crate::links::limits::LINK_POLL;
+use crate::links::wire::{Connection, Target};
+use crate::shard::envelope::FurtherEffect;
+use crate::shard::keys::attachment;
+
+/// One side of a link with the cluster `other`.
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    service: &'a AttachmentService,
+    other: ClusterId,
+    /// `None` for this cluster.
+    connection: Option<&'a Connection>,
+}
+
+impl Side<'_> {
+    async fn call(self, call: LinkedCall) -> Answer<FileReply> {
+        let Some(connection) = self.connection else { return self.service.serve_link(self.other, call).await };
+        let call = FileCall::Linked { from: self.service.node.peers().founding().cluster, to: self.other, call };
+        FileReply::decode(&connection.post_file(call.encode()).await?)
+    }
+}
+
+struct LinkedFile<'a>(Side<'a>, &'a FileId);
+
+impl FileEnd for LinkedFile<'_> {
+    fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
+        Box::pin(self.0.call(LinkedCall::File(self.1.clone(), request)))
+    }
+}
+
+impl AttachmentService {
+    pub(super) async fn serve_link(&self, other: ClusterId, call: LinkedCall) -> Answer<FileReply> {
+        let round = self.links.round(other).map(|round| Some((round.timeline, round.number)))?;
+        let start = FileCursor { round, after: vec![Scn::ZERO; self.node.shards().len()] };
+        match call {
+            LinkedCall::File(file, request) => self.serve(None, file, None, request).await,
+            LinkedCall::Feed(None) => Ok(FileReply::Feed(Vec::new(), start)),
+            LinkedCall::Feed(Some(cursor)) => self.feed(if cursor.round == round { cursor } else { start }).await,
+        }
+    }
+
+    async fn feed(&self, from: FileCursor) -> Answer<FileReply> {
+        let (deadline, mut cursor, mut files) = (Instant::now() + LINK_POLL, from.clone(), Vec::new());
+        loop {
+            self.node.be_in_touch().await?;
+            for (shard, after) in self.node.shards().iter().zip(&mut cursor.after) {
+                let (position, most) = (*after, FILES_STEP - files.len());
+                for (scn, (collection, key), name) in
+                    read_rows(shard, move |rows| attachment::feed(rows, position, most)).await?
+                {
+                    if let Some((collection, _)) =
+                        shard.state.catalog().collection_by_id(collection).filter(|(_, it)| it.shared().is_some())
+                    {
+                        files.push(FileId { at: Address { collection: collection.clone(), key }, name });
+                    }
+                    *after = scn;
+                }
+            }
+            if cursor != from
+                || Instant::now() >= deadline
+                || self.node.ending().run_until_cancelled(sleep(POLL)).await.is_none()
+            {
+                return Ok(FileReply::Feed(files, cursor));
+            }
+        }
+    }
+
+    pub(super) async fn copy_over_links(self) {
+        self.links.until_linked().await;
+        let mut running = BTreeMap::new();
+        loop {
+            let wanted = self.links.file_targets();
+            running.retain(|link, _| wanted.contains(link));
+            for link in wanted {
+                let start =
+                    |is_pull| AbortOnDropHandle::new(tokio::spawn(self.clone().keep_copying(link.clone(), is_pull)));
+                running.entry(link.clone()).or_insert_with(|| [true, false].map(start));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn keep_copying(self, (other, target): (ClusterId, Target), is_pull: bool) {
+        // The link itself reports a target that cannot be used.
+        let Ok(mut connection) = self.links.dial(target) else { return };
+        let mut reported = None;
+        loop {
+            let [source, target] = [is_pull, !is_pull].map(|is_remote| Side {
+                service: &self,
+                other,
+                connection: is_remote.then_some(&connection),
+            });
+            let Err(problem) = self.follow(source, target).await;
+            if reported.replace(problem.clone()).as_ref() != Some(&problem) {
+                tracing::warn!(cluster = %other, %problem, "attachments are not copied over a link; trying again");
+            }
+            connection.turn_away();
+            sleep(if problem.kind == ProblemKind::Unavailable { POLL } else { LINK_RETRY_PAUSE }).await;
+        }
+    }
+
+    /// A file that fails holds up no others. But the stored cursor stays before it, and the next call begins there.
+    async fn follow(&self, source: Side<'_>, target: Side<'_>) -> Answer<Infallible> {
+        let (shard, other, is_pull) = (self.node.catalog_shard(), source.other, source.connection.is_some());
+        let stored = read_rows(shard, move |rows| Ok(rows.get(&attachment::cursor_key(other, is_pull))?)).await?;
+        let (mut target_round, mut cursor): (_, FileCursor) =
+            stored.and_then(|row| cbor::decode(&row).ok()).unwrap_or_default();
+        let mut failed = None;
+        loop {
+            let (_, FileCursor { round, .. }) = target.call(LinkedCall::Feed(None)).await?.feed()?;
+            if round != target_round {
+                (target_round, cursor) = (round, FileCursor::default());
+            }
+            let (files, next) = source.call(LinkedCall::Feed(Some(cursor))).await?.feed()?;
+            for file in &files {
+                match copy(&file.name, (&LinkedFile(source, file), &LinkedFile(target, file)), Naming::Later, &drop)
+                    .await
+                {
+                    Err(problem) if problem.kind == ProblemKind::Unavailable => return Err(problem),
+                    Err(problem) if !problem.is_erased() => failed = failed.or(Some(problem.about(&file.at))),
+                    Ok(()) | Err(_) => {}
+                }
+            }
+            cursor = next;
+            match failed {
+                Some(problem) if files.len() < FILES_STEP => return Err(problem),
+                None if !files.is_empty() => {
+                    let position = cbor::encode(&(target_round, &cursor)).into();
+                    self.node.log_further(shard, FurtherEffect::FileCursor(other, is_pull, position)).await?;
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+}

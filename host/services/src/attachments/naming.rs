@@ -1,0 +1,120 @@
+//! Finds what names a file: its document, an open conflict, listed work, or an earlier version. With rights, only the names count
+//! that these may see.
+
+use std::sync::Arc;
+
+use skerry_api::attachments::{Answer, FileId};
+use skerry_channel::rights::Rights;
+use skerry_model::attachment::Attachment;
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::{Address, Consistency};
+use skerry_model::{Scn, VersionId};
+
+use super::limits::{SEARCHED_BYTES_MAX, SEARCHED_VERSIONS_MAX};
+use super::{AttachmentService, read_rows};
+use crate::evaluate::{may_read, may_read_newest};
+use crate::node::Shard;
+use crate::shard::keys::attachment::StoredFile;
+use crate::shard::keys::{erasure, refused};
+use crate::shard::{DocumentId, read};
+
+pub(super) const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
+
+impl AttachmentService {
+    /// Whether the present names a file. The caller has made the shard current.
+    pub(super) async fn is_named(
+        &self,
+        shard: &Shard,
+        rights: Option<&Arc<Rights>>,
+        id: &DocumentId,
+        name: Attachment,
+    ) -> Answer<bool> {
+        let (catalog, document) = (shard.state.catalog(), id.clone());
+        let Some((collection, _)) = catalog.collection_by_id(id.0) else { return Ok(false) };
+        let (at, plain) = (Address { collection: collection.clone(), key: id.1.clone() }, rights.map(Arc::as_ref));
+        if let Some((head, newest)) = read_rows(shard, move |rows| read::newest(rows, document.0, &document.1)).await? {
+            if newest
+                .view
+                .is_some_and(|view| name.is_in(view.bytes()) && may_read(plain, &catalog, (id.0, &id.1), Some(&view)))
+            {
+                return Ok(true);
+            }
+            if head.conflicts > 0 {
+                match Box::pin(self.documents.conflicts_within(plain, at.clone(), Consistency::Local)).await {
+                    Ok(report) if name.is_in(&serde_json::to_vec(&report).expect("a report is JSON")) => {
+                        return Ok(true);
+                    }
+                    Err(problem) if problem.kind != ProblemKind::DocumentNotFound => return Err(problem),
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        }
+        self.is_in_listed_work(rights, FileId { at, name }).await
+    }
+
+    async fn is_in_listed_work(&self, rights: Option<&Arc<Rights>>, file: FileId) -> Answer<bool> {
+        let rights = rights.cloned().unwrap_or_else(|| Arc::new(Rights::all()));
+        for shard in self.node.shards() {
+            self.node.be_current(shard, None).await?;
+            let at = file.at.clone();
+            for id in read_rows(shard, move |rows| refused::with_files(rows, &at)).await? {
+                if let Some((_, listed)) = self.documents.find_work(Arc::clone(&rights), id).await?
+                    && listed.work.writes.iter().any(|write| write.at == file.at && file.name.is_in(write.edit.json()))
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether an erasure of the document, or of its history, has taken the file.
+    pub(super) async fn is_erased(&self, shard: &Shard, file: &StoredFile) -> Answer<bool> {
+        let (collection, key) = file.document.clone();
+        match read_rows(shard, move |rows| erasure::of(rows, collection, &key)).await? {
+            Some(last) if last.scope == erasure::ErasureScope::Document => Ok(true),
+            Some(last) if last.version > file.floor => Ok(!self
+                .is_named(shard, None, &file.document, file.name)
+                .await?
+                && was_named(shard, None, &file.document, file.name, (VersionId::ZERO, NEWEST)).await? != Some(true)),
+            Some(_) | None => Ok(false),
+        }
+    }
+}
+
+/// Whether a version after one and up to another names a file. `None` if not all of them could be searched.
+pub(super) async fn was_named(
+    shard: &Shard,
+    rights: Option<&Arc<Rights>>,
+    id: &DocumentId,
+    name: Attachment,
+    (after, mut up_to): (VersionId, VersionId),
+) -> Answer<Option<bool>> {
+    let (catalog, rights, (collection, key)) = (shard.state.catalog(), rights.cloned(), id.clone());
+    read_rows(shard, move |rows| {
+        let (rights, mut bytes) = (rights.as_deref(), 0);
+        if !may_read_newest(rights, &catalog, (collection, &key), rows)? {
+            return Ok(Some(false));
+        }
+        let floor = erasure::floor(rows, collection, &key)?;
+        for _ in 0..SEARCHED_VERSIONS_MAX {
+            let Some(found) = read::version_at(rows, collection, &key, up_to)?.filter(|_| bytes < SEARCHED_BYTES_MAX)
+            else {
+                break;
+            };
+            if let Some(view) = found.view.as_ref().filter(|_| found.id > after) {
+                if name.is_in(view.bytes()) && may_read(rights, &catalog, (collection, &key), Some(view)) {
+                    return Ok(Some(true));
+                }
+                bytes += view.bytes().len();
+            }
+            let Some(previous) = found.version.previous.filter(|previous| *previous > after && *previous >= floor)
+            else {
+                return Ok(Some(false));
+            };
+            up_to = previous;
+        }
+        Ok(None)
+    })
+    .await
+}

@@ -1,0 +1,301 @@
+//! Answers the requests of a transfer, within the rights of their sender.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
+use skerry_api::access::{Needed, Principal, Proof, authorize};
+use skerry_api::attachments::routes::FileService;
+use skerry_api::attachments::{
+    Answer, FileCall, FileId, FileReply, FileRequest, Naming, Parts, not_named, not_offered, unavailable,
+};
+use skerry_channel::rights::Right;
+use skerry_model::attachment::{Attachment, FileHasher, PartList};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, Consistency, Moment};
+use skerry_model::{Scn, VersionId};
+use tokio::time::timeout;
+
+use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
+use super::naming::{NEWEST, was_named};
+use super::objects::Objects;
+use super::{AttachmentService, read_rows};
+use crate::documents::requests::collection_at;
+use crate::node::Shard;
+use crate::node::steps::known;
+use crate::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
+use crate::shard::keys::erasure;
+use crate::shard::{DocumentId, read};
+
+/// The document of a request, in a shard that is current.
+struct Holder<'a> {
+    service: &'a AttachmentService,
+    /// `None` for a linked cluster, which has checked the rights of its own clients.
+    sender: Option<&'a Principal>,
+    at: Address,
+    shard: &'a Shard,
+    id: DocumentId,
+    as_of: VersionId,
+}
+
+impl FileService for AttachmentService {
+    fn call<'a>(&'a self, sender: &'a Principal, call: FileCall) -> BoxFuture<'a, Answer<FileReply>> {
+        Box::pin(async move {
+            match call {
+                FileCall::Linked { from, to, call } => {
+                    if sender.proof != Proof::Cluster(from) && sender.proof != Proof::Operator {
+                        return Err(Problem::new(
+                            ProblemKind::NotAllowed,
+                            format!("{sender} cannot send requests for cluster {from}"),
+                        ));
+                    }
+                    if to != self.node.peers().founding().cluster {
+                        return Err(unavailable(format!("this is not cluster {to}: check the URL")));
+                    }
+                    self.serve_link(from, call).await
+                }
+                FileCall::File { file, as_of, request } => self.serve(Some(sender), file, as_of, request).await,
+            }
+        })
+    }
+
+    fn attach<'a>(
+        &'a self,
+        sender: &'a Principal,
+        at: Address,
+        mut parts: Parts<'a>,
+    ) -> BoxFuture<'a, Answer<Attachment>> {
+        Box::pin(async move {
+            let holder = self.holder(Some(sender), at, None).await?;
+            holder.check_writer(true).await?;
+            let (objects, upload) = (self.objects(holder.shard.id).await?, self.new_upload());
+            let stored = async {
+                let mut hasher = FileHasher::default();
+                while let Some(bytes) = parts.try_next().await? {
+                    holder.put(&objects, &upload, hasher.add(&bytes)?, &bytes).await?;
+                }
+                self.node.be_current(holder.shard, Some(&holder.at)).await?;
+                holder.check_writer(true).await.map(|()| hasher.finish())
+            };
+            let (name, list) = match timeout(UPLOAD_TIME_MAX, stored)
+                .await
+                .unwrap_or_else(|_| Err(unavailable("the upload took more than a day")))
+            {
+                Ok(stored) => stored,
+                Err(problem) => {
+                    drop(objects.delete(&upload).await);
+                    return Err(problem);
+                }
+            };
+            holder.adopt(&objects, holder.new_row(name, list, upload).await?).await.map(|()| name)
+        })
+    }
+}
+
+impl AttachmentService {
+    pub(super) fn serve<'a>(
+        &'a self,
+        sender: Option<&'a Principal>,
+        FileId { at, name }: FileId,
+        as_of: Option<String>,
+        request: FileRequest,
+    ) -> BoxFuture<'a, Answer<FileReply>> {
+        Box::pin(async move {
+            let is_read = matches!(request, FileRequest::List | FileRequest::Read { .. });
+            let holder = self.holder(sender, at, as_of.filter(|_| is_read)).await?;
+            match request {
+                FileRequest::List => Ok(FileReply::Bytes(holder.readable(name).await?.list.0)),
+                FileRequest::Read { part, from, bytes } => {
+                    holder.read(&holder.readable(name).await?, part, (from, bytes)).await
+                }
+                FileRequest::Offer(list, naming) => {
+                    list.verify(&name)?;
+                    holder.check_writer(naming == Naming::Later).await?;
+                    match naming {
+                        Naming::Earlier(timeline) if timeline != self.node.timeline() => {
+                            return Err(unavailable("the core is on another timeline"));
+                        }
+                        Naming::Earlier(_) => holder.check_named(None, name).await?,
+                        Naming::Later => {}
+                    }
+                    let (objects, new) =
+                        (self.objects(holder.shard.id).await?, holder.new_row(name, list, self.new_upload()).await?);
+                    Ok(FileReply::Missing(holder.offer(&objects, &new).await?.1))
+                }
+                FileRequest::Write(part, bytes) => holder.write(name, part, &bytes).await.map(|()| FileReply::Written),
+            }
+        })
+    }
+
+    async fn holder<'a>(
+        &'a self,
+        sender: Option<&'a Principal>,
+        at: Address,
+        as_of: Option<String>,
+    ) -> Answer<Holder<'a>> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let wanted = as_of.map_or(Consistency::Linearizable, |moment| Consistency::AsOf(Moment(moment)));
+        // The upload may have ended after that moment.
+        self.node.be_current(shard, Some(&at)).await?;
+        let (as_of, catalog) = (self.documents.be_as_fresh_as(shard, &wanted, Some(&at)).await?, shard.state.catalog());
+        let collection = match as_of {
+            Some(version) => collection_at(&shard.state.store(), &catalog, &at.collection, version)?.id,
+            None => known(&catalog, &at.collection)?.id,
+        };
+        if sender.is_none() && known(&catalog, &at.collection)?.shared().is_none() {
+            return Err(Problem::new(ProblemKind::NotAllowed, format!("{} is a local collection", at.collection)));
+        }
+        let as_of = as_of.map_or(NEWEST, |version| VersionId::last_of(version.scn));
+        Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of })
+    }
+
+    fn new_upload(&self) -> Upload {
+        Upload { timeline: self.node.timeline(), began_ms: self.node.clock().now_ms(), random: self.random() }
+    }
+}
+
+impl Holder<'_> {
+    async fn row(&self, name: Attachment) -> Answer<Option<StoredFile>> {
+        let id = self.id.clone();
+        read_rows(self.shard, move |rows| attachment::read(rows, &id, &name)).await
+    }
+
+    async fn new_row(&self, name: Attachment, list: PartList, upload: Upload) -> Answer<StoredFile> {
+        let (collection, key) = self.id.clone();
+        let floor = read_rows(self.shard, move |rows| erasure::floor(rows, collection, &key)).await?;
+        Ok(StoredFile {
+            document: self.id.clone(),
+            name,
+            list,
+            upload,
+            objects: Vec::new(),
+            state: FileState::InUse,
+            floor,
+            revision: Scn::ZERO,
+        })
+    }
+
+    /// The hash fixes the bytes of a named file. So a writer who has handed the document over may still deliver them.
+    async fn check_writer(&self, will_name: bool) -> Answer<()> {
+        let (Self { at, shard, .. }, (collection, key)) = (self, self.id.clone());
+        let (head, newest) = read_rows(shard, move |rows| read::newest(rows, collection, &key)).await?.unzip();
+        if let Some(sender) = self.sender {
+            authorize(sender.clone(), Needed::SomeWrite(at.collection.clone()))?;
+            if will_name {
+                let catalog = shard.state.catalog();
+                let rights =
+                    sender.rights.to(&at.collection, &at.key, catalog.engine(&known(&catalog, &at.collection)?.policy));
+                rights.check_present(newest.and_then(|newest| newest.view).as_ref())?;
+            }
+        }
+        if head.is_some_and(|head| head.is_erased()) { Err(Problem::erased()) } else { Ok(()) }
+    }
+
+    async fn check_named(&self, reader: Option<&Principal>, name: Attachment) -> Answer<()> {
+        let (Self { service, shard, id, at, .. }, rights) = (self, reader.map(|reader| &reader.rights));
+        // The right to a key also covers the past of a deleted collection.
+        let of_past =
+            rights.filter(|rights| !rights.include(&Right::to_read(at.collection.clone(), &at.key))).map(Arc::clone);
+        let is_named = service.is_named(shard, rights, id, name).await?
+            || was_named(shard, of_past.as_ref(), id, name, (VersionId::ZERO, self.as_of)).await? == Some(true);
+        is_named.then_some(()).ok_or_else(|| not_named(&FileId { at: at.clone(), name }))
+    }
+
+    async fn readable(&self, name: Attachment) -> Answer<StoredFile> {
+        let row = match self.row(name).await? {
+            Some(row) if row.is_complete() && !self.service.is_erased(self.shard, &row).await? => Some(row),
+            Some(_) | None => None,
+        };
+        // Administrators also read the files of documents that linked clusters could not merge.
+        if row.is_none() || self.sender.is_some_and(|sender| !sender.rights.are_all()) {
+            self.check_named(self.sender, name).await?;
+        }
+        row.ok_or_else(Problem::attachment_pending)
+    }
+
+    async fn read(&self, file: &StoredFile, part: usize, (from, bytes): (usize, usize)) -> Answer<FileReply> {
+        let suffix = file
+            .objects
+            .get(part)
+            .ok_or_else(|| Problem::new(ProblemKind::Malformed, format!("the file has no part {part}")))?;
+        let (objects, begun) = (self.service.objects(self.shard.id).await?, &self.service.archive.files().begun);
+        let object = objects.name(&file.upload, part, *suffix);
+        let kept = {
+            let mut begun = begun.lock();
+            begun.iter().position(|(name, _)| *name == object).and_then(|at| begun.remove(at))
+        };
+        let content = if let Some((_, content)) = kept { content } else { objects.get(file, part).await? };
+        if from.saturating_add(bytes) < content.len() {
+            let mut begun = begun.lock();
+            begun.push_front((object, content.clone()));
+            begun.truncate(BEGUN_PARTS_MAX);
+        }
+        Ok(FileReply::excerpt(&content, from, bytes))
+    }
+
+    /// Begins, continues or completes the upload. Returns it, and its missing parts.
+    async fn offer(&self, objects: &Objects, new: &StoredFile) -> Answer<(Upload, Vec<usize>)> {
+        let mut stored = self.row(new.name).await?;
+        for _ in 0..ROW_CHANGES_MAX {
+            let mut wanted = match &stored {
+                Some(row) if row.state == FileState::Deleting => {
+                    stored = self.service.finish_deletion(self.shard, objects, row.clone()).await?;
+                    continue;
+                }
+                // Otherwise linked clusters would keep each other's garbage alive.
+                Some(row) if self.sender.is_none() => row.clone(),
+                Some(row) => StoredFile { state: FileState::InUse, floor: row.floor.max(new.floor), ..row.clone() },
+                None => new.clone(),
+            };
+            let present = objects.present(&wanted).await?;
+            wanted.objects = present.iter().copied().collect::<Option<_>>().unwrap_or(wanted.objects);
+            if stored.as_ref() != Some(&wanted) {
+                stored = self.service.change(self.shard, FileChange::Put(wanted.clone())).await?;
+            }
+            if stored.as_ref().is_some_and(|row| StoredFile { revision: wanted.revision, ..row.clone() } == wanted) {
+                return Ok((wanted.upload, new.name.parts().filter(|part| present[*part].is_none()).collect()));
+            }
+        }
+        Err(unavailable("other requests keep changing the file: try again"))
+    }
+
+    /// Completes the file from an upload that has all parts, and no row yet.
+    async fn adopt(&self, objects: &Objects, new: StoredFile) -> Answer<()> {
+        let lost = || unavailable("the store has lost parts of the file: try again");
+        let (upload, mut missing) = self.offer(objects, &new).await?;
+        if upload != new.upload {
+            let own = StoredFile {
+                objects: objects.present(&new).await?.into_iter().collect::<Option<_>>().ok_or_else(lost)?,
+                ..new.clone()
+            };
+            for part in missing {
+                self.put(objects, &upload, part, &objects.get(&own, part).await?).await?;
+            }
+            objects.delete(&new.upload).await?;
+            (_, missing) = self.offer(objects, &new).await?;
+        }
+        missing.is_empty().then_some(()).ok_or_else(lost)
+    }
+
+    async fn write(&self, name: Attachment, part: usize, bytes: &[u8]) -> Answer<()> {
+        self.check_writer(false).await?;
+        let is_open = |row: &StoredFile| row.state != FileState::Deleting;
+        let row = self.row(name).await?.filter(is_open).ok_or_else(not_offered)?;
+        row.list.verify_part(&name, part, bytes)?;
+        let objects = self.service.objects(self.shard.id).await?;
+        self.put(&objects, &row.upload, part, bytes).await?;
+        // An erasure may have deleted the other objects meanwhile.
+        if self.row(name).await?.filter(is_open).is_none_or(|now| now.upload != row.upload) {
+            objects.delete(&row.upload).await?;
+            return Err(not_offered());
+        }
+        Ok(())
+    }
+
+    async fn put(&self, objects: &Objects, upload: &Upload, part: usize, bytes: &[u8]) -> Answer<()> {
+        if objects.setting.is_default && self.service.node.health().disk_low {
+            return Err(Problem::new(ProblemKind::DiskFull, "the disk of this node has no room for attachments"));
+        }
+        objects.put(upload, part, self.service.random(), bytes).await
+    }
+}

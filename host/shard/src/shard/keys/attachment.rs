@@ -1,0 +1,138 @@
+//! The rows of attached files, whose bytes are in an object store:
+//!
+//! ```text
+//! document, name      ->  the upload, its parts, and whether it waits for deletion
+//! SCN                 ->  a file that has been complete and in use since then: the feed for linked clusters
+//! cluster, direction  ->  how far the files of a link are copied
+//! ```
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use skerry_model::attachment::{Attachment, PartList};
+use skerry_model::{ClusterId, Scn, Timeline, VersionId};
+use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
+
+use super::{RowKind, version};
+use crate::shard::DocumentId;
+use crate::shard::read::{self, Error};
+
+/// Names the folder with the objects of one file. A late deletion cannot hit a later upload of the same file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upload {
+    pub timeline: Timeline,
+    pub began_ms: u64,
+    pub random: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileState {
+    InUse,
+    /// Nothing has named it from this SCN up to that version of its document.
+    Unnamed {
+        since: Scn,
+        head: Option<VersionId>,
+    },
+    /// Its objects may be gone.
+    Deleting,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredFile {
+    pub document: DocumentId,
+    pub name: Attachment,
+    pub list: PartList,
+    pub upload: Upload,
+    /// For each part, the random suffix of its object. Empty until the store has all parts.
+    pub objects: Vec<u32>,
+    pub state: FileState,
+    /// The last erasure of the document that does not concern this file.
+    pub floor: VersionId,
+    /// The record that has written this row. In a [`FileChange`]: the row that it replaces, or zero for none.
+    pub revision: Scn,
+}
+
+/// Has no effect unless the row has the revision of the file.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum FileChange {
+    Put(StoredFile),
+    /// The same, if the document also has this head.
+    PutAt(StoredFile, Option<VersionId>),
+    Remove(StoredFile),
+}
+
+impl StoredFile {
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        !self.objects.is_empty() && self.state != FileState::Deleting
+    }
+
+    #[must_use]
+    pub fn key(&self) -> Bytes {
+        key(&self.document, &self.name)
+    }
+}
+
+fn key((collection, key): &DocumentId, name: &Attachment) -> Bytes {
+    [version::unsuffixed(RowKind::Attachment, *collection, key), name.to_string().into_bytes()].concat().into()
+}
+
+fn feed_key(scn: Scn) -> Bytes {
+    [&[RowKind::AttachmentFeed as u8][..], &scn.bits().to_be_bytes()].concat().into()
+}
+
+#[must_use]
+pub fn cursor_key(cluster: ClusterId, is_pull: bool) -> Bytes {
+    [&[RowKind::AttachmentCursor as u8, is_pull.into()][..], cluster.as_bytes()].concat().into()
+}
+
+#[must_use]
+pub fn all() -> KeyRange {
+    KeyRange::prefix(Bytes::from_static(&[RowKind::Attachment as u8]))
+}
+
+#[must_use]
+pub fn of_document((collection, key): &DocumentId) -> KeyRange {
+    KeyRange::prefix(Bytes::from(version::unsuffixed(RowKind::Attachment, *collection, key)))
+}
+
+pub fn read(rows: &dyn OrderedStore, document: &DocumentId, name: &Attachment) -> Result<Option<StoredFile>, Error> {
+    Ok(rows.get(&key(document, name))?.map(|row| super::decode("attachment", &row)).transpose()?)
+}
+
+pub fn first(rows: &dyn OrderedStore, range: &KeyRange, most: usize) -> Result<Vec<StoredFile>, Error> {
+    rows.scan(range, Limit::rows(most), Direction::Forward)?
+        .iter()
+        .map(|(_, row)| Ok(super::decode("attachment", row)?))
+        .collect()
+}
+
+pub fn feed(rows: &dyn OrderedStore, after: Scn, most: usize) -> Result<Vec<(Scn, DocumentId, Attachment)>, Error> {
+    let range = KeyRange::prefix(Bytes::from_static(&[RowKind::AttachmentFeed as u8]))
+        .behind(feed_key(after), Direction::Forward);
+    rows.scan(&range, Limit::rows(most), Direction::Forward)?
+        .iter()
+        .map(|(_, row)| Ok(super::decode("feed of files", row)?))
+        .collect()
+}
+
+pub(crate) fn apply(batch: &mut Batch, rows: &dyn OrderedStore, change: &FileChange, scn: Scn) -> Result<(), Error> {
+    let (FileChange::Put(file) | FileChange::PutAt(file, _) | FileChange::Remove(file)) = change;
+    let StoredFile { document, name, revision, .. } = file;
+    if read(rows, document, name)?.map_or(Scn::ZERO, |row| row.revision) != *revision {
+        return Ok(());
+    }
+    match change {
+        FileChange::PutAt(_, head) if read::head(rows, document.0, &document.1)?.map(|it| it.version) != *head => {
+            return Ok(());
+        }
+        FileChange::Remove(_) => batch.delete(file.key()),
+        FileChange::Put(_) | FileChange::PutAt(..) => {
+            batch.put(file.key(), super::encode(&StoredFile { revision: scn, ..file.clone() }));
+            if file.is_complete() && file.state == FileState::InUse {
+                batch.put(feed_key(scn), super::encode(&(scn, document, name)));
+            }
+        }
+    }
+    batch.delete(feed_key(*revision));
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! The JSON bodies about attachments.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// `GET` shows a [`StoreStatus`], and `PUT` takes a [`StoreChange`].
+pub const STORE: &str = "/v1/attachments/store";
+/// `GET` verifies the next files, and responds with [`Verified`].
+pub const VERIFICATION: &str = "/v1/attachments/verification";
+/// `GET` at an edge shows its [`AttachmentStatus`].
+pub const EDGE_STATUS: &str = "/v1/sync/attachments";
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Attached {
+    /// The name of the file, to be written into the document.
+    pub attachment: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+pub enum StoreChange {
+    Url(String),
+    /// Whether a restored cluster may delete the files from before the restore.
+    Resume(bool),
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct StoreStatus {
+    /// Missing before the first file.
+    pub url: Option<String>,
+    /// Whether it is the folder of a node.
+    pub is_default: bool,
+    /// Whether deletion pauses after a restore.
+    pub is_paused: bool,
+    pub files: u64,
+    pub bytes: u64,
+    /// The files among these whose upload is not complete.
+    pub incomplete: u64,
+    /// The files among these that wait for their deletion.
+    pub unnamed: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Verified {
+    pub files: u64,
+    pub bytes: u64,
+    /// One sentence for each file that cannot be read.
+    pub damaged: Vec<String>,
+    /// For the next request. Missing at the end.
+    pub after: Option<String>,
+}
+
+/// The attachments of an edge.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AttachmentStatus {
+    /// The files of this edge that the core has not confirmed.
+    pub unsent: u64,
+    /// The bytes of these files that are still to be sent.
+    pub unsent_bytes: u64,
+    /// The files of eager collections that this edge lacks.
+    pub missing: u64,
+    /// The size of all files at this edge.
+    pub stored_bytes: u64,
+    /// Why a transfer in the background has failed.
+    pub error: Option<String>,
+}

@@ -1,0 +1,251 @@
+//! The transfer of attached files. Cores, edges and local folders all answer the same four requests, so an upload, a download, an
+//! export and the copy to a linked cluster are one function, [`copy`].
+//!
+//! ```text
+//! source                       target
+//! List  -> the list of parts   Offer(list) -> the missing parts
+//! Read  -> bytes               Write(part)                         for each missing part
+//!                              Offer(list) -> none: the file is durable
+//! ```
+//!
+//! Each request may be repeated, and the receiver of a part verifies it. So any process can continue a transfer.
+
+pub mod bodies;
+#[cfg(feature = "http")]
+pub mod local;
+#[cfg(feature = "http")]
+pub mod routes;
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use serde::{Deserialize, Serialize};
+use skerry_model::attachment::{Attachment, PART_BYTES, PartList};
+use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::request::Address;
+use skerry_model::{ClusterId, Scn, Timeline, cbor};
+
+/// Takes a [`FileCall`], and responds with a result of a [`FileReply`], both in CBOR.
+pub const TRANSFERS: &str = "/v1/attachments/transfers";
+/// The longest encoded call or reply.
+pub const FILE_FRAME_BYTES_MAX: usize = PART_BYTES + (4 << 10);
+
+pub type Answer<T> = Result<T, Problem>;
+pub type Parts<'a> = BoxStream<'a, Answer<Bytes>>;
+
+/// A file belongs to one document, so its name grants nothing elsewhere.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FileId {
+    pub at: Address,
+    pub name: Attachment,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileRequest {
+    List,
+    /// At most `bytes` of a part, from a position in it.
+    Read {
+        part: usize,
+        from: usize,
+        bytes: usize,
+    },
+    Offer(PartList, Naming),
+    Write(usize, Bytes),
+}
+
+/// When the document names an offered file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Naming {
+    /// It does already, on this timeline. Any writer in the collection may deliver the file.
+    Earlier(Timeline),
+    /// The sender is about to write the document, and needs the right to.
+    Later,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileCall {
+    /// `as_of` is the moment at which the document names a file that is read.
+    File {
+        file: FileId,
+        as_of: Option<String>,
+        request: FileRequest,
+    },
+    Linked {
+        from: ClusterId,
+        to: ClusterId,
+        call: LinkedCall,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkedCall {
+    File(FileId, FileRequest),
+    /// Waits for the files after a cursor. Without one, it only asks for the round.
+    Feed(Option<FileCursor>),
+}
+
+/// A position among the complete files of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileCursor {
+    /// That cluster's round on the link.
+    pub round: Option<(Timeline, u32)>,
+    /// For each shard.
+    pub after: Vec<Scn>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileReply {
+    /// For `List` and `Read`.
+    Bytes(Bytes),
+    Missing(Vec<usize>),
+    Written,
+    Feed(Vec<FileId>, FileCursor),
+}
+
+impl FileRequest {
+    #[must_use]
+    pub const fn part(part: usize) -> Self {
+        Self::Read { part, from: 0, bytes: PART_BYTES }
+    }
+
+    #[must_use]
+    pub fn about(self, file: &FileId) -> FileCall {
+        FileCall::File { file: file.clone(), as_of: None, request: self }
+    }
+}
+
+impl FileCall {
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        cbor::encode(self).into()
+    }
+
+    pub fn decode(frame: &[u8]) -> Answer<Self> {
+        cbor::decode(frame).map_err(|error| {
+            Problem::new(ProblemKind::Malformed, format!("the body is no request for a file: {error}"))
+        })
+    }
+}
+
+impl FileReply {
+    /// The reply to a `Read` of this part.
+    #[must_use]
+    pub fn excerpt(part: &Bytes, from: usize, bytes: usize) -> Self {
+        Self::Bytes(part.slice(from.min(part.len())..from.saturating_add(bytes).min(part.len())))
+    }
+
+    #[must_use]
+    pub fn encode(reply: &Answer<Self>) -> Bytes {
+        cbor::encode(reply).into()
+    }
+
+    pub fn decode(frame: &[u8]) -> Answer<Self> {
+        cbor::decode(frame).map_err(|_| unfitting())?
+    }
+
+    pub fn bytes(self) -> Answer<Bytes> {
+        if let Self::Bytes(bytes) = self { Ok(bytes) } else { Err(unfitting()) }
+    }
+
+    pub fn missing(self) -> Answer<Vec<usize>> {
+        if let Self::Missing(parts) = self { Ok(parts) } else { Err(unfitting()) }
+    }
+
+    pub fn feed(self) -> Answer<(Vec<FileId>, FileCursor)> {
+        if let Self::Feed(files, cursor) = self { Ok((files, cursor)) } else { Err(unfitting()) }
+    }
+}
+
+fn unfitting() -> Problem {
+    unavailable("the reply does not fit the request for a file")
+}
+
+pub fn unavailable(detail: impl ToString) -> Problem {
+    Problem::unavailable(Outcome::NotProposed, detail.to_string())
+}
+
+/// The same for a document that the sender may not read.
+#[must_use]
+pub fn not_named(file: &FileId) -> Problem {
+    Problem::new(ProblemKind::DocumentNotFound, format!("there is no document {} that names {}", file.at, file.name))
+}
+
+#[must_use]
+pub fn not_offered() -> Problem {
+    Problem::new(ProblemKind::PreconditionFailed, "the file has no upload: offer its list of parts first")
+}
+
+/// One end of the transfer of one file.
+pub trait FileEnd: Send + Sync {
+    fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>>;
+}
+
+/// Gives the target the parts that it lacks. `progress` gets the number of bytes that it has.
+pub async fn copy(
+    name: &Attachment,
+    (source, target): (&dyn FileEnd, &dyn FileEnd),
+    naming: Naming,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Answer<()> {
+    let list = list(name, source).await?;
+    let offer = || target.ask(FileRequest::Offer(list.clone(), naming));
+    let missing = offer().await?.missing()?;
+    let bytes = |part: &usize| name.span(*part).len() as u64;
+    let mut done = name.size().saturating_sub(missing.iter().map(bytes).sum());
+    progress(done);
+    for part in &missing {
+        let content = source.ask(FileRequest::part(*part)).await?.bytes()?;
+        target.ask(FileRequest::Write(*part, content)).await?;
+        done += bytes(part);
+        progress(done);
+    }
+    let is_complete = missing.is_empty() || offer().await?.missing()?.is_empty();
+    is_complete.then_some(()).ok_or_else(|| unavailable("the receiver has lost parts of the file: try again"))
+}
+
+/// The verified list of parts.
+pub async fn list(name: &Attachment, source: &dyn FileEnd) -> Answer<PartList> {
+    let list = PartList(source.ask(FileRequest::List).await?.bytes()?);
+    list.verify(name).map(|()| list)
+}
+
+/// A range of a file, from a source that verifies its parts. It yields at least once, and ends after an error.
+pub fn read<'a>(source: impl FileEnd + 'a, range: Range<usize>) -> Parts<'a> {
+    let next = move |(source, at): (_, Option<usize>)| async move {
+        let Some(at) = at else { return Ok(None) };
+        let (part, from) = (at / PART_BYTES, at % PART_BYTES);
+        let bytes = FileEnd::ask(&source, FileRequest::Read { part, from, bytes: range.end - at }).await?.bytes()?;
+        Ok(Some((bytes, (source, Some((part + 1) * PART_BYTES).filter(|next| *next < range.end)))))
+    };
+    stream::try_unfold((source, Some(range.start)), next).boxed()
+}
+
+/// Cuts chunks of any size into the parts of a file.
+pub fn parts_of<'a>(chunks: impl Stream<Item = Answer<Bytes>> + Send + 'a) -> Parts<'a> {
+    let next = |(mut chunks, mut rest, is_first): (Parts<'a>, Bytes, bool)| async move {
+        let mut part = BytesMut::new();
+        loop {
+            part.extend_from_slice(&rest.split_to(rest.len().min(PART_BYTES - part.len())));
+            if part.len() == PART_BYTES {
+                break;
+            }
+            let Some(chunk) = chunks.try_next().await? else { break };
+            rest = chunk;
+        }
+        Ok((is_first || !part.is_empty()).then(|| (part.freeze(), (chunks, rest, false))))
+    };
+    stream::try_unfold((chunks.fuse().boxed(), Bytes::new(), true), next).boxed()
+}
+
+/// The problem for an error of a disk. `subject` names the file or the folder.
+pub fn disk_problem(subject: impl std::fmt::Display, error: &std::io::Error) -> Problem {
+    match error.kind() {
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+            Problem::new(ProblemKind::DiskFull, format!("there is no room for {subject}: {error}"))
+        }
+        _ => Problem::new(ProblemKind::Refused, format!("cannot use {subject}: {error}")),
+    }
+}

@@ -1,0 +1,201 @@
+//! The routes for attachments, the same on core nodes and edges.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::http::header::{self, CONTENT_RANGE, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use skerry_model::attachment::{Attachment, PART_BYTES, check_size};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{Address, ETag};
+
+use super::bodies::Attached;
+use super::{
+    Answer, FILE_FRAME_BYTES_MAX, FileCall, FileEnd, FileId, FileReply, FileRequest, Parts, TRANSFERS, parts_of, read,
+};
+use crate::access::Principal;
+use crate::extract::{AtDocument, NoParameters, Parameters};
+use crate::limits::FILE_MEMORY_TIMEOUT;
+use crate::memory::{Memory, Reserved};
+use crate::openapi::OpenApi;
+use crate::payload::{RawBody, refuse_encoded, unreadable};
+use crate::problem::ProblemResponse;
+use crate::respond::Json;
+use crate::wire::media;
+
+const FILES: &str = "/v1/collections/{collection}/documents/{key}/attachments";
+const FILE: &str = "/v1/collections/{collection}/documents/{key}/attachments/{file}";
+const BYTES: &str = "application/octet-stream";
+/// The console has the same origin, so no file may run as a page.
+const DOWNLOAD: [(HeaderName, &str); 6] = [
+    (CONTENT_TYPE, BYTES),
+    (header::CONTENT_DISPOSITION, "attachment"),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+    (header::ACCEPT_RANGES, "bytes"),
+    (header::CACHE_CONTROL, "private, no-cache, no-transform"),
+];
+
+/// Files have a budget of their own, so that a slow store keeps no document waiting.
+static PARTS: Memory = Memory::for_answers();
+
+/// The files of a server. It checks the rights of the sender.
+pub trait FileService: Send + Sync + 'static {
+    fn call<'a>(&'a self, sender: &'a Principal, call: FileCall) -> BoxFuture<'a, Answer<FileReply>>;
+
+    /// Stores a file that the document is about to name.
+    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>>;
+}
+
+type Service = Arc<dyn FileService>;
+
+pub fn routes(service: Service) -> Router {
+    Router::new()
+        .route(FILES, post(attach))
+        .route(FILE, get(download))
+        .route(TRANSFERS, post(transfer).layer(DefaultBodyLimit::max(FILE_FRAME_BYTES_MAX)))
+        .with_state(service)
+}
+
+pub fn describe_routes(api: &mut OpenApi) {
+    use ProblemKind::{Changed, CollectionNotFound, DocumentNotFound, NotWritableHere, PastHorizon, Refused};
+    let mut attach = api.post(FILES, "Stores a file, and returns the name that the document must then contain");
+    attach.takes_as(BYTES).answers::<Attached>(201).problems(&[CollectionNotFound, NotWritableHere]);
+    let mut file = api.get(FILE, "Reads a file that the document names");
+    file.query::<DownloadParameters>()
+        .answers_as(200, BYTES)
+        .answers_as(206, BYTES)
+        .answers_empty(304)
+        .answers_empty(416);
+    file.problems(&[CollectionNotFound, DocumentNotFound, Changed, PastHorizon, Refused]);
+    api.post(TRANSFERS, "Carries out one step of a transfer that can be resumed")
+        .takes_as(media::CBOR)
+        .answers_as(200, media::CBOR);
+}
+
+/// Whether `GET` for this path reads a file.
+pub(crate) fn is_download(path: &str) -> bool {
+    matches!(Vec::from_iter(path.split('/'))[..], ["", "v1", "collections", _, "documents", _, "attachments", _])
+}
+
+async fn reserve(bytes: usize) -> Answer<Reserved> {
+    let reserved = tokio::time::timeout(FILE_MEMORY_TIMEOUT, PARTS.reserve_patiently(bytes)).await;
+    reserved.map_err(|_| Problem::new(ProblemKind::Overloaded, "too many files are being transferred: try again"))
+}
+
+pub async fn transfer(
+    State(service): State<Service>,
+    Extension(sender): Extension<Principal>,
+    RawBody(frame): RawBody,
+) -> Result<Response, ProblemResponse> {
+    let call = FileCall::decode(&frame)?;
+    let is_read = matches!(call, FileCall::File { request: FileRequest::Read { .. }, .. });
+    let reserved = reserve(if is_read { PART_BYTES } else { frame.len() }).await?;
+    drop(frame);
+    let reply = FileReply::encode(&service.call(&sender, call).await);
+    Ok(([(CONTENT_TYPE, media::CBOR)], reserved.hold(reply)).into_response())
+}
+
+async fn attach(
+    State(service): State<Service>,
+    Extension(sender): Extension<Principal>,
+    AtDocument(at): AtDocument,
+    _: Parameters<NoParameters>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Attached>), ProblemResponse> {
+    refuse_encoded(&headers)?;
+    if headers.get(CONTENT_TYPE).is_some_and(|named| named.as_bytes().starts_with(b"multipart/form-data")) {
+        return Err(
+            Problem::new(ProblemKind::UnsupportedMediaType, "send the file itself as the body, not a form").into()
+        );
+    }
+    check_size(body.size_hint().lower())?;
+    let _reserved = reserve(PART_BYTES).await?;
+    let name =
+        service.attach(&sender, at, parts_of(body.into_data_stream().map_err(|error| unreadable(&error)))).await?;
+    Ok((StatusCode::CREATED, Json(Attached { attachment: name.into() })))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct DownloadParameters {
+    /// The moment at which the document named the file.
+    as_of: Option<String>,
+    /// Takes the place of a token.
+    #[serde(rename = "ticket")]
+    _ticket: Option<String>,
+}
+
+struct Download {
+    service: Service,
+    sender: Principal,
+    file: FileId,
+    as_of: Option<String>,
+}
+
+impl FileEnd for Download {
+    fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
+        Box::pin(async move {
+            let (reserved, Self { service, sender, file, as_of }) = (PARTS.reserve_patiently(PART_BYTES).await, self);
+            let reply =
+                service.call(sender, FileCall::File { file: file.clone(), as_of: as_of.clone(), request }).await?;
+            Ok(FileReply::Bytes(reserved.hold(reply.bytes()?)))
+        })
+    }
+}
+
+async fn download(
+    State(service): State<Service>,
+    Extension(sender): Extension<Principal>,
+    path: Result<Path<(String, String, String)>, PathRejection>,
+    Parameters(DownloadParameters { as_of, .. }): Parameters<DownloadParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ProblemResponse> {
+    let Path((collection, key, name)) =
+        path.map_err(|error| Problem::new(ProblemKind::Malformed, error.body_text()))?;
+    let name: Attachment = name.parse()?;
+    let (size, tag) = (name.whole().end, format!("\"{}\"", name.hash()));
+    let source = Download { service, sender, file: FileId { at: Address::new(&collection, &key)?, name }, as_of };
+    let conditions = crate::conditions::parse(&headers)?;
+    if conditions.if_match.is_none() && !conditions.hold(Some(&ETag(name.hash()))) {
+        source.ask(FileRequest::List).await?;
+        return Ok((StatusCode::NOT_MODIFIED, DOWNLOAD, [(header::ETAG, tag)]).into_response());
+    }
+    let is_same_file = headers.get(header::IF_RANGE).is_none_or(|known| known == &tag);
+    let wanted =
+        headers.get(header::RANGE).filter(|_| is_same_file).and_then(|text| byte_range(text.to_str().ok()?, size));
+    if wanted.as_ref().is_some_and(Range::is_empty) {
+        return Ok((StatusCode::RANGE_NOT_SATISFIABLE, [(CONTENT_RANGE, format!("bytes */{size}"))]).into_response());
+    }
+    let partial =
+        wanted.as_ref().map(|range| [(CONTENT_RANGE, format!("bytes {}-{}/{size}", range.start, range.end - 1))]);
+    let (status, range) = wanted.map_or((StatusCode::OK, name.whole()), |range| (StatusCode::PARTIAL_CONTENT, range));
+    let described = [(header::ETAG, tag), (header::CONTENT_LENGTH, range.len().to_string())];
+    // The first part decides the status. After a later error, the body is shorter than its stated length.
+    let mut parts = read(source, range);
+    let first = parts.try_next().await?;
+    Ok((status, DOWNLOAD, described, partial, Body::from_stream(stream::iter(first.map(Ok)).chain(parts)))
+        .into_response())
+}
+
+/// One range (RFC 9110, section 14.1.2). `None` if the header is to be ignored.
+#[must_use]
+pub fn byte_range(header: &str, size: usize) -> Option<Range<usize>> {
+    let number = |text: &str| text.parse::<usize>().ok();
+    Some(match header.strip_prefix("bytes=")?.trim().split_once('-')? {
+        ("", length) => size.saturating_sub(number(length)?)..size,
+        (first, "") => number(first)?..size,
+        (first, last) => number(first)?..size.min(number(last)?.saturating_add(1)),
+    })
+}

@@ -171,6 +171,6 @@ fn parse_offset(text: &str) -> Result<Offset, Problem> {
     let time = format!("2000-01-01T00:00{text:.7}");
     let offset = Pieces::parse(&time).ok().and_then(|pieces| pieces.to_numeric_offset());
     offset
-        .filter(|_| text.starts_with(['+', '-', 'Z']))
+        .filter(|offset| text.starts_with(['+', '-', 'Z']) && offset.seconds().abs() < 24 * 60 * 60)
         .ok_or_else(|| malformed(format!("offset must be like +01:00, found {}", quoted(text))))
 }

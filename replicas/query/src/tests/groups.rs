@@ -97,6 +97,7 @@ fn a_refusal_names_its_cause() {
         (json!({"group": {"by": ["a[]", "b[]"]}}), "one list"),
         (json!({"group": {"by": ["$week(a)"]}}), "$day(PATH)"),
         (json!({"group": {"by": ["b"], "offset": "Europe/Berlin"}}), "+01:00"),
+        (json!({"group": {"by": ["b"], "offset": "+25:00"}}), "+01:00"),
         (json!({"group": {"by": ["b"], "values": {"b": "$count"}}}), "twice"),
         (json!({"group": {"values": {"n": {"$sum": 1}}}}), "$count"),
         (json!({"group": {"by": ["b"]}, "sort": ["a"]}), "the groups have \"b\""),

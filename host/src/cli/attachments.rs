@@ -18,6 +18,9 @@ pub(super) enum Attachments {
         /// file:///FOLDER for a folder that all nodes share, or s3://BUCKET/FOLDER, as for skerry backup archive
         #[arg(value_name = "URL")]
         store: String,
+        /// Begin without the files, because the present store is lost
+        #[arg(long)]
+        empty: bool,
     },
     /// Read all files, and name those that the store has lost or damaged
     #[command(after_help = "Example:\n  skerry attachments verify")]
@@ -31,8 +34,9 @@ impl Attachments {
     pub(super) async fn run(self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::Status => {}
-            Self::Store { store } => {
-                patiently("checking", client.change_attachment_store(&StoreChange::Url(store))).await?
+            Self::Store { store, empty } => {
+                let change = if empty { StoreChange::Empty(store) } else { StoreChange::Url(store) };
+                patiently("checking", client.change_attachment_store(&change)).await?
             }
             Self::Resume => client.change_attachment_store(&StoreChange::Resume(true)).await?,
             Self::Verify => {
@@ -57,18 +61,27 @@ fn describe(status: &StoreStatus) -> String {
     ] {
         table.row([&name, &count]);
     }
+    if let Some(error) = &status.error {
+        table.row([&"error", error]);
+    }
     if status.is_paused {
         table.row([&"deletion", &"paused since a restore, until `skerry attachments resume`"]);
     }
     table.to_string()
 }
 
+pub(super) fn warn_of_default(status: &StoreStatus, output: Output) {
+    if let Some(url) = status.url.as_ref().filter(|_| status.is_default) {
+        output.warn(&plain(&format!(
+            "the attachments are in the data folder, and no backup has them: copy {url} yourself"
+        )));
+    }
+}
+
 /// Returns the number of files.
 pub(super) async fn verify(client: &Client, output: Output) -> Result<u64, client::Error> {
     let status = client.attachment_store().await?;
-    if let Some(url) = status.url.filter(|_| status.is_default) {
-        output.warn(&plain(&format!("the attachments are in the data folder, and no archive has them: back up {url}")));
-    }
+    warn_of_default(&status, output);
     let (bar, mut after, mut files, mut damaged) = (progress_bar(status.bytes), None, 0, 0);
     loop {
         let step = client.verify_attachments(after.as_deref()).await?;
@@ -82,5 +95,14 @@ pub(super) async fn verify(client: &Client, output: Output) -> Result<u64, clien
             );
             return if damaged == 0 { Ok(files) } else { Err(client::Error::Problem { problem }) };
         }
+    }
+}
+
+/// Points a temporary copy to the place where the running cluster has moved its store since. If that fails, the first file reports why.
+pub(super) async fn follow_move(copy: &Client, running: &Client) {
+    if copy.attachment_store().await.is_ok_and(|status| status.error.is_some())
+        && let Ok(StoreStatus { url: Some(url), .. }) = running.attachment_store().await
+    {
+        drop(copy.change_attachment_store(&StoreChange::Url(url)).await);
     }
 }

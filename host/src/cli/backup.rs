@@ -141,6 +141,12 @@ pub(super) enum Error {
 
 impl Backup {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+        // An older node lacks the route.
+        if matches!(self, Self::Archive(Archive { store: Some(_), .. }) | Self::Create { .. })
+            && let Ok(status) = client.attachment_store().await
+        {
+            super::attachments::warn_of_default(&status, output);
+        }
         match self {
             Self::Archive(Archive { store: None, .. }) => {
                 client.set_archive(None).await?;
@@ -288,6 +294,7 @@ impl Verify {
         let files = folder
             .during(Box::pin(async {
                 let copy = copy::RunningCopy::start(&data, addresses, self.source.key()?).await?;
+                super::attachments::follow_move(&copy.client, client).await;
                 let verified = super::attachments::verify(&copy.client, output).await;
                 copy.stop().await;
                 Ok::<_, Error>(verified?)

@@ -199,6 +199,7 @@ impl Edge {
             owner: owner.clone(),
             reader: reader.clone(),
             core: for_files,
+            exchange: exchange.clone(),
             clock: Arc::clone(&exchange.clock),
             random: Arc::clone(&random),
             disk: Arc::clone(&disk),
@@ -494,6 +495,7 @@ impl Edge {
                     let detail = format!("the documents are synced, but not an attachment of {detail}");
                     sync::Error::Refused(message::Refusal { kind: kind.name().to_owned(), detail })
                 };
+                Box::pin(self.files.delete_erased()).await?;
                 Box::pin(self.files.upload_all()).await.map_err(failed)?;
                 Ok(self.status())
             }

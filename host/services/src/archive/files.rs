@@ -19,7 +19,7 @@ pub(crate) struct OpenFiles {
     pub(crate) begun: Mutex<VecDeque<(String, Bytes)>>,
 }
 
-fn folder(setting: &FileStore) -> String {
+pub(crate) fn folder(setting: &FileStore) -> String {
     format!("files-{}", setting.id)
 }
 
@@ -60,7 +60,12 @@ impl ArchiveService {
         let store = match self.find_file_store(setting).await {
             // A node that was restored on the same machine finds the files in the old data folder.
             Err(_) if setting.is_default => {
-                self.find_file_store(&FileStore { is_default: false, ..setting.clone() }).await?
+                let old = self.find_file_store(&FileStore { is_default: false, ..setting.clone() }).await?;
+                tracing::warn!(
+                    url = setting.url,
+                    "the attachments are in another data folder: keep it, or see `skerry attachments store --help`"
+                );
+                old
             }
             found => found?,
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use bytes::Bytes;
-use skerry_api::attachments::{Answer, unavailable};
+use skerry_api::attachments::{Answer, damaged, unavailable};
 use skerry_model::ShardId;
 use skerry_model::causes::causes;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -87,10 +87,7 @@ impl Objects {
             failed => return self.checked(failed),
         };
         self.check().await?;
-        Err(Problem::new(
-            ProblemKind::Refused,
-            format!("the object {name} in the store is {fault} attach the file again"),
-        ))
+        Err(damaged(&format!("the object {}/{name} in the store is {fault}", files::folder(&self.setting))))
     }
 
     /// For each part, an object of the right size. The one that the row names comes first.

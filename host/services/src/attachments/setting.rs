@@ -3,12 +3,12 @@
 use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use skerry_api::attachments::bodies::{StoreChange, StoreStatus, Verified};
-use skerry_api::attachments::{Answer, unavailable};
+use skerry_api::attachments::{Answer, is_damaged, unavailable};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Conditions;
 use skerry_model::{NodeId, Nonce};
 use skerry_store::Direction;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::limits::{PROBE_TIMEOUT, VERIFICATION_STEP};
 use super::objects::failure;
@@ -38,7 +38,8 @@ impl AttachmentService {
     pub fn change_store(&self, change: StoreChange) -> BoxFuture<'_, Answer<()>> {
         Box::pin(async move {
             match (change, self.node.newest_catalog().await?.file_store().cloned()) {
-                (StoreChange::Url(url), _) => self.set_store(url, false).await,
+                (StoreChange::Empty(url), Some(present)) => self.replace_lost(url, present).await,
+                (StoreChange::Url(url) | StoreChange::Empty(url), _) => self.set_store(url, false).await,
                 (StoreChange::Resume(true), Some(present)) if present.owner.0 != self.node.timeline() => {
                     self.log_store(FileStore { owner: (self.node.timeline(), self.node.clock().now_ms()), ..present })
                         .await
@@ -48,6 +49,26 @@ impl AttachmentService {
         })
     }
 
+    /// The rows stay. So edges and writers deliver the files again, and objects that turn up can be copied in.
+    async fn replace_lost(&self, url: String, present: FileStore) -> Answer<()> {
+        let refused = |detail| Problem::new(ProblemKind::Refused, detail);
+        if self.probe(&FileStore { is_default: false, ..present.clone() }).await.is_ok()
+            || self.probe(&present).await.is_ok()
+        {
+            return Err(refused(format!(
+                "the store at {} is not lost: copy its content, and leave out --empty",
+                present.url
+            )));
+        }
+        let setting = FileStore { url, is_default: false, ..present };
+        self.archive
+            .prepare_file_store(&setting, true)
+            .await
+            .map_err(|error| refused(failure(&setting, &error).detail))?;
+        self.probe_all(&setting).await.map_err(|problem| refused(problem.detail))?;
+        self.log_store(setting).await
+    }
+
     async fn set_store(&self, url: String, is_default: bool) -> Answer<()> {
         self.node.await_format(Format::SELECTORS, "attachments").await?;
         let refused = |detail| Problem::new(ProblemKind::Refused, detail);
@@ -55,7 +76,12 @@ impl AttachmentService {
             Some(_) if is_default => return Ok(()),
             Some(present) => {
                 let setting = FileStore { url, is_default, ..present };
-                let advice = |problem| refused(format!("{problem}. First copy all that is in {} there", present.url));
+                let advice = |problem| {
+                    refused(format!(
+                        "{problem}. First copy all that is in {} there, or add --empty if that is lost",
+                        present.url
+                    ))
+                };
                 self.probe_all(&setting).await.map(|()| setting).map_err(advice)?
             }
             None => {
@@ -114,7 +140,13 @@ impl AttachmentService {
         else {
             return Ok(StoreStatus::default());
         };
+        let checked = timeout(PROBE_TIMEOUT, async { self.objects(self.node.catalog_shard().id).await?.check().await });
         let mut status = StoreStatus {
+            error: checked
+                .await
+                .unwrap_or_else(|_| Err(unavailable("the store does not answer")))
+                .err()
+                .map(|problem| problem.detail),
             url: Some(url),
             is_default,
             is_paused: owner.0 != self.node.timeline(),
@@ -152,7 +184,7 @@ impl AttachmentService {
                     let objects = self.objects(shard.id).await?;
                     for part in file.name.parts() {
                         let Err(problem) = objects.get(&file, part).await else { continue };
-                        if problem.kind != ProblemKind::Refused {
+                        if !is_damaged(&problem) {
                             return Err(problem);
                         }
                         let collection =

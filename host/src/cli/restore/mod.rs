@@ -228,6 +228,7 @@ impl Restore {
         let work = async {
             self.restore_into((&data, Target::copy(addresses)), client, moment, output).await?;
             let copy = RunningCopy::start(&data, addresses, self.source.key()?).await?;
+            super::attachments::follow_move(&copy.client, client).await;
             let past = Past { client: &copy.client, moment: None };
             let done = collection::restore(client, &wanted, past, output).await;
             copy.stop().await;

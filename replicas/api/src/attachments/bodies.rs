@@ -20,6 +20,8 @@ pub struct Attached {
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum StoreChange {
     Url(String),
+    /// A URL that begins without files, because the present store is lost.
+    Empty(String),
     /// Whether a restored cluster may delete the files from before the restore.
     Resume(bool),
 }
@@ -28,6 +30,8 @@ pub enum StoreChange {
 pub struct StoreStatus {
     /// Missing before the first file.
     pub url: Option<String>,
+    /// Why the node that answers cannot use it.
+    pub error: Option<String>,
     /// Whether it is the folder of a node.
     pub is_default: bool,
     /// Whether deletion pauses after a restore.

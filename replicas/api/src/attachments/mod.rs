@@ -33,6 +33,10 @@ pub const TRANSFERS: &str = "/v1/attachments/transfers";
 /// The longest encoded call or reply.
 pub const FILE_FRAME_BYTES_MAX: usize = PART_BYTES + (4 << 10);
 
+/// Begins the problem of an edge that lacks a file, and cannot ask for it.
+pub const NEEDS_CORE: &str = "the file needs the core";
+const LAST_REMEDY: &str = "attach the file again";
+
 pub type Answer<T> = Result<T, Problem>;
 pub type Parts<'a> = BoxStream<'a, Answer<Bytes>>;
 
@@ -176,6 +180,17 @@ pub fn not_named(file: &FileId) -> Problem {
 #[must_use]
 pub fn not_offered() -> Problem {
     Problem::new(ProblemKind::PreconditionFailed, "the file has no upload: offer its list of parts first")
+}
+
+/// The stored bytes of a file are wrong or missing. `fault` ends where the last remedy can follow.
+#[must_use]
+pub fn damaged(fault: &str) -> Problem {
+    Problem::new(ProblemKind::Refused, format!("{fault} {LAST_REMEDY}"))
+}
+
+#[must_use]
+pub fn is_damaged(problem: &Problem) -> bool {
+    problem.kind == ProblemKind::Refused && problem.detail.ends_with(LAST_REMEDY)
 }
 
 /// One end of the transfer of one file.

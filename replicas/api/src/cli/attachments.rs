@@ -1,5 +1,6 @@
 //! The commands `attach` and `attachment`, the same for core and edge.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
@@ -15,7 +16,7 @@ use super::documents::At;
 use super::{Error, Output, Past, plain};
 use crate::attachments::bodies::Attached;
 use crate::attachments::local::LocalFile;
-use crate::attachments::{Answer, FileEnd, FileRequest, Naming, copy, list};
+use crate::attachments::{Answer, FileEnd, FileRequest, NEEDS_CORE, Naming, copy, is_damaged, list};
 use crate::client::{self, Client};
 
 /// How often a name is written again because others have changed the document meanwhile.
@@ -64,11 +65,45 @@ fn has_kind(error: &client::Error, kind: ProblemKind) -> bool {
     error.problem().is_some_and(|problem| problem.kind == kind)
 }
 
+/// The name of a file in the folder of an export. Without the key, an import would give the file to any document that names it.
+#[must_use]
+pub fn exported_name(name: &Attachment, key: &str) -> String {
+    format!("{}-{:.32}", name.hash(), blake3::hash(key.as_bytes()).to_hex().as_str())
+}
+
 /// Disappears when it is dropped.
 #[must_use]
 pub fn progress_bar(bytes: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{bar:30} {bytes} of {total_bytes}, {eta}");
     ProgressBar::new(bytes).with_style(style.expect("the template is a constant that parses"))
+}
+
+/// Gives a document the files that another one names in this JSON, before it gets that content.
+pub async fn copy_files(
+    (target, to): (&Client, &Address),
+    json: &[u8],
+    (source, from, as_of): (&Client, &Address, Option<&str>),
+) -> Result<(), client::Error> {
+    for name in BTreeSet::from_iter(Attachment::named_in(json)) {
+        match copy(&name, (&source.file(from, name, as_of), &target.file(to, name, None)), Naming::Later, &drop).await {
+            Err(problem) if is_lacking(&problem) => warn_left_out(from, &problem),
+            copied => copied.map_err(|problem| client::Error::Problem { problem: problem.about(from) })?,
+        }
+    }
+    Ok(())
+}
+
+/// Whether one file is not to be had. Any other failure would hit all files, and stops a command.
+pub(super) fn is_lacking(problem: &Problem) -> bool {
+    problem.is_attachment_pending()
+        || problem.is_erased()
+        || is_damaged(problem)
+        || problem.detail.starts_with(NEEDS_CORE)
+        || problem.kind == ProblemKind::DocumentNotFound
+}
+
+pub(super) fn warn_left_out(at: &Address, problem: &Problem) {
+    Output::new(false).warn(&plain(&format!("an attachment of {at} is left out: {problem}")));
 }
 
 impl Attach {

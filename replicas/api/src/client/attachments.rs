@@ -1,6 +1,5 @@
 //! Requests about attachments.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use backon::{ExponentialBuilder, Retryable as _};
@@ -84,25 +83,6 @@ impl Client {
     #[must_use]
     pub fn file<'a>(&'a self, at: &Address, name: Attachment, as_of: Option<&'a str>) -> impl FileEnd + use<'a> {
         RemoteFile { client: self, file: FileId { at: at.clone(), name }, as_of }
-    }
-
-    /// Gives a document the files that another one names in this JSON, before it gets that content. A pending file stays pending.
-    pub async fn copy_files(
-        &self,
-        to: &Address,
-        json: &[u8],
-        (source, from, as_of): (&Self, &Address, Option<&str>),
-    ) -> Result<(), Error> {
-        for name in BTreeSet::from_iter(Attachment::named_in(json)) {
-            match copy(&name, (&source.file(from, name, as_of), &self.file(to, name, None)), Naming::Later, &drop).await
-            {
-                Err(problem) if !problem.is_attachment_pending() && !problem.is_erased() => {
-                    return Err(Error::Problem { problem: problem.about(from) });
-                }
-                Ok(()) | Err(_) => {}
-            }
-        }
-        Ok(())
     }
 
     pub async fn attachment_store(&self) -> Result<StoreStatus, Error> {

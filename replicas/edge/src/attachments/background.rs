@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use futures::future::{join, join_all};
-use skerry_api::attachments::{Answer, FileId, Naming, copy};
+use futures::future::{join_all, join3};
+use skerry_api::attachments::{Answer, FileId, Naming, copy, is_damaged};
 use skerry_api::tasks::{Instant, sleep, sleep_until};
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Consistency, SCAN_LIMIT_MAX, Scan};
@@ -11,10 +11,11 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::Files;
 use super::index::{Direction, Entry, is_large, of_document};
-use super::limits::{FAILURE_PAUSE, REVIEW_EVERY, REVIEW_PAUSE_MIN};
+use super::limits::{FAILURE_PAUSE, INQUIRY_EVERY, REVIEW_EVERY, REVIEW_PAUSE_MIN};
 use super::remote::CoreFile;
 use crate::keys::attachment::FileState;
 use crate::replica::attachments::Standing;
+use crate::sync;
 
 impl Files {
     pub(super) async fn run(self: Arc<Self>) {
@@ -29,7 +30,7 @@ impl Files {
             );
             let queues =
                 [(Direction::Up, false), (Direction::Up, true), (Direction::Down, false), (Direction::Down, true)];
-            join(self.follow_documents(), join_all(queues.map(|queue| self.work(queue)))).await
+            join3(self.follow_documents(), self.follow_erasures(), join_all(queues.map(|queue| self.work(queue)))).await
         };
         self.edge.owner.stopped().run_until_cancelled(Box::pin(all)).await;
     }
@@ -99,6 +100,11 @@ impl Files {
                 Ok(self.now().timeline == Some(timeline))
             }
             Err(problem) if problem.is_erased() => self.remove_if(file, &|_| true).await.map(|()| true),
+            // Only old versions name it, and nobody could mend it.
+            Err(problem) if is_damaged(&problem) && before == Standing::Unnamed => self
+                .remove_if(file, &|entry| entry.written < Some(now.instant))
+                .await
+                .map(|()| self.entry(file).is_none()),
             Err(problem) if matches!(problem.kind, ProblemKind::DocumentNotFound | ProblemKind::CollectionNotFound) => {
                 let after = self.standing(file).await?;
                 update(&|entry| entry.is_abandoned = before != Standing::Changing && after != Standing::Changing);
@@ -129,6 +135,41 @@ impl Files {
         match self.hold(file).await.filter(|held| held.entry.blob == blob && !held.entry.is_complete()) {
             Some(held) => self.complete(&held, FileState::Cached).await.map(|()| true),
             None => Ok(false),
+        }
+    }
+
+    /// A sent file is kept after its document has left this edge, and no feed would tell of that document's erasure.
+    pub(crate) async fn delete_erased(&self) -> Result<(), sync::Error> {
+        let now = self.now();
+        let is_kept = |entry: &&Entry| entry.is_kept(now) && Some(entry.row.state) == now.timeline.map(FileState::Sent);
+        let (kept, mut unnamed) = (
+            Vec::from_iter(self.index.borrow().files.values().filter(is_kept).map(|entry| entry.row.file.clone())),
+            Vec::new(),
+        );
+        for file in &kept {
+            if unnamed.last() != Some(&file.at) && self.standing(file).await == Ok(Standing::Unnamed) {
+                unnamed.push(file.at.clone());
+            }
+        }
+        let erased = self.edge.exchange.erased_among(&unnamed).await?;
+        for file in kept.iter().filter(|file| erased.contains(&file.at)) {
+            if let Err(problem) = self.remove_if(file, &|_| true).await {
+                tracing::warn!(%problem, "an erased attachment remains; trying again later");
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_erasures(&self) {
+        let mut link = self.edge.link.clone();
+        while link.wait_for(|link| link.connected).await.is_ok() {
+            // The sync reports a core that does not answer.
+            drop(self.delete_erased().await);
+            tokio::select! {
+                biased;
+                _ = link.wait_for(|link| !link.connected) => {}
+                () = sleep(INQUIRY_EVERY) => {}
+            }
         }
     }
 

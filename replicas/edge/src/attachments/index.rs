@@ -11,7 +11,7 @@ use skerry_model::request::Address;
 use skerry_model::{CollectionName, Nonce, Timeline};
 use tokio::sync::Semaphore;
 
-use super::limits::{FILE_WEIGHT_MIN, NEW_FOR, RETRY_PAUSES, SMALL_FILE_BYTES_MAX, WANTED_MAX};
+use super::limits::{ARRIVAL_PAUSE_MS_MAX, FILE_WEIGHT_MIN, NEW_FOR, RETRY_PAUSES, SMALL_FILE_BYTES_MAX, WANTED_MAX};
 use crate::keys::attachment::{FileState, StoredFile};
 use crate::limits::KEPT_MS;
 use crate::replica::attachments::Standing;
@@ -63,15 +63,16 @@ impl Entry {
     }
 
     /// An own file is kept for a day: the application may still name it, and a restored core may need it.
-    fn is_kept(&self, now: Now) -> bool {
+    pub(super) fn is_kept(&self, now: Now) -> bool {
         let is_new = now.ms < self.row.since_ms.saturating_add(KEPT_MS)
             || self.written.is_some_and(|at| now.instant < at + NEW_FOR);
         is_new && !matches!(self.row.state, FileState::Partial | FileState::Cached)
     }
 
-    /// Whether the core has it.
+    /// Whether the core has it, or the application has given up attaching it.
     pub(super) fn is_replaceable(&self, now: Now) -> bool {
-        !self.is_unsent(now) && self.row.state != FileState::Arriving
+        !self.is_unsent(now)
+            && (self.row.state != FileState::Arriving || now.ms > self.used_ms.saturating_add(ARRIVAL_PAUSE_MS_MAX))
     }
 
     pub(super) fn is_needless(&self, standing: Standing, now: Now) -> bool {

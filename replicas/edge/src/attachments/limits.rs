@@ -19,3 +19,7 @@ pub(super) const REVIEW_EVERY: Duration = Duration::from_secs(60 * 60);
 pub(super) const REVIEW_PAUSE_MIN: Duration = Duration::from_secs(5);
 /// A file counts as new for this long, whatever the clock does.
 pub(super) const NEW_FOR: Duration = Duration::from_secs(60 * 60);
+/// On a full disk, a half-attached file may be evicted after this time without a further part.
+pub(super) const ARRIVAL_PAUSE_MS_MAX: u64 = 60_000;
+/// How often the core is asked whether the former documents of kept files are erased.
+pub(super) const INQUIRY_EVERY: Duration = Duration::from_secs(5 * 60);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use skerry_api::attachments::{
-    self, Answer, FileEnd, FileId, FileReply, FileRequest, Parts, disk_problem, not_offered,
+    self, Answer, FileEnd, FileId, FileReply, FileRequest, Parts, damaged, disk_problem, not_offered,
 };
 use skerry_model::Nonce;
 use skerry_model::attachment::{Attachment, FileHasher, PART_BYTES, PartList};
@@ -48,7 +48,12 @@ impl FileEnd for EdgeFile {
                             .write(files.hold(file).await.as_ref().ok_or_else(not_offered)?.entry.blob, part, &bytes)
                             .await
                     };
-                    files.making_room(write).await.map(|()| FileReply::Written)
+                    files.touch(file);
+                    let written = files.making_room(write).await;
+                    if written.as_ref().is_err_and(|problem| problem.kind == ProblemKind::DiskFull) {
+                        files.remove_if(file, &|entry| entry.row.state == FileState::Arriving).await?;
+                    }
+                    written.map(|()| FileReply::Written)
                 }
             }
         })
@@ -151,21 +156,17 @@ impl Files {
 
     /// A verified part, and whether the cache has it now.
     pub(super) async fn fetch(&self, file: &FileId, list: &PartList, part: usize) -> Answer<(Bytes, Answer<()>)> {
-        let (held, now_ms) = (self.hold(file).await, self.edge.clock.now_ms());
-        self.index.send_if_modified(|index| {
-            index.files.get_mut(file).into_iter().for_each(|entry| entry.used_ms = now_ms);
-            false
-        });
+        let held = self.hold(file).await;
+        self.touch(file);
         if let Some(held) = &held
             && let Some(bytes) = self.stored_part(held, part).await?
         {
             return Ok((bytes, Ok(())));
         }
         let bytes = CoreFile(self, file).part(part).await.map_err(|problem| match &held {
-            Some(held) if held.entry.row.state == FileState::Unsent => Problem::new(
-                ProblemKind::Refused,
-                format!("part {part} of the file is damaged at this edge: attach the file again"),
-            ),
+            Some(held) if held.entry.is_unsent(self.now()) => damaged(&format!(
+                "part {part} of the file is damaged at this edge: remove its name from the document, or"
+            )),
             Some(_) | None => problem,
         })?;
         list.verify_part(&file.name, part, &bytes)?;
@@ -175,6 +176,14 @@ impl Files {
             Err(self.cache_full())
         };
         Ok((bytes, stored))
+    }
+
+    fn touch(&self, file: &FileId) {
+        let now_ms = self.edge.clock.now_ms();
+        self.index.send_if_modified(|index| {
+            index.files.get_mut(file).into_iter().for_each(|entry| entry.used_ms = now_ms);
+            false
+        });
     }
 
     pub(super) fn cache_full(&self) -> Problem {
@@ -197,7 +206,7 @@ impl Files {
     async fn write(&self, blob: Nonce, part: usize, bytes: &Bytes) -> Answer<()> {
         // The database needs the last free space, and files fill a disk faster than the edge measures it.
         let disk = Arc::clone(&self.edge.disk);
-        drop(self.edge.owner.blocking(move || disk.look()).await);
+        self.edge.owner.blocking(move || disk.look()).await.map_err(|_| self.edge.owner.not_queued())?;
         self.edge.disk.check().map_err(|shortage| {
             Problem::new(ProblemKind::DiskFull, format!("files are refused, because {shortage}"))
         })?;

@@ -9,7 +9,8 @@
 //!
 //! - A blob is flushed before its row says that it is complete, and that row is committed before the application gets the name.
 //! - Each part is verified when it is read. A missing or damaged one is fetched, so a blob needs no record of its parts.
-//! - An unsent file is deleted only if its document is erased, or if neither the core nor this edge names it for a day.
+//! - An unsent file is deleted only if its document is erased, if neither the core nor this edge names it for a day, or if it is
+//!   damaged and this edge no longer names it.
 
 mod background;
 pub mod blobs;
@@ -37,6 +38,7 @@ use crate::core_client::CoreClient;
 use crate::keys::attachment::StoredFile;
 use crate::owner::Owner;
 use crate::replica::Reader;
+use crate::sync::Exchange;
 use crate::sync_loop::LinkState;
 
 #[derive(Debug, Clone)]
@@ -59,6 +61,7 @@ pub(crate) struct Surroundings {
     pub(crate) reader: Reader,
     /// Not that of the sync, which must not leave a node because of a file.
     pub(crate) core: CoreClient,
+    pub(crate) exchange: Exchange,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) disk: Arc<DiskMonitor>,

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use skerry_api::attachments::{Answer, FileEnd, FileId, FileReply, FileRequest, unavailable};
+use skerry_api::attachments::{Answer, FileEnd, FileId, FileReply, FileRequest, NEEDS_CORE, unavailable};
 use skerry_api::tasks::Instant;
 use skerry_model::causes::with_causes;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -18,8 +18,8 @@ impl FileEnd for CoreFile<'_> {
             let mut online = edge.online.clone();
             let reply = tokio::select! {
                 biased;
-                _ = online.wait_for(|online| !*online) => return Err(unavailable("the file needs the core, but this edge is set offline")),
-                reply = edge.core.exchange_file(frame) => reply.map_err(|error| unavailable(with_causes(&error)))?,
+                _ = online.wait_for(|online| !*online) => return Err(unavailable(format!("{NEEDS_CORE}, but this edge is set offline"))),
+                reply = edge.core.exchange_file(frame) => reply.map_err(|error| unavailable(format!("{NEEDS_CORE}: {}", with_causes(&error))))?,
             };
             // Another node may still reach the store.
             FileReply::decode(&reply).inspect_err(|problem| {

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use futures::stream::{self, Stream, TryStreamExt};
 use serde::Serialize;
 use skerry_api::bodies::{StrandedAction, StrandedEntry, StrandedOutcome, StrandedWork, Wanted};
+use skerry_api::cli::attachments::exported_name;
 use skerry_api::cli::{Output, Table, patiently, plain, utc};
 use skerry_api::client::{self, Client};
 
@@ -156,9 +157,10 @@ async fn export_files(
     for name in Attachment::named_in(in_full(work).as_bytes()) {
         folder.map(std::fs::create_dir_all).transpose()?;
         let saved = match folder {
-            Some(folder) => {
-                client.attachment(&at, name, &folder.join(name.hash()), drop).await.map_err(|problem| problem.detail)
-            }
+            Some(folder) => client
+                .attachment(&at, name, &folder.join(exported_name(&name, at.key.as_str())), drop)
+                .await
+                .map_err(|problem| problem.detail),
             None => Err("add --out".to_owned()),
         };
         saved.unwrap_or_else(|reason| output.warn(&plain(&format!("an attachment of {at} is left out: {reason}"))));

@@ -11,11 +11,19 @@ use crate::replica::Replica;
 
 impl Exchange {
     pub(super) async fn ask_for_erasures(&self) -> Result<(), Error> {
-        for stranded in self.owner.run(|replica| replica.stranded_without_document()).await?.chunks(INQUIRED_MAX) {
-            let erased = self.inquire(Inquiry { stranded: stranded.to_vec(), ..Inquiry::default() }).await?.erased;
+        let erased = self.erased_among(&self.owner.run(|replica| replica.stranded_without_document()).await?).await?;
+        if !erased.is_empty() {
             self.owner.run(move |replica| erased.iter().try_for_each(|at| replica.take_erased(at))).await?;
         }
         Ok(())
+    }
+
+    pub(crate) async fn erased_among(&self, documents: &[Address]) -> Result<BTreeSet<Address>, Error> {
+        let mut erased = BTreeSet::new();
+        for some in documents.chunks(INQUIRED_MAX) {
+            erased.extend(self.inquire(Inquiry { stranded: some.to_vec(), ..Inquiry::default() }).await?.erased);
+        }
+        Ok(erased)
     }
 
     /// Fetches the histories of all stubs over which this edge has created a document, and then reapplies the creations.

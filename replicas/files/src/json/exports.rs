@@ -60,7 +60,8 @@ pub(super) fn interpret(mut value: Value, Options { keys, format, .. }: &Options
 
 /// CouchDB exports only a stub of each attachment, unless it is asked for more.
 pub(super) fn lacks_attachments(document: &Document) -> bool {
-    document.get("_attachments").and_then(Value::as_object).is_some_and(|all| all.values().any(|it| it["stub"] == true))
+    let lacks = |it: &Value| (it["stub"] == true || it["follows"] == true) && !it["data"].is_string();
+    document.get("_attachments").and_then(Value::as_object).is_some_and(|all| all.values().any(lacks))
 }
 
 fn has_only(value: &Value, names: &[&str]) -> bool {

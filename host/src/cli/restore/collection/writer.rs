@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Map, Value, json};
+use skerry_api::cli::attachments::copy_files;
 use skerry_api::client::Client;
 use skerry_model::CollectionName;
 use skerry_model::document::View;
@@ -70,8 +71,8 @@ impl Writer<'_> {
         if let Some(old) = old {
             let (Past { client, moment }, from) =
                 (self.source.0, Address { collection: self.source.1.clone(), ..at.clone() });
-            Box::pin(self.client.copy_files(
-                &at,
+            Box::pin(copy_files(
+                (self.client, &at),
                 old.bytes(),
                 (client, &from, moment.as_ref().map(|moment| &*moment.0)),
             ))

@@ -21,7 +21,7 @@ pub(super) struct FileArguments {
     generate_keys: Option<Option<String>>,
     /// Put this text before each key
     #[arg(long, value_name = "TEXT")]
-    key_prefix: Option<String>,
+    pub(super) key_prefix: Option<String>,
     /// csv (with any separator), json, or ndjson (each object is a document as it is) [default: recognized]
     #[arg(long)]
     format: Option<Format>,

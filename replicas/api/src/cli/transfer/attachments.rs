@@ -1,10 +1,11 @@
-//! The attachments of an export or an import. They are in a folder beside the file, named by their hashes.
+//! The attachments of an export or an import. They are in a folder beside the file.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use clap::Args;
 use futures::future::{BoxFuture, ready};
@@ -15,16 +16,24 @@ use skerry_model::request::{Address, Listed};
 use skerry_model::{CollectionName, DocumentKey};
 
 use crate::attachments::local::LocalFile;
-use crate::attachments::{Answer, FileEnd, FileReply, FileRequest, Naming, copy, disk_problem, not_offered};
+use crate::attachments::{Answer, FileEnd, FileReply, FileRequest, Naming, copy, damaged, disk_problem, not_offered};
+use crate::cli::attachments::{exported_name, is_lacking, warn_left_out};
 use crate::cli::{Output, plain};
 use crate::client::{Client, Error};
+
+/// Further files that are left out are only counted.
+const WARNINGS_MAX: u64 = 11;
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct FolderArguments {
     /// Folder with the attached files [default: FILE.attachments]
     #[arg(long, value_name = "FOLDER")]
     attachments: Option<PathBuf>,
-    /// Leave out the attached files. The documents keep their names
+    /// Leave out the attached files. The documents stay as they are
     #[arg(long, conflicts_with = "attachments")]
     no_attachments: bool,
 }
@@ -65,32 +74,32 @@ impl Attachments<'_> {
         Address { collection: self.collection.clone(), key: key.clone() }
     }
 
-    /// `Ok(false)` is a file that is not to be had.
-    fn count(&self, at: &Address, carried: Answer<bool>) -> Result<(), Error> {
-        let count = match carried {
-            Ok(true) => &self.carried,
-            Ok(false) => &self.lacking,
-            Err(problem)
-                if problem.is_attachment_pending()
-                    || problem.is_erased()
-                    || problem.kind == ProblemKind::DocumentNotFound =>
-            {
-                &self.lacking
+    fn count(&self, at: &Address, carried: Answer<()>) -> Result<(), Error> {
+        match carried {
+            Ok(()) => _ = self.carried.fetch_add(1, Ordering::Relaxed),
+            Err(problem) if is_lacking(&problem) => self.leave_out(at, &problem),
+            Err(problem) => {
+                let detail = format!("{at}: {problem}; --no-attachments leaves out all files");
+                return Err(Error::Problem { problem: Problem { detail, ..problem } });
             }
-            Err(problem) => return Err(Error::Problem { problem: problem.about(at) }),
-        };
-        count.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(())
+    }
+
+    fn leave_out(&self, at: &Address, problem: &Problem) {
+        if self.lacking.fetch_add(1, Ordering::Relaxed) < WARNINGS_MAX {
+            warn_left_out(at, problem);
+        }
     }
 
     pub(super) async fn export(&self, Listed { key, view, .. }: &Listed, as_of: Option<&str>) -> Result<(), Error> {
         for name in BTreeSet::from_iter(Attachment::named_in(view.bytes()).filter(|_| self.is_wanted)) {
             let at = self.at(key);
             let saved = async {
-                let Some(folder) = &self.folder else { return Ok(false) };
+                let folder = self.folder.as_ref().ok_or_else(lacks_folder)?;
                 std::fs::create_dir_all(folder).map_err(|error| disk_problem(folder.display(), &error))?;
-                let target = LocalFile::target(&folder.join(name.hash()), name);
-                copy(&name, (&self.client.file(&at, name, as_of), &target), Naming::Later, &drop).await.map(|()| true)
+                let target = LocalFile::target(&folder.join(exported_name(&name, key.as_str())), name);
+                copy(&name, (&self.client.file(&at, name, as_of), &target), Naming::Later, &drop).await
             };
             self.count(&at, saved.await)?;
         }
@@ -100,7 +109,7 @@ impl Attachments<'_> {
     /// Uploads the files of a document, and replaces CouchDB's inline ones with their names.
     pub(super) async fn import(
         &self,
-        key: &DocumentKey,
+        (key, key_prefix): (&DocumentKey, &str),
         document: &mut Map<String, Value>,
         is_dry_run: bool,
     ) -> Result<(), Error> {
@@ -109,12 +118,16 @@ impl Attachments<'_> {
         }
         let entries =
             document.get_mut("_attachments").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut);
-        let (inline, mut names) = (Vec::from_iter(entries.filter_map(Inline::take)), BTreeSet::new());
+        let take = |entry| Inline::take(entry).map_err(|problem| self.leave_out(&self.at(key), &problem)).ok()?;
+        let (inline, mut names) = (Vec::from_iter(entries.filter_map(take)), BTreeSet::new());
         document.values().for_each(|value| collect_names(value, &mut names));
+        let exported_key = key.as_str().strip_prefix(key_prefix).unwrap_or(key.as_str());
         for name in names {
             let at = self.at(key);
-            let (target, path) =
-                (self.client.file(&at, name, None), self.folder.as_ref().map(|folder| folder.join(name.hash())));
+            let (target, path) = (
+                self.client.file(&at, name, None),
+                self.folder.as_ref().map(|folder| folder.join(exported_name(&name, exported_key))),
+            );
             let sent = async {
                 let saved;
                 let source: &dyn FileEnd =
@@ -122,29 +135,23 @@ impl Attachments<'_> {
                         (Some(inline), _) => inline,
                         (None, Some(path)) => {
                             saved = LocalFile::source(&path).await?;
-                            let damaged = || {
-                                Problem::new(
-                                    ProblemKind::Malformed,
-                                    format!("{} does not match its name", path.display()),
-                                )
+                            let fault = || {
+                                damaged(&format!("{} does not match its name: export it once more, or", path.display()))
                             };
-                            (saved.name == name).then_some(&saved).ok_or_else(damaged)?
+                            (saved.name == name).then_some(&saved).ok_or_else(fault)?
                         }
-                        (None, None) => return Ok(target.ask(FileRequest::List).await.is_ok()),
+                        (None, None) => {
+                            return target.ask(FileRequest::List).await.map(drop).map_err(|_| lacks_folder());
+                        }
                     };
-                if is_dry_run {
-                    Ok(true)
-                } else {
-                    copy(&name, (source, &target), Naming::Later, &drop).await.map(|()| true)
-                }
+                if is_dry_run { Ok(()) } else { copy(&name, (source, &target), Naming::Later, &drop).await }
             };
             self.count(&at, Box::pin(sent).await)?;
         }
         Ok(())
     }
 
-    /// `reason` says why a file may lack in spite of a folder.
-    pub(super) fn report(&self, output: Output, reason: &str) {
+    pub(super) fn report(&self, output: Output) {
         let [carried, lacking] = [&self.carried, &self.lacking].map(|count| count.load(Ordering::Relaxed));
         if carried > 0 {
             let folder = self
@@ -155,10 +162,13 @@ impl Attachments<'_> {
             output.note(&plain(&format!("attachments: {carried}{}", folder.unwrap_or_default())));
         }
         if lacking > 0 {
-            let reason = if self.folder.is_some() { reason } else { "name a folder for them with --attachments" };
-            output.warn(&format!("attachments that are named, but left out: {lacking}; {reason}"));
+            output.warn(&format!("attachments left out: {lacking}"));
         }
     }
+}
+
+fn lacks_folder() -> Problem {
+    Problem::new(ProblemKind::DocumentNotFound, "name its folder with --attachments")
 }
 
 fn collect_names(value: &Value, names: &mut BTreeSet<Attachment>) {
@@ -182,13 +192,24 @@ struct Inline {
 
 impl Inline {
     /// Replaces `data` in an entry of `_attachments` with `file`.
-    fn take(entry: &mut Value) -> Option<Self> {
-        let (content, mut hasher) = (BASE64_STANDARD.decode(entry["data"].as_str()?).ok()?, FileHasher::default());
-        content.chunks(PART_BYTES).try_for_each(|part| hasher.add(part).map(drop)).ok()?;
+    fn take(entry: &mut Value) -> Answer<Option<Self>> {
+        let Some(fields) = entry.as_object_mut() else { return Ok(None) };
+        let Some(data) = fields.get("data").and_then(Value::as_str) else { return Ok(None) };
+        let kept =
+            |fault: &str| Problem::new(ProblemKind::Malformed, format!("its data {fault}, and stays in the document"));
+        let content = BASE64
+            .decode(data)
+            .or_else(|_| BASE64.decode(data.replace(['\r', '\n'], "")))
+            .map_err(|_| kept("is not Base64"))?;
+        if fields.get("length").and_then(Value::as_u64).is_some_and(|length| length != content.len() as u64) {
+            return Err(kept("does not have the stated length"));
+        }
+        let mut hasher = FileHasher::default();
+        content.chunks(PART_BYTES).try_for_each(|part| hasher.add(part).map(drop))?;
         let (name, list) = hasher.finish();
-        entry.as_object_mut()?.remove("data");
-        entry["file"] = name.to_string().into();
-        Some(Self { name, list, content: content.into() })
+        fields.retain(|name, _| !matches!(&**name, "data" | "stub"));
+        fields.insert("file".to_owned(), name.to_string().into());
+        Ok(Some(Self { name, list, content: content.into() }))
     }
 }
 
@@ -201,5 +222,22 @@ impl FileEnd for Inline {
             }
             FileRequest::Offer(..) | FileRequest::Write(..) => Err(not_offered()),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn inline_data_is_taken_only_if_it_is_whole() {
+        let take = |mut entry| Inline::take(&mut entry).map(|inline| inline.unwrap().content);
+        for data in ["cm9vZg==", "cm9vZg", "cm9v\r\nZg=="] {
+            assert_eq!(take(json!({ "data": data, "length": 4 })).unwrap(), "roof");
+        }
+        take(json!({ "data": "", "length": 4 })).unwrap_err();
+        take(json!({ "data": "?" })).unwrap_err();
     }
 }

@@ -21,6 +21,7 @@ use super::matches::Matches;
 use super::plan::{PlannedWrite, Seen, complete, content};
 use super::tally::documents;
 use super::writer::{BatchWriter, is_about_the_document};
+use crate::cli::attachments::copy_files;
 use crate::cli::output::SPINNER_TICK;
 use crate::cli::{Output, plain};
 use crate::client::Client;
@@ -85,7 +86,7 @@ impl BulkChange<'_> {
             for found in page.iter().filter(|found| !copies.contains_key(&found.key)) {
                 let [from, to] =
                     [source.collection, target].map(|it| Address { collection: it.clone(), key: found.key.clone() });
-                client.copy_files(&to, found.view.bytes(), (client, &from, None)).await?;
+                copy_files((client, &to), found.view.bytes(), (client, &from, None)).await?;
             }
         }
         let plan = |found: &Found| match (self, copies.get(&found.key)) {

@@ -212,7 +212,7 @@ impl Export {
             bar.set_position(exported.count);
         }
         table.map_or(Ok(()), |table| table.finish(write)).map_err(failed)?;
-        bar.suspend(|| attachments.report(Output::new(false), "their uploads are not complete"));
+        bar.suspend(|| attachments.report(Output::new(false)));
         Ok(exported)
     }
 

@@ -128,6 +128,7 @@ impl Import {
             template,
             attachments,
             is_dry_run: self.dry_run,
+            key_prefix: self.reading.key_prefix.as_deref().unwrap_or_default(),
             patched: self.patch.then_some(Matches { client, collection: &self.collection }),
         };
         let mut known_types = BTreeMap::new();
@@ -146,7 +147,7 @@ impl Import {
         } else {
             Self::write(chunks, (&planner, writer), &mut tally).await?;
         }
-        planner.attachments.report(output, "name the folder that has them with --attachments");
+        planner.attachments.report(output);
         tally.finish(from, self.dry_run, if self.patch { "patches" } else { "replaces" })
     }
 
@@ -216,6 +217,7 @@ struct Planner<'a> {
     /// A second import must not remove what the first one got from here.
     template: Document,
     attachments: Attachments<'a>,
+    key_prefix: &'a str,
     is_dry_run: bool,
     /// With `--patch`: the present documents.
     patched: Option<Matches<'a>>,
@@ -225,7 +227,7 @@ impl Planner<'_> {
     async fn plan(&self, mut writes: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, client::Error> {
         for PlannedWrite { key, result, .. } in &mut writes {
             if let Some(document) = result {
-                self.attachments.import(key, document, self.is_dry_run).await?;
+                self.attachments.import((key, self.key_prefix), document, self.is_dry_run).await?;
             }
         }
         if let Some(matches) = self.patched {

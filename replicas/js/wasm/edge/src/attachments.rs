@@ -13,6 +13,7 @@ use skerry_edge::attachments::blobs::{Blobs, Done};
 use skerry_edge::{Address, Edge};
 use skerry_model::Nonce;
 use skerry_model::attachment::{PartList, check_size, part_digest};
+use skerry_model::problem::{Problem, ProblemKind};
 use wasm_bindgen::{JsCast as _, JsValue};
 
 use crate::host::{SharedHost, message};
@@ -23,7 +24,13 @@ use crate::requests::parse;
 pub(crate) struct HostBlobs(pub(crate) AssertUnwindSafe<SharedHost>);
 
 impl HostBlobs {
-    fn ask<T: 'static>(&self, operation: &'static str, (name, at): (String, usize), argument: JsValue, convert: fn(JsValue) -> T) -> Done<T> {
+    fn ask<T: 'static>(
+        &self,
+        operation: &'static str,
+        (name, at): (String, usize),
+        argument: JsValue,
+        convert: fn(JsValue) -> T,
+    ) -> Done<T> {
         let host = self.0.clone();
         Box::pin(SendWrapper::new(async move {
             match host.blob(operation, &name, at, argument).await {
@@ -36,12 +43,16 @@ impl HostBlobs {
 
 impl Blobs for HostBlobs {
     fn names(&self) -> Done<Vec<Nonce>> {
-        let names = |all: JsValue| all.unchecked_into::<Array>().iter().filter_map(|name| name.as_string()?.parse().ok()).collect();
+        let names = |all: JsValue| {
+            all.unchecked_into::<Array>().iter().filter_map(|name| name.as_string()?.parse().ok()).collect()
+        };
         self.ask("names", (String::new(), 0), JsValue::UNDEFINED, names)
     }
 
     fn read(&self, blob: Nonce, at: usize, bytes: usize) -> Done<Bytes> {
-        self.ask("read", (blob.to_string(), at), bytes.into(), |bytes| bytes.unchecked_into::<Uint8Array>().to_vec().into())
+        self.ask("read", (blob.to_string(), at), bytes.into(), |bytes| {
+            bytes.unchecked_into::<Uint8Array>().to_vec().into()
+        })
     }
 
     fn write(&self, blob: Nonce, at: usize, bytes: Bytes) -> Done<()> {
@@ -85,6 +96,9 @@ pub(crate) async fn call(edge: &Edge, request: &str, bytes: Bytes) -> Answer<JsV
     let at = Address::new(&collection, &key)?;
     let file = |name| edge.file(FileId { at, name });
     Ok(match step {
+        Step::Digest if bytes.is_empty() && size > 0 => {
+            return Err(Problem::new(ProblemKind::Malformed, "the file has changed while it was read"));
+        }
         Step::Digest => check_size(size).map(|_| array(&part_digest(size, part, &bytes)))?,
         Step::Offer => {
             let list = PartList(bytes);

@@ -51,7 +51,13 @@ extern "C" {
     ) -> Result<String, JsValue>;
 
     #[wasm_bindgen(method, catch)]
-    pub(crate) async fn blob(this: &Host, operation: &str, name: &str, at: usize, argument: JsValue) -> Result<JsValue, JsValue>;
+    pub(crate) async fn blob(
+        this: &Host,
+        operation: &str,
+        name: &str,
+        at: usize,
+        argument: JsValue,
+    ) -> Result<JsValue, JsValue>;
 
     #[wasm_bindgen(method)]
     pub(crate) fn log(this: &Host, level: &str, message: &str);

@@ -26,15 +26,15 @@ mod watch;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use skerry_edge::attachments::FileOptions;
 use js_sys::Promise;
 use serde::Deserialize;
 use skerry_api::bodies::Holds;
 use skerry_api::problem;
+use skerry_edge::attachments::FileOptions;
 use skerry_edge::{Edge, Origin, Parts, RunsOn, replica};
-use skerry_model::{CollectionName, Nonce};
 use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{CollectionName, Nonce};
 use skerry_store::disk::DiskMonitor;
 use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
 use wasm_bindgen_futures::future_to_promise;
@@ -54,10 +54,10 @@ struct Options {
     app: Option<String>,
     subscription: Option<Holds>,
     online: Option<bool>,
-#[serde(default)]
-eager: Vec<CollectionName>,
-#[serde(rename = "cacheBytes")]
-cache_bytes: Option<u64>,
+    #[serde(default)]
+    eager: Vec<CollectionName>,
+    #[serde(rename = "cacheBytes")]
+    cache_bytes: Option<u64>,
     /// Whether the storage has refused to grow. Then the edge only reads and pushes.
     #[serde(default)]
     full: bool,
@@ -78,15 +78,19 @@ pub async fn open(host: Host, options: String) -> Result<Database, JsValue> {
 
 async fn start(host: SharedHost, options: &str) -> Result<Service, Problem> {
     diagnostics::report_to(host.clone());
-    let Options { cores, replica, app, subscription, online, eager, cache_bytes, full } = requests::parse("the options", options)?;
+    let Options { cores, replica, app, subscription, online, eager, cache_bytes, full } =
+        requests::parse("the options", options)?;
     let selection = subscription.map(Holds::selection).transpose()?;
     let storage = Arc::new(Storage::open(host.clone(), full).map_err(unusable)?);
     let replica = name(&storage, replica)?;
     let modules = Modules::open(host.clone(), Arc::clone(&storage)).await?;
-    let mut files = FileOptions { blobs: Some(Arc::new(attachments::HostBlobs(AssertUnwindSafe(host.clone())))), ..FileOptions::default() };
-files.eager.extend(eager);
-files.cache_bytes = cache_bytes.unwrap_or(files.cache_bytes);
-let tokens = Arc::new(Tokens::open(host, Arc::clone(&storage)).map_err(unusable)?);
+    let mut files = FileOptions {
+        blobs: Some(Arc::new(attachments::HostBlobs(AssertUnwindSafe(host.clone())))),
+        ..FileOptions::default()
+    };
+    files.eager.extend(eager);
+    files.cache_bytes = cache_bytes.unwrap_or(files.cache_bytes);
+    let tokens = Arc::new(Tokens::open(host, Arc::clone(&storage)).map_err(unusable)?);
     // Another user's subscription would delete the owner's documents. The package subscribes after it has checked the token.
     let selection = selection.filter(|_| !tokens.has_owner());
     let disk = Arc::new(DiskMonitor::new(Arc::clone(&storage) as _));
@@ -133,13 +137,13 @@ impl Database {
     }
 
     /// Carries out a step in the transfer of a file.
-#[wasm_bindgen(unchecked_return_type = "Promise<string | Uint8Array<ArrayBuffer>>")]
-pub fn file(&self, request: String, bytes: Vec<u8>) -> Promise {
-let edge = self.0.edge.clone();
-future_to_promise(async move { attachments::call(&edge, &request, bytes.into()).await.map_err(rejection) })
-}
+    #[wasm_bindgen(unchecked_return_type = "Promise<string | Uint8Array<ArrayBuffer>>")]
+    pub fn file(&self, request: String, bytes: Vec<u8>) -> Promise {
+        let edge = self.0.edge.clone();
+        future_to_promise(async move { attachments::call(&edge, &request, bytes.into()).await.map_err(rejection) })
+    }
 
-/// Follows the status or a query.
+    /// Follows the status or a query.
     #[must_use]
     pub fn watch(&self, request: String, body: String) -> Watch {
         Watch::new(self.0.clone().watch(request, body))

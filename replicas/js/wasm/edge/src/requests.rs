@@ -61,7 +61,9 @@ enum Operation {
     Status,
     Sync,
     Online,
-Token, Attachments, }
+    Token,
+    Attachments,
+}
 
 impl Request {
     fn collection(&self) -> Answer<CollectionName> {
@@ -144,7 +146,7 @@ impl Service {
                 self.status(edge.status())
             }
             Operation::Attachments => json(&edge.attachment_status()),
-Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),
+            Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),
         })
     }
 
@@ -154,8 +156,10 @@ Operation::Token => json(&edge.set_token(body).map_err(refused_token)?),
             if matches!(request.op, Operation::Status) {
                 return Ok(self.edge.watch_status().map(move |status| Ok(self.status(status))).boxed_local());
             }
-            if matches!(request.op, Operation::Attachments) { return Ok(self.edge.watch_attachments().map(|status| Ok(json(&status))).boxed_local()); }
-let query = request.query(&body)?;
+            if matches!(request.op, Operation::Attachments) {
+                return Ok(self.edge.watch_attachments().map(|status| Ok(json(&status))).boxed_local());
+            }
+            let query = request.query(&body)?;
             let pages = self.edge.watch_query(query.clone()).await?;
             Ok::<_, Problem>(
                 pages.map_ok(move |page| answer_text(&query, &skerry_query::Answer::Page(page))).boxed_local(),

@@ -2,6 +2,7 @@
 //! fuzz_targets/ calls it with libFuzzer's inputs, tests/seeds.rs with the files in corpus/.
 
 pub mod answers;
+pub mod attachments;
 pub mod clients;
 pub mod component;
 pub mod conflicts;

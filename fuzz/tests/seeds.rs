@@ -78,3 +78,8 @@ fn links_hold() {
     ingress::let_caught_panics_pass();
     check("links", links::check);
 }
+
+#[test]
+fn attachments_hold() {
+    check("attachments", skerry_fuzz::attachments::check);
+}

@@ -15,11 +15,11 @@ const DISK_MIB: u64 = 1_400;
 const FILLER_BYTES: u64 = 400 << 20;
 
 /// A small file system in memory. It is unmounted when this value is dropped.
-struct SmallDisk(tempfile::TempDir);
+pub(super) struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     /// Returns `None` and prints a message if mounting is not allowed.
-    fn mount() -> Option<Self> {
+    pub(super) fn mount() -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         let size = format!("size={DISK_MIB}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder.path()).output();
@@ -30,10 +30,10 @@ impl SmallDisk {
         None
     }
 
-    /// A folder for a cluster. The data folder of the first node lies on this disk.
-    fn for_first_node(&self) -> tempfile::TempDir {
+    /// A folder for a cluster, in which this data folder lies on the disk.
+    pub(super) fn holding(&self, data: &str) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink(self.0.path(), folder.path().join("core-1")).unwrap();
+        std::os::unix::fs::symlink(self.0.path(), folder.path().join(data)).unwrap();
         folder
     }
 
@@ -41,7 +41,7 @@ impl SmallDisk {
         self.0.path().join("filler")
     }
 
-    fn fill(&self) {
+    pub(super) fn fill(&self) {
         let file = std::fs::File::create(self.filler()).unwrap();
         let zeros = vec![0; 1 << 20];
         let mut written = 0;
@@ -50,7 +50,7 @@ impl SmallDisk {
         }
     }
 
-    fn clear(&self) {
+    pub(super) fn clear(&self) {
         std::fs::remove_file(self.filler()).unwrap();
     }
 }
@@ -66,7 +66,7 @@ impl Drop for SmallDisk {
 #[test]
 fn a_node_with_a_full_disk_gives_up_leadership_until_it_has_space() {
     let Some(disk) = SmallDisk::mount() else { return };
-    let mut cluster = Cluster::start_in(disk.for_first_node(), BINARIES, 3, 1, &[]);
+    let mut cluster = Cluster::start_in(disk.holding("core-1"), BINARIES, 3, 1, &[]);
     create(&cluster.url(1), "items", "strict");
     cluster.cli(&["cluster", "transfer-leader", "--shard", "0", "--to", "1"]).unwrap();
     assert_eq!(cluster.leader(), 0);
@@ -87,7 +87,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_until_it_has_space() {
 #[test]
 fn a_full_core_refuses_writes_and_its_edge_keeps_them() {
     let Some(disk) = SmallDisk::mount() else { return };
-    let cluster = Cluster::start_in(disk.for_first_node(), BINARIES, 1, 1, &[]);
+    let cluster = Cluster::start_in(disk.holding("core-1"), BINARIES, 1, 1, &[]);
     create(&cluster.url(0), "items", "lww");
     assert_eq!(write(&cluster.url(0), "PUT", "items", "core", &json!({ "n": 1 })), 201);
     let edge = Edge::start(&cluster, "shop-1");

@@ -2,6 +2,8 @@
 //! full disks, a lost quorum, long snapshots, and documents that grow without end.
 
 #[cfg(test)]
+mod attachments;
+#[cfg(test)]
 mod audit;
 #[cfg(test)]
 mod authors;

@@ -204,3 +204,23 @@ pub(crate) fn lists_come_in_pages(browser: &Browser) {
     browser.sees("No conflict waits.");
     browser.assert_unharmed();
 }
+
+pub(crate) fn pictures_are_drawn_and_other_files_only_offered(browser: &Browser) {
+    let (cluster, url) = cluster(1, 1);
+    let (drawing, downloads) = (cluster.folder().join("drawing.svg"), cluster.folder().join("downloads"));
+    let script = r#"<svg xmlns="http://www.w3.org/2000/svg" onload="alert(1)"/>"#;
+    std::fs::write(&drawing, script).unwrap();
+    for file in [drawing.to_str().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/till.png")] {
+        cluster.cli(&["attach", "items", "rope", "/files/-", file]).unwrap();
+    }
+    browser.open(&page(&url, "rope"));
+    browser.wait("the picture", || browser.count(".attachment + .attachment canvas") == 1);
+    send("PATCH", &document(&url, "rope"), Some(&json!({ "name": "Long rope" })));
+    browser.sees("Long rope");
+    browser.devtools("Browser.setDownloadBehavior", &json!({ "behavior": "allow", "downloadPath": downloads }));
+    browser.click_on("[data-download]");
+    let saved = downloads.join(&blake3::hash(script.as_bytes()).to_hex()[..12]);
+    browser.wait("the download", || std::fs::read_to_string(&saved).is_ok_and(|text| text == script));
+    assert_eq!(browser.count(".attachment canvas"), 1);
+    browser.assert_unharmed();
+}

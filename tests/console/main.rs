@@ -55,6 +55,7 @@ fn main() -> ExitCode {
         documents::a_restore_warns_before_it_closes_conflicts,
         documents::a_new_conflict_leaves_the_other_choices_alone,
         documents::lists_come_in_pages,
+        documents::pictures_are_drawn_and_other_files_only_offered,
         live::changes_move_nothing_and_cost_one_refresh_a_second,
         live::the_page_outlives_its_node,
         live::a_failed_undo_can_be_repeated,

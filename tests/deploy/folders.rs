@@ -1,5 +1,6 @@
 //! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
+mod attachments;
 mod claims;
 mod erasures;
 mod first_release;
@@ -142,6 +143,7 @@ fn make_folders() {
     refused::make(binaries, &format);
     questions::make(binaries, &format);
     erasures::make(binaries, &format);
+    attachments::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

@@ -45,6 +45,9 @@ DELETE /v1/collections/items/indexes/none               admin
 GET    /v1/changes                                      read
 GET    /v1/changes?collection=items&prefix=a            read:items/a
 GET    /v1/collections/items/schema                     read:items
+POST   /v1/collections/items/documents/ab/attachments   write:items/ab
+GET    /v1/collections/items/documents/ab/attachments/x read:items
+POST   /v1/attachments/transfers                        any
 POST   /v1/sync/ticket                                  some
 POST   /v1/transactions                                 some
 POST   /v1/transactions/begin                           some
@@ -85,6 +88,10 @@ POST   /v1/collections/items/erase                      admin
 POST   /v1/collections/items/erase-history              admin
 POST   /v1/collections/items/documents/gone/erase       admin
 POST   /v1/collections/items/documents/x/erase-history  admin
+PUT    /v1/attachments/transfers/frames/none            any
+GET    /v1/attachments/store                            monitor
+PUT    /v1/attachments/store                            admin
+GET    /v1/attachments/verification                     admin
 GET    /v1/erasures                                     admin
 GET    /v1/restores                                     any
 GET    /v1/collections/items/restore                    any
@@ -139,6 +146,7 @@ GET    /v1/sync/automerge                               some
 const EDGE_ROUTES: &str = "
 POST   /v1/sync                                         admin
 GET    /v1/sync/status                                  monitor
+GET    /v1/sync/attachments                             monitor
 POST   /v1/sync/offline                                 admin
 POST   /v1/sync/online                                  admin
 GET    /v1/sync/subscription                            monitor
@@ -193,6 +201,7 @@ fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &st
                     | "/v1/collections/items/schema"
                     | "/v1/collections/items/rule"
                     | "/v1/collections/items/expiry"
+                    | "/v1/collections/items/documents/ab/attachments/x"
             ) | ("POST", "/v1/collections/items/documents")
         );
         let is_part = takes_parts && (rights.contains(needed) || rights.contains("write:items"));

@@ -2,6 +2,8 @@
 //! times, and failed requests are printed too.
 
 #[cfg(test)]
+mod attachments;
+#[cfg(test)]
 mod beside;
 #[cfg(test)]
 mod clients;

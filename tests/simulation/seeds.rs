@@ -40,19 +40,34 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 
 /// Runs the world of a seed. One in three has linked clusters, or all with SKERRY_LINKED. With SKERRY_ARCHIVED each has one
 /// cluster with an archive. One in five has technicians, or all with SKERRY_CREWS. One in four has questions, or
-/// all with SKERRY_QUESTIONS. Three in seven have erasures and an expiry, or all with SKERRY_REMOVALS.
+/// all with SKERRY_QUESTIONS. Three in seven have erasures and an expiry, or all with SKERRY_REMOVALS. Four in eleven have
+/// attachments, or all with SKERRY_FILES.
 fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let is_set = |variable| std::env::var_os(variable).is_some();
     let company = (is_set("SKERRY_CREWS") || seed.is_multiple_of(5)).then(Company::default);
     let has_questions = is_set("SKERRY_QUESTIONS") || seed % 4 == 3;
     let has_removals = is_set("SKERRY_REMOVALS") || seed % 7 < 3;
-    let add = |setup| Setup { company: company.clone(), has_questions, has_removals, ..setup };
+    let has_files = is_set("SKERRY_FILES") || seed % 11 < 4;
+    let add = |setup| Setup { company: company.clone(), has_questions, has_removals, has_files, ..setup };
     if is_set("SKERRY_ARCHIVED") {
         run(&add(Setup::archived(seed)))
     } else if is_set("SKERRY_LINKED") || seed % 3 == 1 {
         cities::run_with(seed, &add)
     } else {
         run(&add(Setup::of(seed)))
+    }
+}
+
+/// Unnamed files are kept for only seconds here. Edges would need a longer rejoin window.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn files_outlast_revivals_and_then_leave_the_store() {
+    for seed in 1..=number("SKERRY_SEEDS").unwrap_or(4) {
+        let mut setup =
+            Setup { has_files: true, edges: 0, restored: None, archived: None, transactions: false, ..Setup::of(seed) };
+        (setup.retention.history, setup.retention.read, setup.retention.rejoin_window) =
+            [1, 1, 8].map(Duration::from_secs).into();
+        run(&setup).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
 

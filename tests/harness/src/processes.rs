@@ -479,7 +479,14 @@ impl Edge {
     /// Like [`Self::start`], but the edge knows only one URL of the core.
     #[must_use]
     pub fn start_to(cluster: &Cluster, name: &str, core: &str) -> Self {
-        let mut edge = Self { cores: vec![core.to_owned()], ..Self::new(cluster, name, name) };
+        Self::start_through(cluster, name, core, &[])
+    }
+
+    /// The same with further options.
+    #[must_use]
+    pub fn start_through(cluster: &Cluster, name: &str, core: &str, options: &[&str]) -> Self {
+        let options = options.iter().map(ToString::to_string).collect();
+        let mut edge = Self { cores: vec![core.to_owned()], options, ..Self::new(cluster, name, name) };
         edge.restart();
         edge
     }

@@ -12,8 +12,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use skerry_api::access::Principal;
 use skerry_channel::frame;
+use skerry_host::api::Services;
 use skerry_host::limits::{LINK_FRAME_BYTES_MAX, LINK_SILENCE_MAX};
-use skerry_host::links::LinkService;
 use skerry_host::links::wire::{Dialer, Target, Wire};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use tokio::sync::mpsc;
@@ -59,11 +59,14 @@ pub(super) struct Letter {
 }
 
 impl Letter {
-    pub(super) async fn answer(self, links: LinkService) {
+    pub(super) async fn answer(self, services: Services) {
         let malformed = |error: frame::Error| Problem::new(ProblemKind::Malformed, error.to_string());
         let reply = async {
+            if let Some(reply) = super::files::answer(&services, &self.request).await {
+                return Ok(reply);
+            }
             let request = frame::decode_within(&self.request, LINK_FRAME_BYTES_MAX).map_err(malformed)?;
-            frame::encode(&links.serve(request, &Principal::local_operator()).await?).map_err(malformed)
+            frame::encode(&services.links.serve(request, &Principal::local_operator()).await?).map_err(malformed)
         };
         // The sender may have stopped waiting.
         drop(self.told.try_send(reply.await));

@@ -41,6 +41,7 @@ pub mod cities;
 mod clients;
 mod edges;
 pub mod faults;
+mod files;
 mod flawed;
 pub mod history;
 mod lines;
@@ -195,6 +196,7 @@ pub struct World {
     list_clients: ListClients,
     query_clients: QueryClients,
     removals: Option<removals::Removals>,
+    files: Option<files::Files>,
     /// `None` while no transactions run.
     versions: Option<Versions>,
     edges: Edges,
@@ -264,6 +266,7 @@ impl World {
             list_clients: ListClients::new(!setup.seed),
             query_clients: QueryClients::new(setup.seed),
             removals: setup.has_removals.then(|| removals::Removals::new(setup)),
+            files: setup.has_files.then(|| files::Files::new(setup)),
             versions: setup.transactions.then(Versions::default),
             edges: Edges::new(random.random(), setup, cores),
             checkers_of_core: checkers::of_core(),
@@ -338,6 +341,7 @@ impl World {
         }
         self.query_clients.ask(&self.machines, &self.edges);
         self.removals.iter_mut().for_each(|it| it.ask(&self.machines, &self.edges));
+        self.files.iter_mut().for_each(|it| it.ask(&self.machines, &self.edges));
         self.edges.live(self.now_us, &self.machines, &mut self.faults);
     }
 
@@ -394,7 +398,10 @@ impl World {
             self.stock_up()?;
         }
         if self.removals.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
-            self.create_people()?;
+            self.create_lww(removals::PEOPLE)?;
+        }
+        if self.files.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
+            self.create_lww(files::ALBUMS)?;
         }
         if self.edges.crew.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.found_company()?;
@@ -599,6 +606,7 @@ impl World {
         self.clients.hear();
         self.query_clients.check()?;
         self.removals.iter().try_for_each(removals::Removals::check)?;
+        self.files.iter().try_for_each(files::Files::check)?;
         if let Some(versions) = &mut self.versions {
             self.list_clients.go_on(&self.machines, self.now_us)?;
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| versions.look(&node))?;
@@ -812,6 +820,7 @@ impl World {
             }
         }
         self.check_removals()?;
+        self.check_files()?;
         self.check_queries()
     }
 

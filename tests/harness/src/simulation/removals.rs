@@ -30,7 +30,7 @@ use super::machine::Machine;
 use super::{COMPARE_EVERY, HEAL_US_MAX, Setup, World};
 use crate::checkers::ledger::Listing;
 
-const PEOPLE: &str = "people";
+pub(super) const PEOPLE: &str = "people";
 /// The prefix of the documents that expire while their time is extended.
 pub(super) const GUESTS: &str = "people/guest-";
 /// Clients delete this document, edit it and erase its history, all at the same time.
@@ -207,15 +207,15 @@ fn is_erased(node: &Node, at: &Address) -> bool {
     head.is_some_and(|head| head.is_erased())
 }
 
-fn shown(node: &Node, at: &Address) -> Option<View> {
+pub(super) fn shown(node: &Node, at: &Address) -> Option<View> {
     let state = &node.shard_of(&at.collection, &at.key).state;
     read::live(&state.store(), state.catalog().collection(&at.collection)?.id, &at.key).ok()??.view
 }
 
 impl World {
-    pub(super) fn create_people(&mut self) -> Result<(), String> {
-        self.ask_until_done("creating the people", |services| async move {
-            let (name, text) = (at("any").collection, Vec::new());
+    pub(super) fn create_lww(&mut self, name: &'static str) -> Result<(), String> {
+        self.ask_until_done("creating a collection", move |services| async move {
+            let (name, text) = (name.parse().expect("it is a name"), Vec::new());
             let step = CatalogStep::CreateCollection {
                 name,
                 policy: Policy::Lww,

@@ -47,6 +47,8 @@ pub struct Setup {
     pub has_questions: bool,
     /// Whether documents are erased and expire.
     pub has_removals: bool,
+    /// Whether documents have attachments.
+    pub has_files: bool,
 }
 
 impl Setup {
@@ -83,6 +85,7 @@ impl Setup {
             company: None,
             has_questions: false,
             has_removals: false,
+            has_files: false,
         }
     }
 
@@ -122,6 +125,7 @@ impl Setup {
             company: None,
             has_questions: false,
             has_removals: false,
+            has_files: false,
         }
     }
 }

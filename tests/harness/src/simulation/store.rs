@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use object_store::memory::InMemory;
 use object_store::path::Path;
@@ -51,6 +52,19 @@ impl SimulatedStore {
         Store::new(Arc::clone(&self.0) as _, Path::default())
     }
 
+    /// Whether an object of an attachment has these bytes at its start, after the byte for its format.
+    pub(super) async fn has_file(&self, start: &[u8]) -> bool {
+        let mut all = self.0.objects.list(None);
+        while let Some(Ok(object)) = all.next().await {
+            if let Ok(found) = self.0.objects.get_opts(&object.location, GetOptions::default()).await
+                && found.bytes().await.is_ok_and(|bytes| bytes.get(1..=start.len()) == Some(start))
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     pub(super) fn faults(&self) -> Counts {
         self.0.faults.lock().clone()
     }
@@ -59,6 +73,10 @@ impl SimulatedStore {
 impl Stores for SimulatedStore {
     fn open(&self, _url: &str, _is_new: bool) -> std::result::Result<Store, Error> {
         Ok(self.store())
+    }
+
+    fn own_folder(&self) -> Option<String> {
+        Some("file:///attachments".to_owned())
     }
 }
 

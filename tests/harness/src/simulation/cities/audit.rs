@@ -110,6 +110,7 @@ impl World {
         let left: Vec<_> = self.nodes().filter_map(|node| shown_by_node(&node)).collect();
         let losers = || self.cities().filter(|city| city.is_lost() || city.setbacks() > 0);
         losers().for_each(|city| city.edges.forget_at_core(&left));
+        losers().flat_map(|city| &city.files).for_each(|it| it.forget_lost(&Vec::from_iter(self.nodes())));
         losers().flat_map(|city| &city.removals).for_each(|it| it.forget_lost(&Vec::from_iter(self.nodes())));
         self.cities().for_each(|city| city.edges.forget_confirmations());
         self.note_loss(&losers().map(|city| Witness::Cluster(city.number())).collect::<Vec<_>>());

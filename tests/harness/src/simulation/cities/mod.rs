@@ -427,7 +427,7 @@ impl World {
         for letter in lines.take_arrived(*number) {
             let machine = self.machines.iter().find(|machine| self.plan.address(machine.id).http == letter.url);
             if let Some((machine, services)) = machine.and_then(|machine| Some((machine, machine.services()?))) {
-                machine.spawn(letter.answer(services.links));
+                machine.spawn(letter.answer(services));
             }
         }
         for (city, storm) in &mut self.linked {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use skerry_channel::subscription::{Entry, Subscription};
+use skerry_edge::attachments::FileOptions;
 use skerry_edge::replica::Options;
 use skerry_edge::{Edge, Parts, RunsOn};
 use skerry_host::api::Services;
@@ -24,6 +25,7 @@ use tokio::runtime::Runtime;
 use super::super::machine::{Machine, SimulatedClock, SimulatedRandom};
 use super::super::stock::EdgePlugins;
 use super::super::transactions::lists;
+use super::blobs::DiskBlobs;
 use super::wire::EdgeWire;
 use super::writers::documents;
 
@@ -33,6 +35,7 @@ pub(crate) struct EdgeMachine {
     pub(crate) plugins: EdgePlugins,
     /// Whether two machines run on copies of the same folder.
     pub(crate) has_twin: bool,
+    pub(crate) has_lost_disk: bool,
     /// How far the clock is wrong, in milliseconds.
     pub(crate) skew_ms: Arc<AtomicI64>,
     now_us: Arc<AtomicU64>,
@@ -73,6 +76,7 @@ impl EdgeMachine {
             wire: EdgeWire::new(seed ^ 0xed6e),
             plugins: if seed.is_multiple_of(3) { EdgePlugins::None } else { EdgePlugins::Stock },
             has_twin: false,
+            has_lost_disk: false,
             skew_ms: Arc::default(),
             now_us: Arc::default(),
             disk: Disk::new(seed),
@@ -147,7 +151,10 @@ impl EdgeMachine {
             disk: Arc::new(DiskMonitor::new(Arc::new(self.disk.clone()))),
         };
         let within = runtime.enter();
-        let edge = Edge::assemble(parts);
+        let eager = super::super::files::ALBUMS.parse().into_iter().filter(|_| self.seed.is_multiple_of(2)).collect();
+        let files =
+            FileOptions { blobs: Some(Arc::new(DiskBlobs::new(self.disk.log()))), eager, cache_bytes: 512 << 10 };
+        let edge = Edge::assemble_selecting(parts, None, None, files);
         drop(within);
         self.process = edge.ok().map(|edge| (runtime, edge));
     }
@@ -166,6 +173,7 @@ impl EdgeMachine {
     /// Restarts the edge on `disk`, or on an empty disk.
     pub(crate) fn put_back(&mut self, disk: Option<Disk>) {
         self.kill();
+        self.has_lost_disk = true;
         self.disk = disk.unwrap_or_else(|| Disk::new(self.seed));
         self.start();
     }

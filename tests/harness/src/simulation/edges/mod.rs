@@ -1,6 +1,7 @@
 //! The edges of a world: real edges with their sync loop, over simulated storage. A simulated wire replaces HTTP and
 //! passes their requests to the code that answers `POST /v1/sync` on a node.
 
+mod blobs;
 pub(super) mod crews;
 mod machine;
 mod moments;
@@ -212,11 +213,18 @@ impl Edges {
         self.runs.copy_from_slice(runs);
         for edge in &mut self.machines {
             edge.deliver(now_us, (nodes, &self.cores), |services, request| async move {
-                answer(&services.sync, &request).await
+                match super::files::answer(&services, &request).await {
+                    Some(reply) => Ok(reply),
+                    None => answer(&services.sync, &request).await,
+                }
             });
             edge.tick(now_us, tick);
         }
         self.crew.iter_mut().for_each(|crew| crew.tick(now_us, tick, (nodes, &self.cores)));
+    }
+
+    pub(super) fn has_lost_disk(&self, edge: usize) -> bool {
+        self.machines[edge].has_lost_disk
     }
 
     pub(super) fn take_pushes(&self) -> Vec<Push> {

@@ -254,7 +254,13 @@ impl EdgeWire {
         lost || state.cut || state.lost
     }
 
-    async fn travel(&self, url: &str, request: Bytes) -> Result<AnswerEnvelope, CoreError> {
+    async fn travel_within(&self, url: &str, request: Bytes, most: Duration) -> Result<Bytes, CoreError> {
+        let travelled = tokio::time::timeout(most, self.travel(url, request)).await;
+        travelled
+            .unwrap_or_else(|elapsed| Err(CoreError::Unreachable { url: url.to_owned(), source: Box::new(elapsed) }))
+    }
+
+    async fn travel(&self, url: &str, request: Bytes) -> Result<Bytes, CoreError> {
         let unreachable = |kind: std::io::ErrorKind| CoreError::Unreachable {
             url: url.to_owned(),
             source: Box::new(std::io::Error::from(kind)),
@@ -272,12 +278,11 @@ impl EdgeWire {
         if self.loses(fate.answer_lost, FaultKind::AnswerLost) {
             return Err(unreachable(std::io::ErrorKind::ConnectionReset));
         }
-        let answer = answer.map_err(|problem| CoreError::Status {
+        answer.map_err(|problem| CoreError::Status {
             url: url.to_owned(),
             status: status(problem.kind),
             detail: problem.detail,
-        })?;
-        Ok(frame::decode(&answer)?)
+        })
     }
 }
 
@@ -288,18 +293,17 @@ impl fmt::Debug for EdgeWire {
 }
 
 impl EnvelopeWire for EdgeWire {
+    fn exchange_file<'a>(&'a self, url: &'a str, request: Bytes) -> BoxFuture<'a, Result<Bytes, CoreError>> {
+        Box::pin(self.travel_within(url, request, skerry_edge::limits::EXCHANGE_TIMEOUT))
+    }
+
     fn exchange_envelope<'a>(
         &'a self,
         url: &'a str,
         request: Bytes,
         most: Duration,
     ) -> BoxFuture<'a, Result<AnswerEnvelope, CoreError>> {
-        Box::pin(async move {
-            let travelling = tokio::time::timeout(most, self.travel(url, request)).await;
-            travelling.unwrap_or_else(|elapsed| {
-                Err(CoreError::Unreachable { url: url.to_owned(), source: Box::new(elapsed) })
-            })
-        })
+        Box::pin(async move { Ok(frame::decode(&self.travel_within(url, request, most).await?)?) })
     }
 }
 

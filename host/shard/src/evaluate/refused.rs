@@ -116,11 +116,30 @@ pub fn restate(
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(refused.at.key.as_str());
     let late = LateWrite { write: &write, seen: &seen, writer: &replica.clone().into(), time_ms: context.time_ms() };
-    Ok(match (merged(late, present.as_ref(), &*engine, chooser)?, deleted) {
-        (Some(_), Some(deleted)) => merged(late, Some(&deleted), &*engine, chooser)?.map(Write::Put),
-        (Some(document), None) => Some(Write::Put(document)),
-        (None, _) => present.map(|_| Write::Delete),
+    let put = |mut document: Fields| {
+        if let (Write::Patch(Value::Object(patch)), Some(known)) = (&write, present.as_ref().or(deleted.as_ref())) {
+            remove_unwritten(&mut document, patch, &seen, Some(known));
+        }
+        Write::Put(document)
+    };
+    Ok(match (merged(late, present.as_ref(), &*engine, chooser)?, &deleted) {
+        (Some(_), Some(deleted)) => merged(late, Some(deleted), &*engine, chooser)?.map(put),
+        (Some(document), None) => Some(put(document)),
+        (None, _) => present.as_ref().map(|_| Write::Delete),
     })
+}
+
+/// A patch within an object that the document lacks brings that object back from the base. But the base may be forged or have discarded
+/// work, and the applier has approved only the patch.
+fn remove_unwritten(merged: &mut Fields, patch: &Fields, base: &Fields, present: Option<&Fields>) {
+    merged.retain(|name, value| {
+        if let (Value::Object(inner), Some(Value::Object(patch)), Some(Value::Object(base))) =
+            (&mut *value, patch.get(name), base.get(name))
+        {
+            remove_unwritten(inner, patch, base, present.and_then(|present| present.get(name)?.as_object()));
+        }
+        present.is_some() || patch.contains_key(name) || base.get(name) != Some(value)
+    });
 }
 
 fn merged(
@@ -215,4 +234,27 @@ pub(super) fn consumptions(context: &Context, push: &Push, verdicts: &[Verdict])
 
 fn ticket(context: &Context, push: &Push, at: usize) -> Option<Ticket> {
     Ticket::in_frame(&push.changes[at]).filter(|_| context.catalog.format >= Format::SELECTORS)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_revived_object_has_nothing_from_the_base_alone() {
+        let [mut merged, patch, base, present] = [
+            json!({ "n": 1, "kept": { "a": 1, "b": 2 }, "revived": { "a": 1, "b": 2, "note": 3 } }),
+            json!({ "kept": { "b": 2 }, "revived": { "b": 2 } }),
+            json!({ "n": 1, "kept": { "a": 1 }, "revived": { "a": 1 } }),
+            json!({ "n": 1, "kept": { "a": 1 } }),
+        ]
+        .map(|value| value.as_object().unwrap().clone());
+        remove_unwritten(&mut merged, &patch, &base, Some(&present));
+        assert_eq!(
+            Value::from(merged),
+            json!({ "n": 1, "kept": { "a": 1, "b": 2 }, "revived": { "b": 2, "note": 3 } })
+        );
+    }
 }

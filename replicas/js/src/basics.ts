@@ -31,6 +31,18 @@ export function aborted(signal: AbortSignal): Promise<void> {
   });
 }
 
+/** Fails at once with the reason of an aborted signal. Work that has begun continues. */
+export function unlessAborted<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = () => reject(signal?.reason as Error);
+    signal?.addEventListener("abort", abort);
+    work()
+      .finally(() => signal?.removeEventListener("abort", abort))
+      .then(resolve, reject);
+  });
+}
+
 export function ignore(): undefined {
   return undefined;
 }

@@ -4,7 +4,8 @@
 import { ignore, randomId } from "./basics.js";
 import { problem, SkerryError, type Problem } from "./error.js";
 import { PROBE_INTERVAL_MS, WITHOUT_OWNER_MS_MAX } from "./limits.js";
-import { isWrite, type CallRequest, type Command, type Replies, type Service, type WatchRequest } from "./messages.js";
+import { isWrite } from "./messages.js";
+import type { CallRequest, Command, Payload, Replies, Service, WatchRequest } from "./messages.js";
 
 /** The way from a client to the worker that has the database. */
 export interface Link {
@@ -19,11 +20,14 @@ interface Pending {
   timesSent: number;
   /** Its body is the result of `command`. Later requests wait until it is sent. */
   secondStep?: CallRequest;
-  resolve: (value: string) => void;
+  resolve: (value: Payload) => void;
   reject: (error: SkerryError) => void;
 }
 
 const CLOSED = problem("closed", "the edge is closed");
+
+/** The client of each edge and collection, for the public functions that take those as arguments. */
+export const clients = new WeakMap<object, Client>();
 
 export class Client {
   /** The latest news about the database. It outlasts its epoch. */
@@ -58,30 +62,32 @@ export class Client {
   }
 
   /** With `secondStep`, the result of `request` becomes the body of that request. */
-  async call<R>(request: CallRequest, body = "", secondStep?: CallRequest): Promise<R> {
+  async call<R>(request: CallRequest, body: Payload = "", secondStep?: CallRequest): Promise<R> {
     if (this.#refusal) throw new SkerryError(this.#refusal);
     const command: Command = { kind: "call", id: ++this.#lastId, request, body };
-    const result = new Promise<string>((resolve, reject) => {
+    const result = new Promise<Payload>((resolve, reject) => {
       this.#add({ command, timesSent: 0, secondStep, resolve, reject });
     });
     this.#probes ??= setInterval(() => this.#probe(), PROBE_INTERVAL_MS);
     if (isWrite(secondStep ?? request)) this.#writes.add(result);
     try {
-      return JSON.parse(await result) as R;
+      const value = await result;
+      return (typeof value === "string" ? JSON.parse(value) : value) as R;
     } finally {
       this.#writes.delete(result);
     }
   }
 
   /** Returns a function that cancels the watch. */
-  watch(request: WatchRequest, body: string, emit: Pending["resolve"], fail: Pending["reject"]): () => void {
+  watch(request: WatchRequest, body: string, emit: (value: string) => void, fail: Pending["reject"]): () => void {
     const refusal = this.#refusal;
     if (refusal) {
       queueMicrotask(() => fail(new SkerryError(refusal)));
       return ignore;
     }
     const id = ++this.#lastId;
-    this.#add({ command: { kind: "watch", id, request, body }, timesSent: 0, resolve: emit, reject: fail });
+    const resolve = (value: Payload) => emit(value as string);
+    this.#add({ command: { kind: "watch", id, request, body }, timesSent: 0, resolve, reject: fail });
     return () => {
       if (!this.#pending.delete(id)) return;
       this.#cancelled.push({ kind: "cancel", id });
@@ -151,7 +157,7 @@ export class Client {
     }
   }
 
-  #succeed(pending: Pending, value: string): void {
+  #succeed(pending: Pending, value: Payload): void {
     const { command, secondStep } = pending;
     if (secondStep) {
       pending.command = { kind: "call", id: command.id, request: secondStep, body: value };

@@ -2,7 +2,7 @@
 
 import { ignore } from "./basics.js";
 import { batch } from "./batch.js";
-import type { Client } from "./client.js";
+import { clients, type Client } from "./client.js";
 import { failure, type SkerryError } from "./error.js";
 import { checkFilter, checkText, encode, refuseUnknown } from "./json.js";
 import { LiveValue } from "./live.js";
@@ -23,6 +23,7 @@ export class EdgeCollection<T> implements Public.Collection<T> {
     if (name.includes("/")) throw failure("malformed", `the name of a collection cannot contain "/": ${name}`);
     this.name = name;
     this.#client = client;
+    clients.set(this, client);
   }
 
   async get(key: string): Promise<Public.Doc<T> | null> {

@@ -2,10 +2,10 @@
 
 import { ignore, within } from "./basics.js";
 import { batch } from "./batch.js";
-import { Client } from "./client.js";
+import { Client, clients } from "./client.js";
 import { EdgeCollection } from "./collection.js";
 import { failure, hasType, problemOf, SkerryError } from "./error.js";
-import { checkText, encode } from "./json.js";
+import { checkObject, checkText, encode, refuseUnknown } from "./json.js";
 import { TOKEN_AT_OPEN_MS_MAX } from "./limits.js";
 import { LiveValue } from "./live.js";
 import { asText } from "./selection.js";
@@ -24,6 +24,7 @@ interface PendingOptions {
 
 export async function openEdge(options: Public.OpenOptions, connect: Connect): Promise<Public.Edge> {
   checkOptions(options);
+  checkAttachmentOptions(options.attachments);
   const pending = { online: options.online, subscription: options.subscription && asText(options.subscription) };
   const client = new Client();
   const token = askForToken(options);
@@ -51,6 +52,17 @@ function checkOptions({ name, cores, token, storage }: Partial<Record<keyof Publ
   }
   if (storage !== undefined && storage !== "disk" && storage !== "memory") {
     throw failure("malformed", `storage must be "disk" or "memory", but is ${JSON.stringify(storage)}`);
+  }
+}
+
+function checkAttachmentOptions(options: Public.AttachmentOptions = {}): void {
+  checkObject(options, "the option attachments");
+  const { eager = [], cacheBytes = 0, ...unknown } = options;
+  refuseUnknown(unknown, "eager or cacheBytes");
+  if (!Array.isArray(eager)) throw failure("malformed", "eager must list the names of collections");
+  for (const name of eager) checkText(name, "the name of an eager collection");
+  if (!Number.isSafeInteger(cacheBytes) || cacheBytes < 0) {
+    throw failure("malformed", "cacheBytes must be an integer, and at least 0");
   }
 }
 
@@ -91,6 +103,7 @@ class OpenEdge implements Public.Edge {
 
   constructor(client: Client, pending: PendingOptions) {
     this.#client = client;
+    clients.set(this, client);
     this.#pending = pending;
     this.status = liveStatus(client);
     // This subscriber keeps `status.current` up to date.

@@ -54,7 +54,10 @@ export class SkerryError extends Error {
   declare readonly path?: string;
   /** The rule of the schema that the value breaks. */
   declare readonly rule?: string;
-  /** A finer name beside the type: `"erased"` for a write to an erased document. */
+  /**
+   * A finer name beside the type: `"erased"` for a write to an erased document, and `"attachment-pending"` for a file
+   * that its writer has not uploaded yet.
+   */
   declare readonly reason?: string;
 
   constructor({ type, status, detail, outcome, path, rule, reason }: Problem) {

@@ -16,6 +16,11 @@ export function checkText(value: unknown, subject: string): asserts value is str
   if (typeof value !== "string") throw failure("malformed", `${subject} must be a string, but is ${typeof value}`);
 }
 
+export function checkObject(value: unknown, subject: string): void {
+  const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
+  if (!isObject) throw failure("malformed", `${subject} must be an object`);
+}
+
 /** A misspelled condition or key must not be ignored: the write would happen without it. */
 export function refuseUnknown(options: object, known: string): void {
   const [name] = Object.keys(options);

@@ -37,6 +37,12 @@ export const SPACE_CHECK_INTERVAL_MS = 60_000;
 /** The list of stranded changes is read at most this often. */
 export const STRANDED_PAUSE_MS = 100;
 
+/** The size of all parts of an attachment but the last. The Rust edge has the same constant. */
+export const PART_BYTES = 1 << 20;
+/** `useAttachment` asks again for a file that cannot be read yet. Its pause doubles within these bounds. */
+export const ATTACHMENT_PAUSE_MS_MIN = 500;
+export const ATTACHMENT_PAUSE_MS_MAX = 10_000;
+
 /** The longest path of a socket on macOS. Linux allows 107 bytes. */
 export const SOCKET_PATH_BYTES_MAX = 103;
 /** Processes that ask for a folder at the same moment all step back, and try again after a random pause. */

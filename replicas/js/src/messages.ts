@@ -6,7 +6,16 @@
 // edge stores with it, so the write counts once. This one rule covers a new owner, a crashed worker and full storage.
 
 import type { Problem } from "./error.js";
-import type { Subscription } from "./types.js";
+import type { AttachmentOptions, Subscription } from "./types.js";
+
+export type Bytes = Uint8Array<ArrayBuffer>;
+/** Bodies and results stay JSON text between the application and Rust. Only the steps of a file have bytes. */
+export type Payload = string | Bytes;
+
+export type FileStep =
+  | { step: "digest"; size: number; part: number }
+  | { step: "offer"; size: number }
+  | { step: "write" | "read"; name: string; part: number };
 
 export type CallRequest =
   | { op: "get" | "conflicts"; collection: string; key: string }
@@ -14,20 +23,22 @@ export type CallRequest =
   | { op: "transact" | "retry" | "discard"; id: string }
   | { op: "settlement"; collection: string; key: string; etag?: string }
   | { op: "settle"; id: string; collection: string; key: string }
+  | ({ op: "file"; collection: string; key: string } & FileStep)
   | { op: "online"; online: boolean }
   | { op: "destroy"; discardUnsent: boolean }
   | { op: "status" | "subscribe" | "subscription" | "sync" | "token" };
 
-export type WatchRequest = { op: "status" | "stranded" } | { op: "query"; collection: string; prefix?: string };
+export type WatchRequest =
+  | { op: "status" | "stranded" | "attachments" }
+  | { op: "query"; collection: string; prefix?: string };
 
-/** Bodies and results stay JSON text between the application and Rust. */
 export type Command =
-  | { kind: "call"; id: number; request: CallRequest; body: string }
+  | { kind: "call"; id: number; request: CallRequest; body: Payload }
   | { kind: "watch"; id: number; request: WatchRequest; body: string }
   | { kind: "cancel"; id: number };
 
 /** A call gets one reply. A watch gets any number of values, and at most one problem. */
-export type Reply = { id: number; value: string } | { id: number; problem: Problem };
+export type Reply = { id: number; value: Payload } | { id: number; problem: Problem };
 
 /** What all clients know about the open database. The next owner continues from it. */
 export interface Service {
@@ -47,6 +58,7 @@ export interface Settings {
   replica: string | undefined;
   app: string | undefined;
   subscription: Subscription | undefined;
+  attachments: AttachmentOptions;
   online: boolean;
 }
 
@@ -81,6 +93,8 @@ export type FromWorker =
   | { kind: "crashed"; problem: Problem }
   | { kind: "loaded" | "closed" | "pong" };
 
-export function isWrite({ op }: CallRequest): boolean {
+export function isWrite(request: CallRequest): boolean {
+  const { op } = request;
+  if (op === "file") return request.step === "offer" || request.step === "write";
   return op === "transact" || op === "settle" || op === "retry" || op === "discard" || op === "subscribe";
 }

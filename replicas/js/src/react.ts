@@ -1,9 +1,11 @@
 // Hooks for React.
 
-import { useMemo, useSyncExternalStore } from "react";
+import { useEffect, useMemo, useState, useSyncExternalStore } from "react";
+import { attachment } from "./attachments.js";
 import type { SkerryError } from "./error.js";
 import { watchGroups } from "./groups.js";
 import type { NoValues } from "./inference.js";
+import { ATTACHMENT_PAUSE_MS_MAX, ATTACHMENT_PAUSE_MS_MIN } from "./limits.js";
 import type { Aggregates, Collection, Group, GroupPath, GroupQuery, Groups, Live, LiveQuery, Page } from "./types.js";
 
 export interface QueryState<T> {
@@ -17,6 +19,12 @@ export interface QueryState<T> {
 /** Like {@link QueryState}. */
 export type GroupsState<Row> = State<Groups<Row>>;
 
+/** Both fields are `undefined` while the file is read for the first time. */
+export interface AttachmentState {
+  url: string | undefined;
+  error: SkerryError | undefined;
+}
+
 interface State<Result> {
   result: Result | undefined;
   error: SkerryError | undefined;
@@ -24,6 +32,7 @@ interface State<Result> {
 }
 
 const LOADING = { result: undefined, error: undefined };
+const NO_FILE = { url: undefined, error: undefined };
 
 /** The current value of `edge.status`, `edge.stranded` or another `Live` that stays the same between renders. */
 export function useLive<V>(live: Live<V>): V | undefined {
@@ -49,6 +58,43 @@ export function useGroups<T, By extends GroupPath<T> = never, const Values exten
   query: GroupQuery<T, By, Values>,
 ): GroupsState<Group<T, By, Values>> {
   return useResult(collection, query, () => watchGroups(collection, query));
+}
+
+/**
+ * An object URL of a file, for `<img>` or a download link. Its type is application/octet-stream, so it never runs as a
+ * page. The hook tries again while the file is pending or the core is unavailable.
+ */
+export function useAttachment<T>(collection: Collection<T>, key: string, name: string | undefined): AttachmentState {
+  const [state, setState] = useState<AttachmentState>(NO_FILE);
+  useEffect(() => {
+    if (name === undefined) return;
+    const ended = new AbortController();
+    const { signal } = ended;
+    const load = async (pauseMs: number) => {
+      try {
+        const file = await attachment(collection, key, name, { signal });
+        signal.throwIfAborted();
+        const url = URL.createObjectURL(file);
+        signal.addEventListener("abort", () => URL.revokeObjectURL(url));
+        setState({ url, error: undefined });
+      } catch (thrown) {
+        if (signal.aborted) return;
+        const error = thrown as SkerryError;
+        setState({ url: undefined, error });
+        if (isTemporary(error)) setTimeout(() => void load(Math.min(2 * pauseMs, ATTACHMENT_PAUSE_MS_MAX)), pauseMs);
+      }
+    };
+    void load(ATTACHMENT_PAUSE_MS_MIN);
+    return () => {
+      ended.abort();
+      setState(NO_FILE);
+    };
+  }, [collection, key, name]);
+  return state;
+}
+
+function isTemporary({ type, reason }: SkerryError): boolean {
+  return reason === "attachment-pending" || type === "unavailable" || type === "overloaded";
 }
 
 function useResult<Result>(collection: object, query: object, watch: () => Live<Result>): State<Result> {

@@ -69,7 +69,7 @@ export class Supervisor {
 
   /** Opens the database. `known` is the client's latest news about it; the options then no longer apply. */
   start(known: Service | undefined): void {
-    const { cores, replica, app, subscription, online = true } = this.#options;
+    const { cores, replica, app, subscription, attachments, online = true } = this.#options;
     // The copies are plain arrays, also if the application's are proxies, which `postMessage` refuses.
     const first: Settings = {
       folder: this.#folder,
@@ -78,6 +78,7 @@ export class Supervisor {
       replica,
       app,
       subscription: subscription && asText(subscription),
+      attachments: { eager: [...(attachments?.eager ?? [])], cacheBytes: attachments?.cacheBytes },
       online,
     };
     const settings = known ? continued(first, known) : first;

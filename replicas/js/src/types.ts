@@ -38,6 +38,35 @@ export interface OpenOptions {
   app?: string;
   /** `false` starts as after `setOnline(false)`. By default a tab joins the state of the other tabs. */
   online?: boolean;
+  attachments?: AttachmentOptions;
+}
+
+/** These options are not stored. Those of the tab that runs the database apply. */
+export interface AttachmentOptions {
+  /** The collections whose files are downloaded in the background. Other files are downloaded when they are read. */
+  eager?: string[];
+  /** The limit for downloaded files. Unsent files do not count, and are never evicted. The default is 1 GiB. */
+  cacheBytes?: number;
+}
+
+export interface TransferOptions {
+  /** Both numbers are bytes. */
+  onProgress?: (done: number, total: number) => void;
+  /** The call fails with the reason of the signal, as `fetch` does. */
+  signal?: AbortSignal;
+}
+
+export interface AttachmentStatus {
+  /** The number of files that were attached here, and that the core has not confirmed. */
+  unsent: number;
+  /** The bytes of these files that are still to be sent. */
+  unsentBytes: number;
+  /** The number of files in eager collections that this edge lacks. */
+  missing: number;
+  /** The size of all files at this edge. */
+  storedBytes: number;
+  /** Why a transfer in the background has failed. The edge tries it again. */
+  error: string | null;
 }
 
 /** A local copy of the core's documents. All tabs that open the same name share it. */
@@ -55,7 +84,10 @@ export interface Edge {
   subscribe(to: Selection): Promise<void>;
   /** Resolves once the first copy is complete. On later starts it resolves at once, also offline. */
   ready(): Promise<void>;
-  /** Resolves when the core has accepted or refused all earlier changes, and the edge has the latest documents. */
+  /**
+   * Resolves when the core has accepted or refused all earlier changes and has their attachments, and the edge has the
+   * latest documents.
+   */
   sync(): Promise<void>;
   /** Stops or resumes the sync for all tabs. The setting is not stored. */
   setOnline(online: boolean): void;
@@ -63,7 +95,7 @@ export interface Edge {
   close(): Promise<void>;
   /**
    * Deletes the database and ends it in all tabs, for a sign-out.
-   * Fails with `unsent-work` while changes are unsent or stranded, unless `discardUnsent` is set.
+   * Fails with `unsent-work` while changes or attachments are unsent, or changes are stranded, unless `discardUnsent` is set.
    */
   destroy(options?: { discardUnsent?: boolean }): Promise<void>;
 }

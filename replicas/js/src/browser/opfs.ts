@@ -1,10 +1,10 @@
 // The database file in the browser's origin private file system. It is the only file in its folder, and its random
-// name is the id of the database.
+// name is the id of the database. So the blobs of attachments have a second folder beside it.
 
 import { ignore, randomId, sleep } from "../basics.js";
 import { failure, messageOf } from "../error.js";
 import { FILE_RELEASE_MS_MAX, FILE_RELEASE_POLL_MS } from "../limits.js";
-import { databaseIsGone, type DatabaseFile } from "../worker/file.js";
+import { databaseIsGone, type Blobs, type DatabaseFile } from "../worker/file.js";
 
 /** TypeScript declares these only in its library for workers, which clashes with the one for pages. */
 interface AccessHandle {
@@ -33,14 +33,12 @@ export async function openFile(folderName: string, knownId: string | undefined):
   const access = await whenReleased(() => file.createSyncAccessHandle());
   return {
     id,
+    blobs: blobsIn(root, `${folderName}-attachments`),
     size: () => access.getSize(),
     read: (at, into) => {
       if (access.read(into, { at }) !== into.length) throw new Error(`the file ends before byte ${at + into.length}`);
     },
-    write: (at, bytes) => {
-      // Firefox reports a full quota as a short write.
-      if (access.write(bytes, { at }) !== bytes.length) throw new DOMException("short write", "QuotaExceededError");
-    },
+    write: (at, bytes) => writeAll(access, at, bytes),
     truncate: (size) => access.truncate(size),
     flush: () => access.flush(),
     close: () => access.close(),
@@ -49,6 +47,45 @@ export async function openFile(folderName: string, knownId: string | undefined):
       await root.removeEntry(folderName).catch(ignore);
     },
   };
+}
+
+/** The folder is created with the first blob. */
+function blobsIn(root: FileSystemDirectoryHandle, folderName: string): Blobs {
+  const folder = (options?: { create: boolean }) => root.getDirectoryHandle(folderName, options);
+  async function withBlob<T>(name: string, options: { create: boolean }, act: (access: AccessHandle) => T): Promise<T> {
+    const file = (await (await folder(options)).getFileHandle(name, options)) as FileHandle;
+    const access = await whenReleased(() => file.createSyncAccessHandle());
+    try {
+      return act(access);
+    } finally {
+      access.close();
+    }
+  }
+  return {
+    names: async () => {
+      const names = [];
+      for await (const name of (await folder().catch(ignoreMissing))?.keys() ?? []) names.push(name);
+      return names;
+    },
+    read: async (name, at, count) => {
+      const bytes = new Uint8Array(count);
+      const read = await withBlob(name, { create: false }, (access) => access.read(bytes, { at })).catch(ignoreMissing);
+      return bytes.subarray(0, read ?? 0);
+    },
+    write: (name, at, bytes) => withBlob(name, { create: true }, (access) => writeAll(access, at, bytes)),
+    flush: (name) => withBlob(name, { create: true }, (access) => access.flush()),
+    remove: (name) => whenReleased(async () => (await folder()).removeEntry(name)).catch(ignoreMissing),
+    removeAll: () => whenReleased(() => root.removeEntry(folderName, { recursive: true })).catch(ignoreMissing),
+  };
+}
+
+function writeAll(access: AccessHandle, at: number, bytes: Uint8Array): void {
+  // Firefox reports a full quota as a short write.
+  if (access.write(bytes, { at }) !== bytes.length) throw new DOMException("short write", "QuotaExceededError");
+}
+
+function ignoreMissing(error: unknown): undefined {
+  if (!hasName(error, "NotFoundError")) throw error;
 }
 
 async function firstName(folder: FileSystemDirectoryHandle): Promise<string | undefined> {

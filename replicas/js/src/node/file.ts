@@ -3,6 +3,7 @@
 import fs from "node:fs";
 import { join } from "node:path";
 import { databaseIsGone, type DatabaseFile } from "../worker/file.js";
+import { blobsIn } from "./blobs.js";
 import { flushFolder } from "./folder.js";
 
 const FILE_NAME = "edge.redb";
@@ -15,6 +16,7 @@ export function openFile(folder: string, knownId: string | undefined): DatabaseF
   flushFolder(folder);
   return {
     id: FILE_NAME,
+    blobs: blobsIn(join(folder, "attachments")),
     size: () => fs.fstatSync(descriptor).size,
     read: (at, into) => {
       for (let done = 0; done < into.length;) {

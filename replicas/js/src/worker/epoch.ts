@@ -3,8 +3,9 @@
 import { randomId } from "../basics.js";
 import { failure, problemOf } from "../error.js";
 import { RUNNING_CALLS_MAX } from "../limits.js";
-import { isWrite, type CallRequest, type Command, type Replies, type Reply } from "../messages.js";
+import { isWrite, type CallRequest, type Command, type Payload, type Replies, type Reply } from "../messages.js";
 import type { SyncStatus } from "../status.js";
+import type { AttachmentStatus } from "../types.js";
 import type { Database } from "../wasm/edge.js";
 import { watch } from "./watches.js";
 
@@ -104,18 +105,20 @@ export class Epoch {
     this.#runQueue();
   }
 
-  async #call(request: CallRequest, body: string): Promise<string> {
+  async #call(request: CallRequest, body: Payload): Promise<Payload> {
     if (request.op === "online") this.#events.onlineChanged(request.online);
-    return this.#database.call(JSON.stringify(request), body);
+    const text = JSON.stringify(request);
+    return typeof body === "string" ? this.#database.call(text, body) : this.#database.file(text, body);
   }
 
   async #destroy(discardUnsent: boolean): Promise<string> {
     this.#phase = "destroying";
     try {
       await Promise.allSettled(this.#writes);
-      const { unsent, stranded } = JSON.parse(await this.#call({ op: "status" }, "")) as SyncStatus;
-      if (unsent + stranded > 0 && !discardUnsent) {
-        const work = `${unsent} unsent and ${stranded} stranded changes`;
+      const { unsent, stranded } = JSON.parse(await this.#database.call('{"op":"status"}', "")) as SyncStatus;
+      const files = (JSON.parse(await this.#database.call('{"op":"attachments"}', "")) as AttachmentStatus).unsent;
+      if (unsent + stranded + files > 0 && !discardUnsent) {
+        const work = `${unsent} unsent and ${stranded} stranded changes, and ${files} unsent attachments`;
         throw failure("unsent-work", `the database has ${work}: sync and decide about them, or pass discardUnsent`);
       }
       if (!this.#hasEnded()) this.#events.destroy();

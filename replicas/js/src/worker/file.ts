@@ -1,4 +1,4 @@
-// What the Rust edge needs of its file.
+// What the Rust edge needs of its file, and of the blobs beside it.
 
 import { failure, type SkerryError } from "../error.js";
 
@@ -13,9 +13,24 @@ export interface FileOperations {
   flush(): void;
 }
 
+/** Each blob has the bytes of one attachment. The Rust edge names it, and uses it for one operation at a time. */
+export interface Blobs {
+  names(): Promise<string[]> | string[];
+  /** Returns fewer bytes at the end, and none of a missing blob. */
+  read(name: string, at: number, count: number): Promise<Uint8Array> | Uint8Array;
+  /** Creates a missing blob. `at` may be beyond its end. */
+  write(name: string, at: number, bytes: Uint8Array): Promise<void> | void;
+  /** Makes a blob and its name durable. Creates a missing one. */
+  flush(name: string): Promise<void> | void;
+  /** Also succeeds for a missing blob. */
+  remove(name: string): Promise<void> | void;
+  removeAll(): Promise<void> | void;
+}
+
 export interface DatabaseFile extends FileOperations {
   /** See `Service.databaseId`. */
   readonly id: string;
+  readonly blobs: Blobs;
   close(): void;
   /** Deletes the closed file. */
   remove(): Promise<void>;

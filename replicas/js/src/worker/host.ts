@@ -2,9 +2,11 @@
 
 import { callPlugin, loadPlugin } from "../wasm/plugins.js";
 import { checkWrite } from "../wasm/schemas.js";
-import type { FileOperations } from "./file.js";
+import { isStorageFull, type Blobs, type DatabaseFile, type FileOperations } from "./file.js";
 import { HttpExchange } from "./http.js";
 import type { ModuleName } from "./modules.js";
+
+type BlobOperation = Exclude<keyof Blobs, "removeAll">;
 
 export interface HostServices {
   token(): Promise<string | undefined>;
@@ -18,17 +20,23 @@ export interface HostServices {
 export class Host implements FileOperations {
   /** The first error of a file operation. */
   fileError: Error | undefined;
-  #file: FileOperations | undefined;
+  #file: DatabaseFile | undefined;
+  readonly #blobOperations = new Set<unknown>();
   readonly #services: HostServices;
 
-  constructor(file: FileOperations, services: HostServices) {
+  constructor(file: DatabaseFile, services: HostServices) {
     this.#file = file;
     this.#services = services;
   }
 
-  /** From now on, no task that is left of this opening can touch the file. */
+  /** From now on, no task that is left of this opening can touch the file or begin to use a blob. */
   detach(): void {
     this.#file = undefined;
+  }
+
+  /** Waits for the operations on blobs that have begun. */
+  async idle(): Promise<void> {
+    await Promise.allSettled(this.#blobOperations);
   }
 
   size(): number {
@@ -49,6 +57,23 @@ export class Host implements FileOperations {
 
   flush(): void {
     this.#withFile((file) => file.flush());
+  }
+
+  /** Resolves with "full" if there is no space. Unlike an error of the file, no error here stops the database. */
+  async blob(operation: BlobOperation, name: string, at: number, argument: unknown): Promise<unknown> {
+    if (!this.#file) throw new Error("the database is closed");
+    let result;
+    try {
+      // Rust passes the argument that fits the operation.
+      result = this.#file.blobs[operation](name, at, argument as never);
+      this.#blobOperations.add(result);
+      return await result;
+    } catch (error) {
+      if (isStorageFull(error)) return "full";
+      throw error;
+    } finally {
+      this.#blobOperations.delete(result);
+    }
   }
 
   token(): Promise<string | undefined> {

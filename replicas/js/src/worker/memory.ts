@@ -1,12 +1,16 @@
-// A database file in memory.
+// A database file and its blobs in memory.
 
 import { ignore, randomId } from "../basics.js";
 import { failure } from "../error.js";
-import type { DatabaseFile } from "./file.js";
+import type { Blobs, DatabaseFile, FileOperations } from "./file.js";
 
 export function openMemory(knownId: string | undefined): DatabaseFile {
   if (knownId !== undefined)
     throw failure("internal", "the edge's worker has failed, and its database in memory is lost");
+  return { ...memoryFile(), id: randomId(), blobs: memoryBlobs(), close: ignore, remove: () => Promise.resolve() };
+}
+
+function memoryFile(): FileOperations {
   // All bytes beyond `size` are zero.
   let content = new Uint8Array();
   let size = 0;
@@ -20,7 +24,6 @@ export function openMemory(knownId: string | undefined): DatabaseFile {
     size = wanted;
   };
   return {
-    id: randomId(),
     size: () => size,
     read: (at, into) => {
       if (at + into.length > size) throw new Error(`the file ends before byte ${at + into.length}`);
@@ -32,7 +35,28 @@ export function openMemory(knownId: string | undefined): DatabaseFile {
     },
     truncate: resize,
     flush: ignore,
-    close: ignore,
-    remove: () => Promise.resolve(),
+  };
+}
+
+function memoryBlobs(): Blobs {
+  const files = new Map<string, FileOperations>();
+  const create = (name: string) => {
+    const file = files.get(name) ?? memoryFile();
+    files.set(name, file);
+    return file;
+  };
+  return {
+    names: () => [...files.keys()],
+    read: (name, at, count) => {
+      const file = files.get(name);
+      if (!file || at >= file.size()) return new Uint8Array();
+      const bytes = new Uint8Array(Math.min(count, file.size() - at));
+      file.read(at, bytes);
+      return bytes;
+    },
+    write: (name, at, bytes) => create(name).write(at, bytes),
+    flush: (name) => create(name).flush(),
+    remove: (name) => void files.delete(name),
+    removeAll: () => files.clear(),
   };
 }

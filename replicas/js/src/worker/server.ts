@@ -118,9 +118,10 @@ export class Server {
       trapped: (error) => this.crash(error),
     });
     this.#host = host;
-    const { cores, replica, app, subscription, online } = tenure.settings;
+    const { cores, replica, app, subscription, attachments, online } = tenure.settings;
+    const options = { cores, replica, app, subscription, ...attachments, online, full };
     try {
-      const database = await open(host, JSON.stringify({ cores, replica, app, subscription, online, full }));
+      const database = await open(host, JSON.stringify(options));
       if (host.fileError === undefined) {
         this.#serve(tenure, host, database, full);
         return;
@@ -186,6 +187,8 @@ export class Server {
     this.#step(async () => {
       await this.#closeDatabase(opening);
       this.#closeFile();
+      // The blobs come first: after a crash in between, only a database that exists can be destroyed again.
+      await file.blobs.removeAll();
       await file.remove();
       throw databaseIsGone();
     });
@@ -203,6 +206,7 @@ export class Server {
     // All acknowledged writes are flushed, so an error here loses nothing.
     await opening?.database.close().catch(ignore);
     opening?.host.detach();
+    await opening?.host.idle();
   }
 
   #closeFile(): void {

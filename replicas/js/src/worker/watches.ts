@@ -16,6 +16,7 @@ const STATUS: WatchRequest = { op: "status" };
 export function watch(database: Database, request: WatchRequest, body: string, signal: AbortSignal): Values {
   switch (request.op) {
     case "status":
+    case "attachments":
       return values(database, request, body, signal);
     case "query":
       return pages(database, request, body, signal);

@@ -1,8 +1,8 @@
 // Compiles only if the package's types fit their use.
 
-import { group, open, SkerryError, watchGroups } from "@skerry/edge";
+import { attach, attachment, group, open, SkerryError, watchAttachments, watchGroups } from "@skerry/edge";
 import type { Collection, Doc, GroupQuery, Json, Search } from "@skerry/edge";
-import { useGroups, useQuery } from "@skerry/edge/react";
+import { useAttachment, useGroups, useLive, useQuery } from "@skerry/edge/react";
 
 interface Item {
   name: string;
@@ -61,4 +61,15 @@ export async function groupAndSearch(orders: Collection<Order>, untyped: Collect
 
   const $search: Search<Order> = { text: "tea", fields: ["customer.name", "lines"] };
   await orders.find({ where: { status: "open", $search }, sort: ["$folded(customer.name)"] });
+}
+
+export async function attachAndRead(file: File, signal: AbortSignal) {
+  const edge = await open({ name: "app", cores: [], attachments: { eager: ["orders"], cacheBytes: 500e6 } });
+  const orders = edge.collection<Order>("orders");
+  const name = await attach(orders, "17", file, { signal, onProgress: (done, total) => done / total });
+  is<Blob>()(await attachment(orders, "17", name, { type: "image/jpeg" }));
+  is<string | undefined>()(useAttachment(orders, "17", name).url);
+  is<number | undefined>()(useLive(watchAttachments(edge))?.unsentBytes);
+  // @ts-expect-error A path is not a file.
+  await attach(orders, "17", "roof.jpg");
 }

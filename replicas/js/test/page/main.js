@@ -1,5 +1,5 @@
 // The tests call the package through this object (support/app.js).
 
-import { open } from "@skerry/edge";
+import * as skerry from "@skerry/edge";
 
-globalThis.app = { open };
+globalThis.app = { ...skerry };

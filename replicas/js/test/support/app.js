@@ -1,7 +1,7 @@
 // An application with one edge, in this process or in a tab, behind one interface. So a test runs on both platforms.
 
 import { join } from "node:path";
-import { open } from "@skerry/edge";
+import * as skerry from "@skerry/edge";
 import { launchChromium } from "./chromium.js";
 import { PACKAGE } from "./core.js";
 import { defer, temporaryFolder } from "./scope.js";
@@ -18,7 +18,7 @@ export async function startSite(owner) {
 export async function inNode(owner) {
   const folder = await temporaryFolder(owner);
   return async (appOwner) => {
-    const state = { open: (options) => open({ ...options, name: join(folder, options.name) }) };
+    const state = { ...skerry, folder, open: (options) => skerry.open({ ...options, name: join(folder, options.name) }) };
     defer(appOwner, () => state.edge?.close());
     return new App(async (act, argument) => act(state, argument));
   };

@@ -146,6 +146,17 @@ export class Server {
     return status === 200 ? body : null;
   }
 
+  /** Stores a file for a document, and returns its name. */
+  async attach(collection, key, bytes) {
+    const headers = { "content-type": "application/octet-stream" };
+    return (await this.must("POST", `${documentPath(collection, key)}/attachments`, bytes, headers)).attachment;
+  }
+
+  /** The bytes of a file that a document names. */
+  attachment(collection, key, name) {
+    return this.must("GET", `${documentPath(collection, key)}/attachments/${name}`);
+  }
+
   /** All documents of a collection, by key. */
   async documents(collection) {
     const found = {};

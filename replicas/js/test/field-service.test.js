@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -71,6 +71,28 @@ class Screen {
     for (const [name, value] of Object.entries(values)) await this.page.locator(`xpath/${section}//*[@name = "${name}"]`).fill(value);
     await this.page.locator(`xpath/${section}//button[. = "${button}"]`).click();
     await this.page.waitForFunction(() => !document.querySelector("form[inert]"));
+  }
+
+  /** Gives the file input a picture of noise, which takes some MB. Returns its bytes. */
+  async takePhoto(owner, heading, width) {
+    await this.page.bringToFront();
+    const url = await this.page.evaluate((width) => {
+      const canvas = Object.assign(document.createElement("canvas"), { width, height: 900 });
+      const pixels = new Uint8ClampedArray(4 * width * canvas.height).map(() => 256 * Math.random());
+      canvas.getContext("2d").putImageData(new ImageData(pixels, width), 0, 0);
+      return canvas.toDataURL();
+    }, width);
+    const [path, bytes] = [join(await temporaryFolder(owner), "photo.png"), Buffer.from(url.split(",")[1], "base64")];
+    await writeFile(path, bytes);
+    const [chooser] = await Promise.all([this.page.waitForFileChooser(), this.submit(heading, "Take photo")]);
+    await chooser.accept([path]);
+    return bytes;
+  }
+
+  /** A picture has its width only after the browser has decoded it. */
+  async hasPhotos(...widths) {
+    await this.page.bringToFront();
+    await until(() => this.page.$$eval("#orders img", (all) => all.map(({ naturalWidth }) => naturalWidth).sort()), widths, PATIENCE_MS);
   }
 
   /** Replaces the text of the search box, key by key. */
@@ -183,6 +205,34 @@ test("the field-service app in Chromium", async (t) => {
     await dee.shows("vans", /Ann: [^:]* 9 × valve Bo: [^:]* 8 × valve/);
   });
 
+  await step("the photos that two technicians take offline survive a reload, and both reach everybody", async () => {
+    const taken = [];
+    for (const [screen, width] of [[ann, 1200], [bo, 1300]]) {
+      await screen.setOffline(true);
+      taken.push(await screen.takePhoto(t, PUMP, width));
+      await screen.hasPhotos(width);
+      await screen.page.reload();
+      await screen.hasPhotos(width);
+      await screen.shows("status", /1 photo to send, [3-5]\.\d MB/);
+    }
+    for (const screen of [ann, bo]) await screen.setOffline(false);
+    for (const screen of [ann, bo, dee]) await screen.hasPhotos(1200, 1300);
+    const names = Object.values((await core.get("orders", "52b9")).photos);
+    const stored = await Promise.all(names.map((name) => core.attachment("orders", "52b9", name)));
+    assert.ok(taken.every((photo) => stored.some((bytes) => bytes.equals(photo))));
+  });
+
+  await step("a photo that is named before its upload appears when it arrives", async () => {
+    const photos = (await core.get("orders", "52b9")).photos;
+    const [, larger] = Object.values(photos).sort((one, other) => one.split(":")[2] - other.split(":")[2]);
+    // A file belongs to one document, so the radiator lacks this one.
+    const radiator = documentPath("orders", "e6d0");
+    await core.must("PATCH", radiator, { photos: { late: larger } });
+    await dee.shows("order-e6d0", /Photo not sent yet/);
+    await core.attach("orders", "e6d0", await core.attachment("orders", "52b9", larger));
+    await dee.hasPhotos(1200, 1300, 1300);
+  });
+
   await step("work on an order that was reassigned meanwhile reaches the office of its company", async () => {
     await ann.setOffline(true);
     await ann.submit(BOILER, "Use a valve");
@@ -248,6 +298,7 @@ test("the field-service app in Chromium", async (t) => {
     await bo.page.evaluate(() => navigator.serviceWorker.ready.then(() => undefined));
     await stopApp();
     await bo.page.reload();
+    await bo.hasPhotos(1200, 1300);
     await bo.submit(BOILER, "Set price", { price: "1" });
     await bo.shows("orders", /Only the office can change the price\./);
     await bo.submit(BOILER, "Use a hose");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { byAction, idInClaim, writesOf, writeToOrder } from "./entries.js";
+import { byAction, changeOf, idInClaim, writesOf, writeToOrder } from "./entries.js";
 import { PARTS } from "./ledger.js";
 import { checkQueries } from "./queries.js";
 import { COMPANIES } from "./world.js";
@@ -17,6 +17,7 @@ export async function checkAtRest(world) {
   const expected = world.ledger.expected(waiting);
   checkCore(expected, atCore);
   for (const user of world.users) await checkDevice(world, user, atCore);
+  await checkPhotos(world, expected.orders);
   // The ledger does not know the status.
   await checkQueries(world, Object.entries(expected.orders).map(([key, order]) => ({ ...order, key, status: atCore.orders[key].status })));
   assert.deepEqual(world.ledger.leaks, []);
@@ -55,11 +56,12 @@ async function checkRefusedWork(world, atCore) {
   return waiting;
 }
 
-function checkContent(ledger, { id, sub, key, part, count, status }, writes, context) {
+function checkContent(ledger, action, writes, context) {
+  const { id, sub, key, part, count } = action;
   const wanted = Object.fromEntries(writes.map((write) => [`${write.collection}/${write.key}`, write.wanted]));
   const { patch, put } = writeToOrder(writes).wanted;
   // The patch has the new total of the part, which depends on what the device showed.
-  const change = part ? { parts: { [part]: patch?.parts?.[part] } } : { status };
+  const change = changeOf(action, patch?.parts?.[part]);
   const expected = { [`orders/${key}`]: put ? { put } : { patch: { ...change, notes: { [id]: sub } } } };
   if (part) expected[`stock/${ledger.stockKey(sub, part)}`] = { operation: { inc: -count } };
   assert.deepEqual(wanted, expected, context);
@@ -86,9 +88,25 @@ function checkCore(expected, atCore) {
     // The resolver can leave a count of 0.
     const parts = Object.fromEntries(Object.entries(order.parts).filter(([, count]) => count !== 0));
     // The status depends on the order in which the core got the writes. `checkHistory` checks its steps.
-    assert.deepEqual({ ...order, parts }, { ...expected.orders[key], status: order.status });
+    assert.deepEqual({ photos: {}, ...order, parts }, { ...expected.orders[key], status: order.status });
   }
   assert.deepEqual(atCore.stock, expected.stock);
+}
+
+/** Each photo of an accepted action has its bytes, at the core and for everybody who has the order. */
+async function checkPhotos(world, orders) {
+  const { ledger, cluster, users } = world;
+  for (const [key, order] of Object.entries(orders)) {
+    const readers = [{ sub: "the core", device: cluster.node }, ...users.filter(({ sub }) => ledger.owns(sub, order))];
+    for (const [id, name] of Object.entries(order.photos)) {
+      for (const { sub, device } of readers) {
+        const context = `the photo of ${id} on ${key}, read by ${sub}`;
+        const bytes = await device.attachment("orders", key, name).catch(({ message }) => assert.fail(`${context}: ${message}`));
+        assert.ok(bytes.equals(ledger.photos.get(name)), context);
+        world.note("photos read", `${id} ${sub}`);
+      }
+    }
+  }
 }
 
 /** A device holds exactly the documents of its user, as the core has them, and no trace of a foreign order. */
@@ -120,7 +138,7 @@ async function contentOf(folder) {
 
 /** A version by a technician changes only the work on an order that was his or her own, and not closed. */
 function checkHistory({ ledger }, key, versions) {
-  const officeFields = (order) => ({ ...order, status: undefined, parts: undefined, notes: undefined });
+  const officeFields = (order) => ({ ...order, status: undefined, parts: undefined, notes: undefined, photos: undefined });
   assert.ok(versions.length > 0, `${key} has no history`);
   versions.forEach(({ value: after, user, fallback, scn }, index) => {
     const context = `version ${scn} of ${key} by ${user}`;

@@ -37,6 +37,7 @@ export class Cluster {
     const members = this.#ports.flatMap((_, index) => this.#member(index + 1, index));
     const options = (index) => (index === 0 ? [...members, "--bootstrap", "--shards", "4"] : members);
     await Promise.all(this.#ports.map((_, index) => this.#startNode(index + 1, index, options(index))));
+    await this.node.run("attachments", "store", pathToFileURL(join(this.#folder, "attachments")).href);
   }
 
   /** Each running node in turn. */

@@ -11,6 +11,7 @@ import { COMPANIES } from "./world.js";
 const HALF_DAY = [
   [technicians.useParts, 60],
   [technicians.advanceStatus, 12],
+  [technicians.takePhoto, 10],
   [technicians.tryForbidden, 6],
   [technicians.browseCore, 2],
   [technicians.retryRefused, 4],

@@ -1,6 +1,6 @@
 // The process of a `PackageDevice`: it runs the calls that its parent sends.
 
-import { group, open } from "@skerry/edge";
+import { attach, attachment, group, open } from "@skerry/edge";
 
 let edge;
 let token;
@@ -37,6 +37,11 @@ const METHODS = {
     return grouping ? group(collection, { ...grouping, ...query }) : collection.find(query);
   },
   read: (names) => edge.batch([], { read: names }),
+  attach: (collection, key, base64) => attach(edge.collection(collection), key, Buffer.from(base64, "base64")),
+  async attachment(collection, key, name) {
+    const file = await attachment(edge.collection(collection), key, name);
+    return Buffer.from(await file.arrayBuffer()).toString("base64");
+  },
   sync: () => edge.sync(),
   status: () => present(edge.status),
   stranded: () => present(edge.stranded),

@@ -104,6 +104,15 @@ export class NativeDevice {
     return this.#call("POST", "/v1/transactions", { write }, headers);
   }
 
+  async attach(collection, key, bytes) {
+    const headers = { "content-type": "application/octet-stream" };
+    return (await this.#call("POST", `${documentPath(collection, key)}/attachments`, bytes, headers)).attachment;
+  }
+
+  attachment(collection, key, name) {
+    return this.#server.attachment(collection, key, name);
+  }
+
   async stranded() {
     return (await this.#call("GET", "/v1/stranded?limit=1000")).stranded;
   }
@@ -163,6 +172,8 @@ export class PackageDevice {
   query = (collection, body) => this.#call("query", collection, body);
   read = (names) => this.#call("read", names);
   write = (writes, idempotencyKey) => this.#call("write", writes, idempotencyKey);
+  attach = (collection, key, bytes) => this.#call("attach", collection, key, bytes.toString("base64"));
+  attachment = async (collection, key, name) => Buffer.from(await this.#call("attachment", collection, key, name), "base64");
   stranded = () => this.#call("stranded");
   retry = (id) => this.#call("retry", id);
   discard = (id) => this.#call("discard", id);

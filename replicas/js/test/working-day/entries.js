@@ -3,6 +3,12 @@
 
 import assert from "node:assert/strict";
 
+/** The patch of an action, without its note. `total` is the new count of its part on the order. */
+export function changeOf({ id, part, photo, status }, total) {
+  if (part) return { parts: { [part]: total } };
+  return photo ? { photos: { [id]: photo } } : { status };
+}
+
 /** The writes of an entry on a device. */
 export const writesOf = (entry) => entry.transaction ?? [entry];
 

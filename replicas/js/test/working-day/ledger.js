@@ -15,8 +15,10 @@ export class Ledger {
   people = new Map();
   /** By key: `{ key, fields, readers, takenFrom, wasClosed }`. `fields` are those that only the office writes. */
   orders = new Map();
-  /** The writes that a device has acknowledged, by id: `{ id, sub, key, part, count, status, decision }`. */
+  /** The writes that a device has acknowledged, by id: `{ id, sub, key, part, count, status, photo, decision }`. */
   actions = new Map();
+  /** The bytes of each photo, by the name that its device has given it. */
+  photos = new Map();
   /** Sentences about markers that somebody has got without a right. */
   leaks = [];
 
@@ -96,13 +98,14 @@ export class Ledger {
   expected(waiting) {
     const orders = {};
     const stock = {};
-    for (const { key, fields } of this.orders.values()) orders[key] = { ...fields, parts: {}, notes: {} };
+    for (const { key, fields } of this.orders.values()) orders[key] = { ...fields, parts: {}, notes: {}, photos: {} };
     for (const { sub, role } of this.people.values()) {
       if (role === "technician") for (const part of PARTS) stock[this.stockKey(sub, part)] = { value: STOCK_AT_DAWN };
     }
-    for (const { id, sub, key, part, count, decision } of this.actions.values()) {
+    for (const { id, sub, key, part, count, photo, decision } of this.actions.values()) {
       if (waiting.has(id) || decision === "discarded" || decision === "withdrawn") continue;
       orders[key].notes[id] = sub;
+      if (photo) orders[key].photos[id] = photo;
       if (!part) continue;
       orders[key].parts[part] = (orders[key].parts[part] ?? 0) + count;
       stock[this.stockKey(sub, part)].value -= count;

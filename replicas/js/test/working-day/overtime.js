@@ -19,6 +19,7 @@ export async function workOvertime(world) {
     await technicians.mendLine(world, user);
     await technicians.sync(world, user);
   }
+  await technicians.takePhoto(world);
   await repeat(world, technicians.tryForbidden, () => counts["refusals by the rule at once"]);
   await repeat(world, technicians.useParts, () => ledger.actions.size >= ACTIONS_MIN);
   if (!world.users.some(({ line }) => line.unauthenticated > 0)) await useExpiredToken(world);

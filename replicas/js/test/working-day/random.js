@@ -14,6 +14,10 @@ export class Random {
     return createHash("sha256").update(`${this.#seed}/${this.#draws++}`).digest("hex").slice(0, digits);
   }
 
+  bytes(count) {
+    return createHash("shake128", { outputLength: count }).update(this.hex(64)).digest();
+  }
+
   /** From 0 to `bound - 1`. */
   below(bound) {
     return Math.floor((parseInt(this.hex(8), 16) / 2 ** 32) * bound);

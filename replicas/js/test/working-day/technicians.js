@@ -3,18 +3,28 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { documentPath, until } from "../support/index.js";
-import { idInPatch } from "./entries.js";
+import { changeOf, idInPatch } from "./entries.js";
 import { PARTS, STOCK_AT_DAWN } from "./ledger.js";
 import { TEAMS } from "./world.js";
 
 /** The sync can change or take away an order between the read and the write. */
 const LOST_RACES = ["precondition-failed", "not-allowed"];
 const SYNC_PATIENCE_MS = 60_000;
+/** About a third of the photos have two parts. */
+const PHOTO_BYTES_MAX = 1_500_000;
 
 export const useParts = (world) => work(world, usedParts(world), send);
 
 export const advanceStatus = (world) =>
   work(world, ({ status }) => ({ status: status === "started" && world.random.oneIn(2) ? "closed" : "started" }), send);
+
+export const takePhoto = (world) =>
+  work(world, async (_, { device }, key) => {
+    const bytes = world.random.bytes(world.random.below(PHOTO_BYTES_MAX));
+    const photo = await device.attach("orders", key, bytes);
+    world.ledger.photos.set(photo, bytes);
+    return { photo };
+  }, send);
 
 /** The app does not learn the outcome, so it repeats the write with the same idempotency key. */
 export const crashWhileWriting = (world) =>
@@ -36,10 +46,10 @@ async function work(world, choose, write) {
   const user = random.pick(world.technicians);
   const order = random.pick((await user.device.find("orders")).filter(({ value }) => value.status !== "closed"));
   if (!order) return;
-  const action = { id: world.newId("action"), sub: user.sub, key: order.key, ...choose(order.value) };
-  const { id, sub, key, part, count, status } = action;
+  const action = { id: world.newId("action"), sub: user.sub, key: order.key, ...(await choose(order.value, user, order.key)) };
+  const { id, sub, key, part, count } = action;
 
-  const change = part ? { parts: { [part]: (order.value.parts[part] ?? 0) + count } } : { status };
+  const change = changeOf(action, (order.value.parts[part] ?? 0) + count);
   const writes = [{ patch: `orders/${key}`, value: { ...change, notes: { [id]: sub } }, ifMatch: order.etag }];
   if (part) writes.push({ operate: `stock/${ledger.stockKey(sub, part)}`, value: { inc: -count } });
   try {

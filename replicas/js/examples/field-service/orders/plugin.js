@@ -4,7 +4,7 @@
 /** @import { Document, DocumentResolver, WriteRule } from './.skerry/types.d.ts' */
 
 /** Every other field belongs to the office, also one that is added later. */
-const FIELDS_OF_TECHNICIANS = ["status", "parts", "notes"];
+const FIELDS_OF_TECHNICIANS = ["status", "parts", "notes", "photos"];
 const STATUSES = ["open", "started", "closed", "cancelled"];
 
 /** @type {WriteRule['check']} */

@@ -22,6 +22,7 @@ const ORDER_SCHEMA = {
     status: { enum: ["open", "started", "closed", "cancelled"] },
     parts: { type: "object", additionalProperties: { type: "integer" } },
     notes: { type: "object", additionalProperties: { type: "string" } },
+    photos: { type: "object", additionalProperties: { type: "string", pattern: "^skerry-file:" } },
   },
 };
 

@@ -1,5 +1,6 @@
 // The layout of the page, with the vans and the state of the connection.
 
+import { watchAttachments } from "@skerry/edge";
 import { useLive } from "@skerry/edge/react";
 import { Dashboard } from "./Dashboard";
 import { edge, setOnline, signOut, user } from "./device";
@@ -57,11 +58,18 @@ function Vans({ stock }: { stock: Work["stock"] }) {
 
 function Status() {
   const status = useLive(edge.status);
-  if (!status) return null;
+  const photos = useLive(watchAttachments(edge));
+  if (!status || !photos) return null;
   const { online, connected, unsent, error } = status;
+  const hasWork = unsent + photos.unsent > 0;
   return (
     <div id="status">
-      <span className={unsent > 0 ? "badge warning" : "badge good"}>{unsent > 0 ? "work to send" : "all sent"}</span>
+      {photos.unsent > 0 && (
+        <span className="badge warning" title={photos.error ?? undefined}>
+          {photos.unsent === 1 ? "1 photo" : `${photos.unsent} photos`} to send, {(photos.unsentBytes / 1e6).toFixed(1)} MB
+        </span>
+      )}
+      <span className={hasWork ? "badge warning" : "badge good"}>{hasWork ? "work to send" : "all sent"}</span>
       <span className={online && connected ? "badge good" : "badge warning"} title={error ?? undefined}>
         {online && connected ? "connected" : "no connection"}
       </span>

@@ -42,6 +42,7 @@ function sentence(error: Error): string {
   const type = error instanceof SkerryError ? error.type : undefined;
   if (type === "not-allowed") return "Only the office can make this change.";
   if (type === "unsent-work") return "Some of your work is still waiting for the office.";
+  if (type === "disk-full") return "This device has no space left.";
   // A batch names the refused document before the sentence.
   return error.message.replace(/^orders\/\S+: /, "");
 }

@@ -4,6 +4,7 @@
 import { PEOPLE } from "../people.js";
 import { orders, user, type Order } from "./device";
 import { Form } from "./Form";
+import { Photos } from "./Photos";
 import { counted, money, ownerOf } from "./words";
 import { takePart, type Work } from "./work";
 
@@ -55,6 +56,7 @@ export function OrderCard({ id, order, van }: { id: string; order: Order; van: W
           {van.map(({ part, count }) => <button key={part} name="part" value={part} disabled={count <= 0}>Use a {part}</button>)}
         </Form>
       )}
+      <Photos id={id} photos={order.photos} />
       <Form run={({ note }) => orders.patch(id, { notes: { [crypto.randomUUID()]: `${user.name}: ${note}` } })}>
         <input name="note" aria-label="Note" placeholder="What did you find?" required />
         <button>Add note</button>

@@ -18,6 +18,8 @@ export type Order = {
   parts: Record<string, number>;
   /** By random ids, so that the notes of two people never collide. */
   notes: Record<string, string>;
+  /** The names of attachments, also by random ids. */
+  photos?: Record<string, string>;
 };
 
 const person = PEOPLE.find(({ sub }) => sub === new URLSearchParams(location.search).get("user"));
@@ -34,7 +36,9 @@ export async function token(): Promise<string> {
 
 // Each user has a database of their own. It needs no subscription: the rights in the token select its documents.
 const name = `field-service-${user.sub}`;
-export const edge = await open({ name, cores: [core], token, online: localStorage.getItem(name) !== "offline" });
+// A technician needs the photos of colleagues without a connection too.
+const attachments = { eager: user.role === "technician" ? ["orders"] : [] };
+export const edge = await open({ name, cores: [core], token, attachments, online: localStorage.getItem(name) !== "offline" });
 
 export const orders = edge.collection<Order>("orders");
 /** A counter for each part in each van, with the key `COMPANY/TECHNICIAN/PART`. */

@@ -20,6 +20,7 @@ export function differences(before: JsonObject | null, after: JsonObject): strin
     if (JSON.stringify(from) === JSON.stringify(to)) return [];
     if (path.startsWith("parts.") && typeof to === "number") return `${to - Number(from ?? 0)} × ${path.slice("parts.".length)}`;
     if (path.startsWith("notes.") && from === undefined) return `note ${JSON.stringify(to)}`;
+    if (path.startsWith("photos.") && from === undefined) return "a photo";
     return to === undefined ? `remove ${path}` : `set ${path} to ${JSON.stringify(to)}`;
   });
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use skerry_guest::{AskingResolver, Document, DocumentConflict, DocumentDecision, Value, Write, WriteRule, json};
 
-const FIELDS_OF_TECHNICIANS: [&str; 3] = ["status", "parts", "notes"];
+const FIELDS_OF_TECHNICIANS: [&str; 4] = ["status", "parts", "notes", "photos"];
 const STATUSES: [&str; 4] = ["open", "started", "closed", "cancelled"];
 
 struct Orders;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::future::{join_all, join3};
+use futures::future::{join, join4};
 use skerry_api::attachments::{Answer, FileId, Naming, copy, is_damaged};
 use skerry_api::tasks::{Instant, sleep, sleep_until};
 use skerry_model::problem::ProblemKind;
@@ -28,9 +28,8 @@ impl Files {
                     .wait_for(|index| !index.files.is_empty() || !self.options.eager.is_empty())
                     .await,
             );
-            let queues =
-                [(Direction::Up, false), (Direction::Up, true), (Direction::Down, false), (Direction::Down, true)];
-            join3(self.follow_documents(), self.follow_erasures(), join_all(queues.map(|queue| self.work(queue)))).await
+            let queues = |direction| join(self.work((direction, false)), self.work((direction, true)));
+            join4(self.follow_documents(), self.follow_erasures(), queues(Direction::Up), queues(Direction::Down)).await
         };
         self.edge.owner.stopped().run_until_cancelled(Box::pin(all)).await;
     }

@@ -339,7 +339,9 @@ impl Files {
             return Err(self.edge.owner.not_queued());
         }
         let tidy = || -> BoxFuture<'_, io::Result<()>> {
-            let known: BTreeSet<_> = self.index.borrow().files.values().map(|entry| entry.blob).collect();
+            // `collect` would add a sort to the module for browsers.
+            let mut known = BTreeSet::new();
+            known.extend(self.index.borrow().files.values().map(|entry| entry.blob));
             Box::pin(async move {
                 for blob in blobs.names().await? {
                     if !known.contains(&blob) {

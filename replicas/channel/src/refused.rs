@@ -16,7 +16,7 @@ use skerry_model::document::{self, View};
 use skerry_model::limits::TRANSACTION_DOCUMENTS_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, Nonce, ShardId, cbor};
+use skerry_model::{ClusterId, Nonce, ShardId, Timeline, cbor};
 
 use crate::bounded;
 use crate::change::{self, Original, with_field};
@@ -39,6 +39,9 @@ const FRAME_BYTES: usize = 256;
 pub struct Ticket {
     /// The cluster and the shard to which the work was offered.
     pub home: Option<(ClusterId, ShardId)>,
+    /// The timeline of that cluster at the first offer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
     order: u64,
     secret: Nonce,
 }
@@ -49,12 +52,17 @@ impl Ticket {
     pub fn new(first: &Original, position: u64, time_ms: i64) -> Self {
         let hash = blake3::hash(&cbor::encode(&(FIELD, first.incarnation, first.sequence, position)));
         let secret = Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
-        Self { home: None, order: (u64::try_from(time_ms).unwrap_or(0) << 16) | (position & 0xffff), secret }
+        Self {
+            home: None,
+            timeline: None,
+            order: (u64::try_from(time_ms).unwrap_or(0) << 16) | (position & 0xffff),
+            secret,
+        }
     }
 
     #[must_use]
-    pub const fn offered_to(self, cluster: ClusterId, shard: ShardId) -> Self {
-        Self { home: Some((cluster, shard)), ..self }
+    pub fn offered_to(self, cluster: ClusterId, shard: ShardId, timeline: Option<Timeline>) -> Self {
+        Self { home: Some((cluster, shard)), timeline: self.timeline.or(timeline), ..self }
     }
 
     /// The ids of one edge sort in the order of its writes.
@@ -259,7 +267,7 @@ mod tests {
     fn ids_sort_in_the_order_of_the_writes_and_do_not_depend_on_the_home() {
         let ids = [ticket(7, 1_000), ticket(8, 1_000), ticket(9, 1_001)].map(|ticket| ticket.id());
         assert!(ids.is_sorted_by(|one, next| one < next));
-        assert_eq!(ticket(7, 1_000).offered_to(ClusterId::from_bytes([2; 16]), ShardId::new(3)).id(), ids[0]);
+        assert_eq!(ticket(7, 1_000).offered_to(ClusterId::from_bytes([2; 16]), ShardId::new(3), None).id(), ids[0]);
     }
 
     #[test]
@@ -267,7 +275,11 @@ mod tests {
         let (collection, key, delta) = (CollectionId::new(1), "k".parse().unwrap(), Delta(b"retries"[..].into()));
         let change =
             Change { sequence: 1, collection, key, epoch: Epoch::default(), time_ms: 0, delta, original: None };
-        let largest = ticket(u64::MAX, i64::MAX).offered_to(ClusterId::from_bytes([255; 16]), ShardId::new(u16::MAX));
+        let largest = ticket(u64::MAX, i64::MAX).offered_to(
+            ClusterId::from_bytes([255; 16]),
+            ShardId::new(u16::MAX),
+            Some(Timeline::from_bytes([255; 16])),
+        );
         let (plain, frame) = (change.encode().unwrap(), with_ticket(change.encode().unwrap(), Some(largest)).unwrap());
         assert_eq!((Ticket::in_frame(&plain), Ticket::in_frame(&frame)), (None, Some(largest)));
         assert_eq!(Change::decode(&frame).unwrap(), change);

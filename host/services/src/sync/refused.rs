@@ -76,16 +76,24 @@ impl SyncService {
                 && self.fate(ticket)? == WorkFate::Absent
                 && !self.documents.is_any_erased(work.writes.iter().map(|write| &write.at))?
             {
-                by_home.entry(home.id).or_default().push((ticket.id(), work));
+                by_home.entry(home.id).or_default().push((ticket, work));
             }
         }
         for shard in self.node.shards() {
             let (rows, mut ended) = (shard.state.store(), Vec::new());
             if let Some(offered) = by_home.remove(&shard.id) {
                 let mut room = Room::of(&rows, &writer)?;
-                let listed = offered.into_iter().filter(|(_, work)| room.take(work)).map(|(id, work)| {
+                let listed = offered.into_iter().filter(|(_, work)| room.take(work)).map(|(ticket, work)| {
                     let (writer, replica, work) = (writer.clone(), replica.clone(), work.clone());
-                    ListedWork { id, writer, replica, time_ms, catalog: catalog.version, work }
+                    ListedWork {
+                        id: ticket.id(),
+                        timeline: ticket.timeline,
+                        writer,
+                        replica,
+                        time_ms,
+                        catalog: catalog.version,
+                        work,
+                    }
                 });
                 let listed = Some(listed.collect::<Vec<_>>()).filter(|listed| !listed.is_empty());
                 effects.extend(listed.map(|listed| (shard.id, FurtherEffect::ListWork(listed))));

@@ -15,7 +15,7 @@ use super::TransactionService;
 use super::plan::Plan;
 use crate::documents::refused::not_listed;
 use crate::documents::write_path::panicked;
-use crate::evaluate::refused::{deleted_content, restate};
+use crate::evaluate::refused::{check_timeline, deleted_content, restate};
 use crate::evaluate::storage_problem;
 use crate::node::limits::EVALUATIONS_MAX;
 use crate::shard::keys::refused::ListedWork;
@@ -59,6 +59,7 @@ impl TransactionService {
         let (context, rows) = (documents.context(shard), shard.state.store());
         let gone = || Problem::new(ProblemKind::CollectionNotFound, "the collection of the work was deleted");
         let collection = listed.collection(&context.catalog, &at.collection).ok_or_else(gone)?.clone();
+        check_timeline(&context, &collection, listed.timeline)?;
         let conditions = match &present {
             // An operation on a state does not depend on what was read.
             _ if context.catalog.engine(&collection.policy) == EngineKind::State && !write.is_create_only => {

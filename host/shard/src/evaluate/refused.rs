@@ -12,7 +12,7 @@ use skerry_model::engine::rebase::{self, LateWrite};
 use skerry_model::engine::{Engine, Write};
 use skerry_model::policy::{Chooser, EngineKind};
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin};
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin, Timeline};
 use skerry_store::OrderedStore;
 
 use super::rights::to_document;
@@ -24,6 +24,9 @@ use crate::shard::keys::refused::{self, ListedWork};
 use crate::shard::mistake::FurtherMistake;
 use crate::shard::read;
 use crate::shard::record::LinkNote;
+
+/// Why work from before a restore is refused.
+pub const IN_DOUBT: &str = "it may have been applied before a restore, and come back from a linked cluster";
 
 type Fields = Map<String, Value>;
 
@@ -182,6 +185,15 @@ fn answered(
     Ok(if let Value::Object(merged) = merged { Some(merged) } else { None })
 }
 
+/// A restore forgets that work was applied, but a linked cluster brings its writes back.
+///
+/// # Errors
+/// If the work could so count twice.
+pub fn check_timeline(context: &Context, collection: &Collection, offered_on: Option<Timeline>) -> Result<(), Problem> {
+    let is_in_doubt = collection.shared().is_some() && offered_on.is_some_and(|timeline| timeline != context.timeline);
+    if is_in_doubt { Err(cannot_apply(IN_DOUBT)) } else { Ok(()) }
+}
+
 fn cannot_apply(reason: &str) -> Problem {
     Problem::new(
         ProblemKind::Refused,
@@ -200,10 +212,16 @@ pub fn refuse_retries(
     judged: &mut Judged,
 ) -> Result<(), read::Error> {
     let refusal = |kind: &str, detail: String| Some(Refusal { kind: kind.to_owned(), detail });
-    let check = |(at, _): &(usize, Change)| -> Result<_, read::Error> {
+    let check = |collection, (at, _): &(usize, Change)| -> Result<_, read::Error> {
         let Some(ticket) = ticket(context, push, *at) else { return Ok(None) };
         if refused::consumed(rows, ticket.id())?.is_some() && !FurtherMistake::WorkCountsTwice.is_made() {
             return Ok(refusal(ALREADY_DECIDED, "somebody has applied or discarded this work meanwhile".to_owned()));
+        }
+        if ticket.home.is_some_and(|(home, _)| home == context.cluster)
+            && let Some((_, collection)) = context.catalog.collection_by_id(collection)
+            && let Err(problem) = check_timeline(context, collection, ticket.timeline)
+        {
+            return Ok(refusal(problem.kind.name(), problem.detail));
         }
         let other = ticket.home.and_then(|(cluster, _)| context.catalog.links.other(cluster).ok());
         Ok(other.and_then(|(other, _)| {
@@ -213,9 +231,9 @@ pub fn refuse_retries(
             )
         }))
     };
-    for changes in documents.values_mut() {
+    for ((collection, _), changes) in &mut *documents {
         for at in (0..changes.len()).rev() {
-            if let Some(refusal) = check(&changes[at])? {
+            if let Some(refusal) = check(*collection, &changes[at])? {
                 judged.refuse(changes.remove(at).0, refusal);
             }
         }

@@ -89,6 +89,10 @@ impl Replica {
             let Some(Offer { stranded, .. }) = stored_value(&self.table, &ROWS, ticket.id())? else { continue };
             self.table.delete(ROWS.key(ticket.id()));
             let Some(positions) = stranded else { continue };
+            // The next offer must tell a restored core that it may have applied the work already.
+            if *fate == WorkFate::Absent && ticket.timeline != self.identity.home.map(|home| home.timeline) {
+                self.pin_ticket(*ticket, positions)?;
+            }
             match (fate, self.stranded_at(positions)?) {
                 // The work may be stranded again by now, under other positions.
                 (_, members) if members.is_empty() => self.offer_again(),
@@ -132,11 +136,16 @@ impl Replica {
     pub(super) fn pin_tickets(&mut self) -> Result<(), Error> {
         for (_, row) in self.table.scan(&ROWS.all(), EVERYTHING)? {
             let Offer { ticket, stranded: Some(positions) } = ROWS.decode(&row)? else { continue };
-            for (slot, mut member) in self.stranded_at(positions)? {
-                if Ticket::in_frame(&member.entry.change).is_none() {
-                    member.entry = member.entry.with_ticket(ticket)?;
-                    self.table.put(stranded::ROWS.key(slot), stranded::ROWS.encode(&member));
-                }
+            self.pin_ticket(ticket, positions)?;
+        }
+        Ok(())
+    }
+
+    fn pin_ticket(&mut self, ticket: Ticket, positions: Positions) -> Result<(), Error> {
+        for (slot, mut member) in self.stranded_at(positions)? {
+            if Ticket::in_frame(&member.entry.change).is_none() {
+                member.entry = member.entry.with_ticket(ticket)?;
+                self.table.put(stranded::ROWS.key(slot), stranded::ROWS.encode(&member));
             }
         }
         Ok(())
@@ -191,7 +200,8 @@ impl Replica {
         let (slot, Stranded { entry, refusal: Refusal { kind, detail }, .. }) = members[0];
         let refusal = Refusal { kind: kind.clone(), detail: detail.chars().take(REFUSAL_CHARS_MAX).collect() };
         let work = RefusedWork { time_ms: entry.change()?.time_ms, refusal, writes };
-        Ok((work.bytes() <= OFFERED_BYTES_MAX).then(|| (ticket.offered_to(cluster, slot.shard), work)))
+        Ok((work.bytes() <= OFFERED_BYTES_MAX)
+            .then(|| (ticket.offered_to(cluster, slot.shard, self.identity.home.map(|home| home.timeline)), work)))
     }
 }
 

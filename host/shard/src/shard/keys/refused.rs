@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use skerry_channel::refused::{RefusedWork, WorkFate};
 use skerry_model::attachment::Attachment;
 use skerry_model::request::Address;
-use skerry_model::{CatalogVersion, Nonce, Origin};
+use skerry_model::{CatalogVersion, Nonce, Origin, Timeline};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::RowKind;
@@ -23,6 +23,9 @@ pub struct ListedWork {
     pub time_ms: i64,
     /// A collection that was created after this version is not the one of the work.
     pub catalog: CatalogVersion,
+    /// On which the edge has first offered it.
+    #[serde(default)]
+    pub timeline: Option<Timeline>,
     pub work: RefusedWork,
 }
 

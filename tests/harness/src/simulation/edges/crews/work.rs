@@ -7,6 +7,7 @@ use skerry_api::transactions::Transactions as _;
 use skerry_channel::refused::Edit;
 use skerry_edge::{Edge, Operation};
 use skerry_host::api::Services;
+use skerry_host::evaluate::refused::IN_DOUBT;
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::envelope::FurtherStep;
 use skerry_host::shard::keys::refused::ListedWork;
@@ -201,7 +202,10 @@ pub(super) async fn decide_in_office(services: Services, company: Company, choic
         tracing::info!(?marks, is_wanted, "the office decides");
         // Two dispatchers can click at the same moment.
         let clicks = (0..1 + choice.unwrap_or(1) % 2).map(|_| services.transactions.apply_work(&office, listed.id));
-        if is_wanted && futures::future::join_all(clicks).await.iter().any(Result::is_ok) {
+        let answers = futures::future::join_all(clicks.filter(|_| is_wanted)).await;
+        let is_in_doubt =
+            answers.iter().any(|answer| answer.as_ref().is_err_and(|problem| problem.detail.contains(IN_DOUBT)));
+        if answers.iter().any(Result::is_ok) {
             company.0.lock().counts.add(FaultKind::WorkApplied);
             company.0.lock().applied.extend(marks);
             // Then its device can retry the work before it hears of this.
@@ -209,7 +213,9 @@ pub(super) async fn decide_in_office(services: Services, company: Company, choic
                 let back = json!({ "to": listed.writer.trim_start_matches("app:"), "status": "open" });
                 drop(documents.write(write.at.clone(), Write::Patch(back).into()).await);
             }
-        } else if (!is_wanted || listed.work.writes.iter().any(|write| FLEETING.contains(&write.at.key.as_str())))
+        } else if (!is_wanted
+            || is_in_doubt
+            || listed.work.writes.iter().any(|write| FLEETING.contains(&write.at.key.as_str())))
             && let Ok(Some((shard, _))) = documents.find_work(office.rights.clone(), listed.id).await
         {
             company.0.lock().ledger.discarded.extend(marks);

@@ -4,7 +4,7 @@
 //! name, and its store has none that is erased, or unnamed for long.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,12 +38,12 @@ const CHANCE: f64 = 0.008;
 /// With a longer retention, no unnamed file is deleted before the world ends.
 const RETENTION_MAX: Duration = Duration::from_secs(20);
 
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 enum Fate {
     /// The core has acknowledged it.
     Owed,
-    /// This edge has.
-    AtEdge(usize),
+    /// An edge has. It owes the file until it loses its disk.
+    AtEdge(Arc<OnceLock<()>>),
     Erased,
     /// It may be lost, or be left behind.
     Open,
@@ -114,10 +114,11 @@ impl Files {
         let (mark, ledger, retention) = (self.random.random::<u32>(), Arc::clone(&self.ledger), self.retention);
         if !edges.is_empty() && mark % 2 == 1 {
             let (number, FileId { at, name }) = (self.random.random_range(0..edges.len()), file(mark));
+            let fate = Fate::AtEdge(edges.has_lost_disk(number));
             return edges.spawn(number, move |edge| {
                 Box::pin(async move {
                     if edge.attach(at.clone(), stream::iter([Ok(content(mark))])).await.is_ok() {
-                        ledger.lock().fates.insert(mark, Fate::AtEdge(number));
+                        ledger.lock().fates.insert(mark, fate);
                         drop(edge.write(at.clone(), Write::Patch(json!({ "photo": name }))).await);
                         let found = edge.attachment(at, name).try_collect::<Vec<_>>().await;
                         if found != Ok(vec![content(mark)]) && !edge.has_stopped() {
@@ -201,8 +202,7 @@ impl World {
     pub(super) fn check_files(&mut self) -> Result<(), String> {
         let mut fates = Vec::new();
         for city in self.cities() {
-            let is_owed =
-                |(_, fate): &(u32, Fate)| !matches!(fate, Fate::AtEdge(edge) if city.edges.has_lost_disk(*edge));
+            let is_owed = |(_, fate): &(u32, Fate)| !matches!(fate, Fate::AtEdge(loss) if loss.get().is_some());
             fates.extend(city.files.iter().flat_map(|files| files.ledger.lock().fates.clone()).filter(is_owed));
         }
         let (open, end) = (Arc::new(Mutex::new(BTreeMap::new())), self.now_us + 2 * HEAL_US_MAX);
@@ -217,7 +217,7 @@ impl World {
             open.lock().insert(number, "no file was checked".to_owned());
             machine.spawn(async move {
                 drop(services.attachments().change_store(StoreChange::Resume(true)).await);
-                while let Some(&(mark, fate)) = fates.last() {
+                while let Some((mark, fate)) = fates.last().cloned() {
                     let is_named = shown(&services.node, &file(mark).at)
                         .is_some_and(|view| view.to_string().contains("skerry-file"));
                     let wrong = match fate {

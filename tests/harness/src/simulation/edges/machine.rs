@@ -1,8 +1,8 @@
 //! An edge's machine: a disk that outlives the process, a clock that may be wrong by decades, and the real edge on its
 //! own tokio runtime.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub(crate) struct EdgeMachine {
     pub(crate) plugins: EdgePlugins,
     /// Whether two machines run on copies of the same folder.
     pub(crate) has_twin: bool,
-    pub(crate) has_lost_disk: bool,
+    pub(crate) has_lost_disk: Arc<OnceLock<()>>,
     /// How far the clock is wrong, in milliseconds.
     pub(crate) skew_ms: Arc<AtomicI64>,
     now_us: Arc<AtomicU64>,
@@ -76,7 +76,7 @@ impl EdgeMachine {
             wire: EdgeWire::new(seed ^ 0xed6e),
             plugins: if seed.is_multiple_of(3) { EdgePlugins::None } else { EdgePlugins::Stock },
             has_twin: false,
-            has_lost_disk: false,
+            has_lost_disk: Arc::default(),
             skew_ms: Arc::default(),
             now_us: Arc::default(),
             disk: Disk::new(seed),
@@ -173,7 +173,7 @@ impl EdgeMachine {
     /// Restarts the edge on `disk`, or on an empty disk.
     pub(crate) fn put_back(&mut self, disk: Option<Disk>) {
         self.kill();
-        self.has_lost_disk = true;
+        self.has_lost_disk.get_or_init(|| ());
         self.disk = disk.unwrap_or_else(|| Disk::new(self.seed));
         self.start();
     }

@@ -11,7 +11,7 @@ mod wire;
 mod writers;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -223,8 +223,9 @@ impl Edges {
         self.crew.iter_mut().for_each(|crew| crew.tick(now_us, tick, (nodes, &self.cores)));
     }
 
-    pub(super) fn has_lost_disk(&self, edge: usize) -> bool {
-        self.machines[edge].has_lost_disk
+    /// Is set once an edge loses its disk, also after its move to another cluster.
+    pub(super) fn has_lost_disk(&self, edge: usize) -> Arc<OnceLock<()>> {
+        Arc::clone(&self.machines[edge].has_lost_disk)
     }
 
     pub(super) fn take_pushes(&self) -> Vec<Push> {

@@ -111,6 +111,7 @@ fn measure_files_beside_couchdb() {
 }
 
 /// All connections share one endless queue towards the server, as behind a modem with a large buffer.
+#[expect(clippy::disallowed_methods, reason = "the pause is the time on the line")]
 fn bottleneck(server: &str) -> String {
     let (listener, server) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), server.trim_start_matches("http://").to_owned());
@@ -142,6 +143,7 @@ fn bottleneck(server: &str) -> String {
 
 #[test]
 #[ignore = "a measurement"]
+#[expect(clippy::disallowed_methods, reason = "the writes come at the pace of a user")]
 fn measure_writes_during_an_upload() {
     let cluster = core();
     let (edge, bytes) = (Edge::start_to(&cluster, "edge", &bottleneck(&cluster.url(0))), 6_000_000);

@@ -22,6 +22,7 @@ fn seconds(work: impl FnOnce()) -> f64 {
 
 #[test]
 #[ignore = "a measurement"]
+#[expect(clippy::disallowed_methods, reason = "faster polls would make the deletes yield")]
 fn measure_deletes_by_filter_and_expiry() {
     for count in COUNTS {
         let cluster = Cluster::start_with(Binaries::release(), 1, 1, &["--memory", "512MiB"]);

@@ -377,3 +377,20 @@ fn a_rollback_repairs_what_no_write_has_built_on() {
         );
     }
 }
+
+#[test]
+fn a_late_answer_counts_whichever_candidate_the_new_epoch_shows() {
+    let (mut company, who) = (Company::new(false), WRITERS - 1);
+    for event in [
+        Event::Claim { who: 0, text: 0, claim: 0 },
+        Event::Claim { who, text: 0, claim: 1 },
+        Event::Link { to: 1 },
+        Event::Pull { edge: who - CORES },
+        Event::UsePart { who: 0 },
+        Event::Epoch,
+        Event::Answer { who, text: 0 },
+    ] {
+        company.play(&event);
+    }
+    assert_eq!(company.check(), 1);
+}

@@ -18,8 +18,10 @@ use super::merge::ChangeSource;
 use super::reliance::Deciders;
 use super::renew::with_record;
 use super::replay::annotation::Annotation;
+use super::replay::three_way::{into_fields, set};
 use super::walk::milliseconds;
 use super::{JsonDocument, JsonEngine, OpenQuestion, chunk, merged_by_character, splices_between, within};
+use crate::document;
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
 use crate::engine::rebase::{LateMerge, LateWrite, add_hidden_candidates, decided};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
@@ -97,8 +99,8 @@ struct Edit {
     time_ms: i64,
     /// Whether texts merge by character.
     is_typed: bool,
-    /// The paths of the questions that the changes have answered.
-    answers: Vec<String>,
+    /// The questions that the changes have answered.
+    answered: Vec<OpenQuestion>,
     /// The questions that they have added.
     questions: Vec<OpenQuestion>,
     deciders: Deciders,
@@ -280,6 +282,20 @@ fn with_changes(mut content: EpochContent, changes: &[ChangeMetadata<'_>], id: E
     content
 }
 
+impl Edit {
+    /// An answer has seen all candidates, and the new epoch may show another one of them than the old one did.
+    fn seen_beside(&self, present: &Fields) -> Fields {
+        let mut seen = Value::Object(self.before.clone());
+        for OpenQuestion { conflict, .. } in self.answered.iter().filter(|it| !it.conflict.path.is_empty()) {
+            let shown = Value::Object(present.clone()).pointer_mut(&conflict.path).map(Value::take);
+            if conflict.candidates.iter().any(|candidate| candidate.value == *shown.as_ref().unwrap_or(&Value::Null)) {
+                set(&mut seen, &document::steps(&conflict.path), shown);
+            }
+        }
+        into_fields(seen).expect("only fields were set")
+    }
+}
+
 /// Finds the versions on which copies are made.
 struct Copier {
     start: SeenHeads,
@@ -421,10 +437,10 @@ impl JsonDocument {
     ) -> Result<Option<Edit>, Error> {
         let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
         let (before, after) = (view(from, chooser)?, view(to, chooser)?);
-        let answers: Vec<_> = self.closed_between(from, to, chooser)?.into_iter().map(|it| it.conflict.path).collect();
+        let answered = self.closed_between(from, to, chooser)?;
         let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
         // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
-        let is_recorded = !answers.is_empty() || !questions.is_empty() || !deciders.is_empty();
+        let is_recorded = !answered.is_empty() || !questions.is_empty() || !deciders.is_empty();
         let Some(after) = after.filter(|after| before.as_ref() != Some(after) || is_recorded) else {
             return Ok(None);
         };
@@ -445,7 +461,7 @@ impl JsonDocument {
             },
             time_ms: self.corrections.get(&change.hash).copied().unwrap_or_else(|| milliseconds(change.timestamp)),
             is_typed: matches!(kind, ActorKind::Splice | ActorKind::Client),
-            answers,
+            answered,
             questions,
             deciders,
         }))
@@ -461,7 +477,8 @@ impl JsonDocument {
         add_hidden_candidates(&mut losers, self, chooser)?;
         late.deciders.join(&edit.deciders, edit.time_ms);
         late.questions.extend(edit.questions.iter().cloned());
-        let basis = Basis { answers: &edit.answers, ..basis.after(&late) };
+        let answers = Vec::from_iter(edit.answered.iter().map(|it| it.conflict.path.clone()));
+        let basis = Basis { answers: &answers, ..basis.after(&late) };
         let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
         let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: present.as_ref() };
         let before = self.version();
@@ -490,6 +507,7 @@ impl JsonDocument {
         {
             return Ok((Write::Operation(splices), LateMerge::default()));
         }
+        let before = &edit.seen_beside(present);
         if present == before {
             return Ok((write, LateMerge::default()));
         }

@@ -75,6 +75,12 @@ fn file(mark: u32) -> FileId {
     }
 }
 
+fn row(node: &Node, mark: u32) -> Option<attachment::StoredFile> {
+    let FileId { at, name } = file(mark);
+    let state = &node.shard_of(&at.collection, &at.key).state;
+    attachment::read(&state.store(), &(state.catalog().collection(&at.collection)?.id, at.key), &name).ok()?
+}
+
 /// Answers a frame as the route for transfers does. `None` for any other frame.
 pub(super) async fn answer(services: &Services, frame: &[u8]) -> Option<Bytes> {
     Some(FileReply::encode(
@@ -136,13 +142,7 @@ impl Files {
     /// After its cluster has lost data, forgets the files that no remaining node knows.
     pub(super) fn forget_lost(&self, left: &[Node]) {
         for (mark, fate) in &mut self.ledger.lock().fates {
-            let FileId { at, name } = file(*mark);
-            let knows = |node: &Node| {
-                let state = &node.shard_of(&at.collection, &at.key).state;
-                let id = state.catalog().collection(&at.collection).map(|known| (known.id, at.key.clone()));
-                id.and_then(|id| attachment::read(&state.store(), &id, &name).ok()?)
-                    .is_some_and(|row| row.is_complete())
-            };
+            let knows = |node| row(node, *mark).is_some_and(|row| row.is_complete());
             if *fate == Fate::Erased || (*fate == Fate::Owed && !left.iter().any(knows)) {
                 *fate = Fate::Open;
             }
@@ -214,6 +214,7 @@ impl World {
             let (Some(services), store) = (machine.services(), city.store.clone()) else { continue };
             let (open, mut fates, collects) =
                 (Arc::clone(&open), fates.clone(), files.retention < RETENTION_MAX && !city.is_archived);
+            let has_gone_back = city.setbacks() > 0;
             open.lock().insert(number, "no file was checked".to_owned());
             machine.spawn(async move {
                 drop(services.attachments().change_store(StoreChange::Resume(true)).await);
@@ -226,10 +227,16 @@ impl World {
                         }
                         Fate::Owed | Fate::AtEdge(_) if !collects => None,
                         Fate::Open => None,
-                        _ => store
-                            .has_file(format!("file {mark};").as_bytes())
-                            .await
-                            .then(|| "the store still has it".to_owned()),
+                        _ => {
+                            // On older folders a cluster loses rows, but keeps its timeline. For two days, such objects look like a running upload.
+                            let (row, timeline) = (row(&services.node, mark), services.node.timeline().to_string());
+                            let is_orphan = |name: &String| has_gone_back && row.is_none() && name.contains(&timeline);
+                            let objects = store.objects_of(format!("file {mark};").as_bytes()).await;
+                            objects
+                                .iter()
+                                .find(|name| !is_orphan(name))
+                                .map(|name| format!("the store still has {name}, with {row:?}"))
+                        }
                     };
                     if let Some(wrong) = wrong {
                         open.lock()

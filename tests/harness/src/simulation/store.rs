@@ -52,17 +52,17 @@ impl SimulatedStore {
         Store::new(Arc::clone(&self.0) as _, Path::default())
     }
 
-    /// Whether an object of an attachment has these bytes at its start, after the byte for its format.
-    pub(super) async fn has_file(&self, start: &[u8]) -> bool {
-        let mut all = self.0.objects.list(None);
+    /// The objects of attachments that have these bytes at their start, after the byte for their format.
+    pub(super) async fn objects_of(&self, start: &[u8]) -> Vec<String> {
+        let (mut all, mut names) = (self.0.objects.list(None), Vec::new());
         while let Some(Ok(object)) = all.next().await {
             if let Ok(found) = self.0.objects.get_opts(&object.location, GetOptions::default()).await
                 && found.bytes().await.is_ok_and(|bytes| bytes.get(1..=start.len()) == Some(start))
             {
-                return true;
+                names.push(object.location.to_string());
             }
         }
-        false
+        names
     }
 
     pub(super) fn faults(&self) -> Counts {

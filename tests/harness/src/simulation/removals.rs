@@ -245,24 +245,24 @@ impl World {
     }
 
     fn first_open_removal(&self, listed: &[Listing]) -> Option<String> {
-        let voters = |city: &Self| Vec::from_iter(city.voters().into_iter().filter_map(|at| city.machines[at].node()));
-        let nodes: Vec<_> = self.cities().flat_map(voters).collect();
+        let voters = self.cities().flat_map(|city| city.voters().into_iter().map(|at| &city.machines[at]));
+        let nodes: Vec<_> = voters.filter_map(|machine| machine.node().zip(machine.believed_ms())).collect();
         for (at, fate) in self.cities().flat_map(|city| &city.removals).flat_map(|it| it.ledger.lock().fates.clone()) {
             let edges = self
                 .cities()
                 .flat_map(|city| city.edges.running())
                 .filter(|edge| edge.subscription().covers(&at.collection, &at.key));
             let at_edges = edges.map(|edge| edge.reader().get(&at).ok().map(|read| read.view));
-            let views: Vec<_> = nodes.iter().map(|node| shown(node, &at)).chain(at_edges).collect();
+            let views: Vec<_> = nodes.iter().map(|(node, _)| shown(node, &at)).chain(at_edges).collect();
             let expires = |node: &Node| {
                 node.catalog_shard().state.catalog().active_expiry(&at.collection, node.timeline()).is_some()
             };
             let holds = |view: &Option<View>| match fate {
                 Fate::Erased { .. } => view.is_none(),
                 Fate::Expires(at_ms)
-                    if nodes.iter().any(|node| {
-                        expires(node) && at_ms <= node.clock().now_ms() + STAY_MS_MAX + CLOCKS_APART_MS
-                    }) =>
+                    if nodes
+                        .iter()
+                        .any(|(node, now_ms)| expires(node) && at_ms <= now_ms + STAY_MS_MAX + CLOCKS_APART_MS) =>
                 {
                     view.is_none()
                 }

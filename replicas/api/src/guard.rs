@@ -189,7 +189,8 @@ fn judge(allowed: &Allowed, access: &Access, request: &Request) -> Result<Option
             "web pages of the Origin {origin:?} may not use this server, unless --origin admits them"
         ));
     }
-    Ok(allowed.is_configured(origin).then(|| request.headers()[ORIGIN].clone()))
+    // A clone of the header would keep the whole buffer of the request during a long poll.
+    Ok(HeaderValue::from_str(origin).ok().filter(|_| allowed.is_configured(origin)))
 }
 
 /// The value of a header that may appear only once; `None` when it is absent.

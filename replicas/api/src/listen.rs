@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::access::{Access, Principals, WithAdmin};
-use crate::limits::{HANDSHAKE_TIMEOUT, SOCKET_BACKLOG};
+use crate::limits::{HANDSHAKE_TIMEOUT, SOCKET_BACKLOG, TCP_BACKLOG};
 use crate::tcp::SharedTcp;
 
 /// The longest path of a Unix socket on Linux, in bytes.
@@ -160,7 +160,9 @@ impl Listener {
     /// [`ListenError`].
     pub async fn open(options: &HttpOptions) -> Result<Self, ListenError> {
         let address = options.address;
-        let listener = TcpListener::bind(address).await.map_err(|source| ListenError::Bind { address, source })?;
+        let failed = |source| ListenError::Bind { address, source };
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        socket2::SockRef::from(&listener).listen(TCP_BACKLOG).map_err(failed)?;
         match &options.exposure {
             Exposure::Local | Exposure::Proxied => Ok(listener.into()),
             Exposure::Secured(files) => Ok(Self::from(listener).with_certificate(files)?),

@@ -100,9 +100,14 @@ impl Reserved {
     #[must_use]
     pub fn hold(mut self, bytes: impl Into<Bytes>) -> Bytes {
         let bytes = bytes.into();
-        let left_over = self.units.num_permits().saturating_sub(units(bytes.len()) as usize);
-        drop(self.units.split(left_over));
+        self.shrink_to(bytes.len());
         Bytes::from_owner(ReservedBytes { bytes, _reserved: self })
+    }
+
+    #[doc(hidden)]
+    pub fn shrink_to(&mut self, bytes: usize) {
+        let left_over = self.units.num_permits().saturating_sub(units(bytes) as usize);
+        drop(self.units.split(left_over));
     }
 }
 

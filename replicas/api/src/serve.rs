@@ -1,49 +1,40 @@
 //! The HTTP/1.1 server of core nodes and edges. Clients cannot occupy connections without using them: a client that
-//! sends nothing, stops in the middle of a request or does not read its answer is disconnected after [`SILENCE_MAX`].
-//! When the limit of connections is reached, the oldest idle connection is closed for each new one. The connection of
-//! a client without credentials always counts as idle.
+//! sends nothing, stops in the middle of a request or does not read its answer is disconnected after
+//! [`SILENCE_MAX`](crate::limits::SILENCE_MAX). When the limit of connections is reached, those that have been idle for
+//! the longest time are closed. The connection of a client without credentials always counts as idle.
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::body::{Body, HttpBody};
-use axum::http::header::{CACHE_CONTROL, EXPECT};
-use axum::http::{HeaderValue, StatusCode, Version};
-use axum::response::Response;
-use futures::future::BoxFuture;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use tokio_io_timeout::TimeoutStream;
-use tokio_util::io::InspectReader;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::sleep;
 
-use self::bodies::{RequestBody, ResponseBody, discard};
+#[doc(hidden)]
+pub use self::capacity::Capacity;
+use self::connections::Connections;
+use self::conversation::converse;
 use crate::dispatch::Dispatcher;
-use crate::limits::{ACCEPT_PAUSE, CONNECTIONS_MAX, HEAD_BYTES_MAX, OPEN_FILES_RESERVED, SILENCE_MAX};
-use crate::listen::{Accepted, Connected, Listener};
-use crate::open_files;
-use crate::tcp::SharedTcp;
+use crate::limits::{ACCEPT_PAUSE, STARTING_CONNECTIONS_MAX};
+use crate::listen::{Accepted, Listener};
 
 mod bodies;
+mod capacity;
+mod connections;
+mod conversation;
+mod hibernation;
 
 /// Serves until `stop` is done, then finishes the requests in progress.
 pub async fn serve(listener: impl Into<Listener>, routes: impl Into<Dispatcher>, stop: impl Future<Output = ()>) {
     let listener = listener.into();
     let server = Server::of_share(routes, 1);
-    let mut stop = pin!(stop);
+    let (mut stop, starting) = (pin!(stop), Arc::new(Semaphore::new(STARTING_CONNECTIONS_MAX)));
     loop {
         let accepted = async {
+            let turn = Arc::clone(&starting).acquire_owned().await.expect("the semaphore is never closed");
             server.connections.make_room(server.capacity()).await;
-            listener.accept().await
+            listener.accept().await.map(|accepted| server.open(accepted, turn))
         };
         let accepted = tokio::select! {
             biased;
@@ -51,7 +42,7 @@ pub async fn serve(listener: impl Into<Listener>, routes: impl Into<Dispatcher>,
             accepted = accepted => accepted,
         };
         match accepted {
-            Ok(accepted) => drop(tokio::spawn(server.open(accepted))),
+            Ok(connection) => drop(tokio::spawn(connection)),
             // Usually the process has reached its limit of open files.
             Err(error) => {
                 tracing::warn!(%error, "an HTTP connection could not be accepted");
@@ -74,7 +65,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Accepts one `share`th of the connections for which the process has open files.
+    /// Accepts one `share`th of the connections for which the process has memory and open files.
     #[must_use]
     pub fn of_share(routes: impl Into<Dispatcher>, share: usize) -> Self {
         Self { dispatcher: Arc::new(routes.into()), connections: Connections::default(), share }
@@ -82,13 +73,13 @@ impl Server {
 
     /// An operator can lower the limit of a running process, and storage stops the process if it cannot open a file.
     fn capacity(&self) -> usize {
-        (connections_max(open_files::limit()) / self.share).max(1)
+        (Capacity::of_process().connections / self.share).max(1)
     }
 
-    /// Whether there is room for one more connection. If not, closes the oldest idle one, so that there is room soon.
+    /// Whether there is room for one more connection. If not, closes idle ones, so that there is room soon.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        let has_room = self.connections.open.lock().len() < self.capacity();
+        let has_room = self.connections.count() < self.capacity();
         if !has_room {
             self.connections.close_idle();
         }
@@ -96,16 +87,18 @@ impl Server {
     }
 
     /// Serves a new connection until it ends.
-    fn open(&self, accepted: Accepted) -> impl Future<Output = ()> + use<> {
-        let (dispatcher, mut opened) = (Arc::clone(&self.dispatcher), self.connections.open());
-        opened.connection.tcp = accepted.tcp();
+    fn open(&self, accepted: Accepted, turn: OwnedSemaphorePermit) -> impl Future<Output = ()> + use<> {
+        let (dispatcher, opened) = (Arc::clone(&self.dispatcher), self.connections.open(accepted.tcp()));
         async move {
+            // Behind all other tasks, so that a storm of handshakes cannot starve the clients that are connected.
+            tokio::task::yield_now().await;
+            drop(turn);
             let close = opened.connection.close.clone();
             let client = accepted.client().into();
             let stream = tokio::select! {
                 biased;
                 () = close.cancelled() => return,
-                stream = accepted.open() => stream,
+                stream = Box::pin(accepted.open()) => stream,
             };
             match stream {
                 Ok(stream) => converse(stream, (dispatcher, client), opened).await,
@@ -116,165 +109,7 @@ impl Server {
 
     /// Serves a connection until it ends.
     pub fn converse<S: AsyncRead + AsyncWrite + Send + 'static>(&self, stream: S) -> impl Future<Output = ()> + use<S> {
-        converse(Box::pin(stream), (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open())
-    }
-}
-
-/// The number of connections for which open files remain after storage and peers have theirs.
-fn connections_max(open_files: u64) -> usize {
-    let free = open_files.saturating_sub(OPEN_FILES_RESERVED).max(open_files / 4);
-    usize::try_from(free).unwrap_or(usize::MAX).min(CONNECTIONS_MAX)
-}
-
-/// The open connections of one server, the oldest first.
-#[derive(Clone, Default)]
-struct Connections {
-    open: Arc<Mutex<BTreeMap<u64, Connection>>>,
-    /// The number of connections opened so far. Watchers are also notified when one closes.
-    changed: Arc<watch::Sender<u64>>,
-}
-
-#[derive(Clone, Default)]
-struct Connection {
-    /// Whether a request is being answered.
-    is_busy: Arc<AtomicBool>,
-    /// Whether the client has sent something since the last answer. If no request is being answered, this is a part of the
-    /// next one.
-    has_sent: Arc<AtomicBool>,
-    /// Whether the last request to a guarded server had no valid credentials.
-    is_anonymous: Arc<AtomicBool>,
-    /// Closes the connection as soon as it is idle.
-    close: CancellationToken,
-    /// `None` on the admin socket and the node port.
-    tcp: Option<SharedTcp>,
-}
-
-impl Connection {
-    fn is_idle(&self) -> bool {
-        !self.is_busy.load(Ordering::Relaxed) || self.is_anonymous.load(Ordering::Relaxed)
-    }
-
-    /// Whether the server closes the connection without waiting for the client. hyper would wait until the client has sent
-    /// the rest of its request, and has read the answer.
-    fn is_cut_at_once(&self) -> bool {
-        self.is_anonymous.load(Ordering::Relaxed) || (self.is_idle() && self.has_sent.load(Ordering::Relaxed))
-    }
-}
-
-/// Removes the connection from the list when it is dropped.
-struct Opened {
-    id: u64,
-    connection: Connection,
-    connections: Connections,
-}
-
-impl Connections {
-    fn open(&self) -> Opened {
-        let connection = Connection::default();
-        let mut id = 0;
-        self.changed.send_modify(|opened| {
-            *opened += 1;
-            id = *opened;
-        });
-        self.open.lock().insert(id, connection.clone());
-        Opened { id, connection, connections: self.clone() }
-    }
-
-    /// Closes idle connections until there is a free place for a new one.
-    async fn make_room(&self, max: usize) {
-        let mut changed = self.changed.subscribe();
-        while self.open.lock().len() >= max {
-            self.close_idle();
-            // Nothing signals that a busy connection has become idle, so look again after a pause.
-            let _ = timeout(ACCEPT_PAUSE, changed.changed()).await;
-        }
-    }
-
-    /// Closes the oldest idle connection.
-    fn close_idle(&self) {
-        let open = self.open.lock();
-        if let Some(idle) = open.values().find(|connection| connection.is_idle() && !connection.close.is_cancelled()) {
-            idle.close.cancel();
-        }
-    }
-
-    async fn close_all(&self) {
-        let mut changed = self.changed.subscribe();
-        self.open.lock().values().for_each(|connection| connection.close.cancel());
-        while !self.open.lock().is_empty() && changed.changed().await.is_ok() {}
-    }
-}
-
-impl Drop for Opened {
-    fn drop(&mut self) {
-        self.connections.open.lock().remove(&self.id);
-        self.connections.changed.send_modify(|_| {});
-    }
-}
-
-/// Answers the requests of one connection. The box makes this crate compile hyper's server, once and for speed.
-#[inline(never)]
-fn converse(
-    stream: Pin<Box<dyn Connected>>,
-    (dispatcher, address): (Arc<Dispatcher>, Arc<str>),
-    opened: Opened,
-) -> BoxFuture<'static, ()> {
-    Box::pin(answer_all(stream, dispatcher, address, opened))
-}
-
-async fn answer_all(stream: Pin<Box<dyn Connected>>, dispatcher: Arc<Dispatcher>, address: Arc<str>, opened: Opened) {
-    let mut stream = TimeoutStream::new(stream);
-    stream.set_write_timeout(Some(SILENCE_MAX));
-    let connection = opened.connection.clone();
-    let client = Client { address, is_anonymous: Arc::clone(&connection.is_anonymous) };
-    let has_sent = Arc::clone(&connection.has_sent);
-    let stream = InspectReader::new(stream, move |_bytes| has_sent.store(true, Ordering::Relaxed));
-    let conversation = Arc::new(Conversation { dispatcher, client, connection });
-    let answer = service_fn(move |request| answer(Busy::new(Arc::clone(&conversation)), request));
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(SILENCE_MAX)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(Box::pin(stream)), answer)
-        .with_upgrades();
-    let mut served = pin!(served);
-    let ended = tokio::select! {
-        biased;
-        ended = &mut served => ended,
-        () = opened.connection.close.cancelled() => {
-            served.as_mut().graceful_shutdown();
-            if opened.connection.is_cut_at_once() {
-                return;
-            }
-            served.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "an HTTP connection failed");
-    }
-}
-
-/// The state that all requests of a connection share.
-struct Conversation {
-    dispatcher: Arc<Dispatcher>,
-    client: Client,
-    connection: Connection,
-}
-
-/// Marks a connection as busy until its answer is sent.
-struct Busy(Arc<Conversation>);
-
-impl Busy {
-    fn new(conversation: Arc<Conversation>) -> Self {
-        conversation.connection.is_busy.store(true, Ordering::Relaxed);
-        Self(conversation)
-    }
-}
-
-impl Drop for Busy {
-    fn drop(&mut self) {
-        self.0.connection.has_sent.store(false, Ordering::Relaxed);
-        self.0.connection.is_busy.store(false, Ordering::Relaxed);
+        converse(Box::pin(stream), (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open(None))
     }
 }
 
@@ -299,56 +134,22 @@ pub(crate) fn set_anonymous(client: Option<&Client>, is_anonymous: bool) {
 #[derive(Debug, Clone, Copy)]
 pub struct Endless;
 
-async fn answer(busy: Busy, request: hyper::Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
-    let Conversation { dispatcher, client, connection } = &*busy.0;
-    let (version, is_held_back) = (request.version(), request.headers().contains_key(EXPECT));
-    let mut shared = None;
-    let request = request.map(|incoming| match incoming.is_end_stream() {
-        true => Body::empty(),
-        false => Body::new(shared.insert(RequestBody::new(incoming, is_held_back)).clone()),
-    });
-    let mut response = dispatcher.respond(request, Some(client)).await;
-    if let Some(unread) = shared.and_then(RequestBody::into_unread) {
-        drop(tokio::spawn(connection.close.clone().run_until_cancelled_owned(discard(unread))));
-    }
-    let is_endless = response.extensions().get::<Endless>().is_some();
-    if is_endless {
-        // Without this header, nginx collects events until its buffer is full.
-        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-        // So does a proxy that compresses.
-        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
-    }
-    if let Some(tcp) = &connection.tcp {
-        if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            tcp.limit_unsent_bytes();
-        }
-        // HTTP/1.0, the default of nginx, ends a stream by closing the connection. Only a reset shows that a part is missing.
-        if version == Version::HTTP_10 && response.body().size_hint().exact().is_none() {
-            tcp.reset_unless_shut_down();
-        }
-    }
-    let closed = is_endless.then(|| Box::pin(connection.close.clone().cancelled_owned()));
-    Ok(response.map(|body| ResponseBody { body, closed, _busy: busy }))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
     use std::time::Duration;
 
     use axum::Router;
+    use axum::body::Body;
     use axum::routing::get;
     use bytes::Bytes;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::timeout;
+    use tokio_util::sync::CancellationToken;
 
     use super::*;
-
-    #[test]
-    fn storage_and_peers_keep_their_files() {
-        assert_eq!(connections_max(1 << 20), CONNECTIONS_MAX);
-        assert_eq!(connections_max(1_024), 384);
-        assert_eq!(connections_max(256), 64);
-    }
+    use crate::limits::SILENCE_MAX;
 
     /// Sends `sent`, then reads until the server closes the connection.
     async fn heard(client: &mut TcpStream, sent: &str) -> String {
@@ -372,20 +173,6 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         (address, tokio::spawn(async move { serve(listener, router, stop.cancelled_owned()).await }))
-    }
-
-    #[tokio::test]
-    async fn the_oldest_idle_connection_is_closed_for_a_new_one() {
-        let connections = Connections::default();
-        let (busy, idle) = (connections.open(), connections.open());
-        busy.connection.is_busy.store(true, Ordering::Relaxed);
-        let room = connections.make_room(2);
-        let closed = async {
-            idle.connection.close.cancelled().await;
-            drop(idle);
-        };
-        tokio::join!(room, closed);
-        assert!(!busy.connection.close.is_cancelled());
     }
 
     #[tokio::test]

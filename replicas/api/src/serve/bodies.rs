@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use axum::BoxError;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::Busy;
+use super::conversation::Busy;
 use crate::limits::{SILENCE_MAX, UNREAD_BYTES_MAX};
 
 /// The body of a request. It fails after [`SILENCE_MAX`] without data. The server shares it with the handler, to see
@@ -27,11 +28,13 @@ struct SharedBody {
     is_held_back: bool,
     /// Runs only while the handler waits. Most bodies arrive with their head, and need no timer.
     silence: Option<Pin<Box<Sleep>>>,
+    /// Set at the end of the body, if the connection may hibernate then.
+    is_read: Option<Arc<AtomicBool>>,
 }
 
 impl RequestBody {
-    pub(super) fn new(incoming: Incoming, is_held_back: bool) -> Self {
-        Self(Arc::new(Mutex::new(SharedBody { incoming, is_held_back, silence: None })))
+    pub(super) fn new(incoming: Incoming, is_held_back: bool, is_read: Option<Arc<AtomicBool>>) -> Self {
+        Self(Arc::new(Mutex::new(SharedBody { incoming, is_held_back, silence: None, is_read })))
     }
 
     /// The part of the body that nobody has read. `None` if the handler still has the body, if all of it was read, or if the
@@ -51,6 +54,11 @@ impl HttpBody for RequestBody {
         body.is_held_back = false;
         if let Poll::Ready(frame) = Pin::new(&mut body.incoming).poll_frame(context) {
             body.silence = None;
+            if !matches!(frame, Some(Ok(_)))
+                && let Some(is_read) = body.is_read.take()
+            {
+                is_read.store(frame.is_none(), Ordering::Relaxed);
+            }
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
         ready!(body.silence.get_or_insert_with(|| Box::pin(sleep(SILENCE_MAX))).as_mut().poll(context));

@@ -1,0 +1,144 @@
+//! The open connections of a server, and which of them it closes to make room.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::ACCEPT_PAUSE;
+use crate::tcp::SharedTcp;
+
+/// Finding the idle connections takes a look at all. So one of this many is closed at once.
+const CLOSED_ONE_IN: usize = 32;
+
+#[derive(Clone, Default)]
+pub(super) struct Connections(Arc<Registry>);
+
+#[derive(Default)]
+struct Registry {
+    open: Mutex<BTreeMap<u64, Arc<Connection>>>,
+    /// The length of `open`, which each request reads.
+    count: AtomicUsize,
+    /// The number of connections opened so far.
+    opened: AtomicU64,
+    closed: watch::Sender<()>,
+}
+
+#[derive(Default)]
+pub(super) struct Connection {
+    /// Whether a request is being answered.
+    pub(super) is_busy: AtomicBool,
+    /// Whether the client has sent something since the last answer. If no request is being answered, this is a part of the
+    /// next one.
+    pub(super) has_sent: AtomicBool,
+    /// Whether a write or the shutdown has begun, and is not flushed yet.
+    pub(super) is_writing: AtomicBool,
+    /// Whether the last request to a guarded server had no valid credentials.
+    pub(super) is_anonymous: Arc<AtomicBool>,
+    /// [`Registry::opened`] at the last answer to a request with credentials.
+    used: AtomicU64,
+    /// Closes the connection as soon as it is idle.
+    pub(super) close: CancellationToken,
+    /// `None` on the admin socket and the node port.
+    pub(super) tcp: Option<SharedTcp>,
+}
+
+impl Connection {
+    fn is_idle(&self) -> bool {
+        !self.is_busy.load(Relaxed) || self.is_anonymous.load(Relaxed)
+    }
+
+    /// Whether the server closes the connection without waiting for the client. hyper would wait until the client has sent
+    /// the rest of its request, and has read the answer.
+    pub(super) fn is_cut_at_once(&self) -> bool {
+        self.is_anonymous.load(Relaxed) || (self.is_idle() && self.has_sent.load(Relaxed))
+    }
+}
+
+/// Removes the connection from the list when it is dropped.
+pub(super) struct Opened {
+    id: u64,
+    pub(super) connection: Arc<Connection>,
+    pub(super) connections: Connections,
+}
+
+impl Opened {
+    pub(super) fn note_answer(&self) {
+        let Connection { is_busy, has_sent, is_anonymous, used, .. } = &*self.connection;
+        if !is_anonymous.load(Relaxed) {
+            used.store(self.connections.0.opened.load(Relaxed), Relaxed);
+        }
+        has_sent.store(false, Relaxed);
+        is_busy.store(false, Relaxed);
+    }
+}
+
+impl Connections {
+    pub(super) fn open(&self, tcp: Option<SharedTcp>) -> Opened {
+        let id = self.0.opened.fetch_add(1, Relaxed);
+        let connection = Arc::new(Connection { used: id.into(), tcp, ..Connection::default() });
+        self.0.open.lock().insert(id, Arc::clone(&connection));
+        self.0.count.fetch_add(1, Relaxed);
+        Opened { id, connection, connections: self.clone() }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.count.load(Relaxed)
+    }
+
+    /// Closes idle connections until there is a free place for a new one.
+    pub(super) async fn make_room(&self, max: usize) {
+        let mut closed = self.0.closed.subscribe();
+        while self.count() >= max {
+            self.close_idle();
+            // Nothing signals that a busy connection has become idle, so look again after a pause.
+            let _ = timeout(ACCEPT_PAUSE, closed.changed()).await;
+        }
+    }
+
+    /// Closes the connections that have been idle for the longest time.
+    pub(super) fn close_idle(&self) {
+        let open = self.0.open.lock();
+        let mut idle: Vec<_> = open.values().filter(|it| it.is_idle() && !it.close.is_cancelled()).collect();
+        idle.sort_by_cached_key(|it| it.used.load(Relaxed));
+        idle[..idle.len().div_ceil(CLOSED_ONE_IN)].iter().for_each(|it| it.close.cancel());
+    }
+
+    pub(super) async fn close_all(&self) {
+        let mut closed = self.0.closed.subscribe();
+        self.0.open.lock().values().for_each(|connection| connection.close.cancel());
+        while self.count() > 0 && closed.changed().await.is_ok() {}
+    }
+}
+
+impl Drop for Opened {
+    fn drop(&mut self) {
+        let Registry { open, count, closed, .. } = &*self.connections.0;
+        open.lock().remove(&self.id);
+        count.fetch_sub(1, Relaxed);
+        closed.send_replace(());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_connection_that_was_idle_longest_is_closed_for_a_new_one() {
+        let connections = Connections::default();
+        let [busy, used, idle, new] = [(); 4].map(|()| connections.open(None));
+        busy.connection.is_busy.store(true, Relaxed);
+        used.note_answer();
+        let closed = async {
+            idle.connection.close.cancelled().await;
+            drop(idle);
+        };
+        tokio::join!(connections.make_room(4), closed);
+        assert!([busy, used, new].iter().all(|it| !it.connection.close.is_cancelled()));
+    }
+}

@@ -111,6 +111,12 @@ pub trait OrderedStore: Send + Sync {
         Ok(self.scan(&KeyRange::new(range), Limit::rows(limit), direction)?.into_iter().map(|(key, _)| key).collect())
     }
 
+    /// Like [`Self::get`], for a small row that many requests read.
+    #[doc(hidden)]
+    fn get_hot(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get(key)
+    }
+
     /// A store in which these ranges stay as they are now. It must not be read elsewhere. `None` if there are no snapshots.
     #[doc(hidden)]
     fn freeze(&self, _ranges: &[KeyRange]) -> Option<Box<dyn OrderedStore>> {

@@ -131,3 +131,6 @@ pub const SMALL_KEYSPACE_TABLES_MAX: u64 = 32;
 const _: () = assert!(LOG_QUEUE_BYTES_MAX <= u32::MAX as usize);
 // At 30 runs, a commit of fjall sleeps, also in the thread that compacts.
 const _: () = assert!(RUNS_MAX < 29);
+/// The overlay is this many times as large as the hot rows of all shards.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const HOT_CACHES_IN_OVERLAY: usize = 6;

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, oneshot};
 
+use self::hot::HotRows;
 use self::layers::{Frozen, scan_layers};
 use crate::failure::Failure;
 use crate::limits::{OVERLAY_BYTES_MAX, WRITE_INTERVAL};
@@ -28,6 +29,7 @@ use crate::overlay::{Handover, Overlay, Rows};
 use crate::readers::{Readers, blocking};
 use crate::{Batch, Direction, Error, KeyRange, Keyspace, Limit, Mode, OrderedStore, Row, StateDb};
 
+mod hot;
 mod layers;
 mod members;
 #[cfg(test)]
@@ -95,6 +97,7 @@ struct Shard {
     name: String,
     keyspace: Arc<dyn Keyspace>,
     overlay: RwLock<Overlay>,
+    hot: Mutex<HotRows>,
     /// If `true`, the shard takes no more installs, and earlier ones are no longer written.
     is_retired: AtomicBool,
 }
@@ -163,6 +166,7 @@ impl StateWriter {
                     name: keyspace.to_owned(),
                     keyspace: self.shared.database.keyspace(keyspace)?,
                     overlay: RwLock::default(),
+                    hot: Mutex::default(),
                     is_retired: AtomicBool::new(false),
                 });
                 shards.insert(keyspace.to_owned(), shard.clone());
@@ -281,6 +285,7 @@ impl ShardStore {
                 self.shared.room.add_permits(bytes);
                 return Err(closed(&self.shard.name));
             }
+            self.shard.hot.lock().invalidate(&batch);
             overlay.install(batch, bytes);
             overlay.members.limit_to(self.member_bytes_max());
         }
@@ -389,6 +394,10 @@ impl OrderedStore for ShardStore {
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, Error> {
         Self::scan(self, range, limit, direction)
+    }
+
+    fn get_hot(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.cached_row(key)
     }
 
     fn freeze(&self, ranges: &[KeyRange]) -> Option<Box<dyn OrderedStore>> {

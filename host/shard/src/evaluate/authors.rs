@@ -47,7 +47,7 @@ impl PushAuthors {
         let (Author { origin, actor, .. }, mut deltas) = (&self.plain, changes.iter().map(|(_, change)| &change.delta));
         let is_plain = match context.catalog.engine(&collection.policy) {
             // Actors are stored uncompressed, and this one exists only if the incarnation wrote under the plain name.
-            EngineKind::Json => deltas.any(|delta| delta.0.windows(actor.len()).any(|bytes| bytes == actor)),
+            EngineKind::Json => deltas.any(|delta| memchr::memmem::find(&delta.0, actor).is_some()),
             // Other collections may be shared with a cluster that has an edge of the same name.
             EngineKind::State | EngineKind::Strict => {
                 context.catalog.is_migrated(collection)

@@ -103,7 +103,7 @@ pub fn next_entries(
 /// # Errors
 /// [`Error`].
 pub fn watermark(rows: &dyn OrderedStore, replica: &Origin) -> Result<Option<Watermark>, Error> {
-    let row = rows.get(&watermark::key(replica))?;
+    let row = rows.get_hot(&watermark::key(replica))?;
     Ok(row.map(|row| watermark::decode(&row)).transpose()?)
 }
 
@@ -112,7 +112,7 @@ pub fn watermark(rows: &dyn OrderedStore, replica: &Origin) -> Result<Option<Wat
 /// # Errors
 /// [`Error`].
 pub fn reapplied(rows: &dyn OrderedStore, replica: &Origin) -> Result<Vec<Reapplied>, Error> {
-    let row = rows.get(&reapplied::key(replica))?;
+    let row = rows.get_hot(&reapplied::key(replica))?;
     Ok(row.map(|row| reapplied::decode(&row)).transpose()?.unwrap_or_default())
 }
 

@@ -57,7 +57,7 @@ pub fn key(edge: &Origin) -> Bytes {
 /// # Errors
 /// When the row cannot be read, or decoded.
 pub fn read(rows: &dyn OrderedStore, edge: &Origin) -> Result<EdgeControl, Error> {
-    Ok(rows.get(&key(edge))?.map(|row| super::decode("edge control", &row)).transpose()?.unwrap_or_default())
+    Ok(rows.get_hot(&key(edge))?.map(|row| super::decode("edge control", &row)).transpose()?.unwrap_or_default())
 }
 
 /// Reads the rows of all edges about which an operator has decided something.

@@ -60,6 +60,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} documents of {{ $labels.collection }} wait for a person: run skerry conflicts list"
+      - alert: SkerryNodeFull
+        expr: skerry_sync_edges > 0.9 * skerry_sync_edges_limit
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of edges: give it more memory, or add a node"
       - alert: SkerryEdgeBehind
         expr: skerry_replica_behind_seconds > 3600 and skerry_replica_silent_seconds > 3600
         labels: { severity: ticket }

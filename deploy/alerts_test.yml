@@ -356,3 +356,19 @@ tests:
           - exp_labels: { severity: "page" }
             exp_annotations:
               summary: "The restore of a collection is still open, and keeps transactions out: run skerry status"
+  - interval: 1m
+    input_series:
+      - series: 'skerry_sync_edges{instance="core-1"}'
+        values: '3000x30 4000x30'
+      - series: 'skerry_sync_edges_limit{instance="core-1"}'
+        values: '4096x61'
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: SkerryNodeFull
+        exp_alerts: []
+      - eval_time: 50m
+        alertname: SkerryNodeFull
+        exp_alerts:
+          - exp_labels: { severity: "ticket", instance: "core-1" }
+            exp_annotations:
+              summary: "core-1 is near its limit of edges: give it more memory, or add a node"

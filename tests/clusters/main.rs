@@ -32,6 +32,8 @@ mod durability;
 #[cfg(test)]
 mod field;
 #[cfg(test)]
+mod fleet;
+#[cfg(test)]
 mod grants;
 #[cfg(test)]
 #[path = "../../plugins/runtime/tests/runtime/guest.rs"]

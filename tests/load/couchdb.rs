@@ -30,7 +30,7 @@ impl CouchDb {
         let home = folder.path().display().to_string();
         let settings = format!(
             "[couchdb]\nsingle_node=true\ndatabase_dir={home}/data\nview_index_dir={home}/data\n\
-             [chttpd]\nbind_address=127.0.0.1\nport={port}\n[admins]\nload=load\n[log]\nlevel=error\n\
+             [chttpd]\nbind_address=127.0.0.1\nport={port}\nserver_options=[{{max, 60000}}]\n[admins]\nload=load\n[log]\nlevel=error\n\
              [fabric]\nrequest_timeout=3600000\n"
         );
         std::fs::write(format!("{home}/local.ini"), settings).unwrap();

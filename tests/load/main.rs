@@ -22,6 +22,8 @@ mod etcd;
 #[cfg(test)]
 mod failover;
 #[cfg(test)]
+mod fleet;
+#[cfg(test)]
 mod fusion;
 #[cfg(test)]
 mod goals;

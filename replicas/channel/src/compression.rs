@@ -11,6 +11,7 @@ pub(crate) use self::portable::{compress, compress_after, decompress, decompress
 
 #[cfg(not(target_family = "wasm"))]
 mod libzstd {
+    use std::cell::RefCell;
     use std::io::{self, Read as _, Write as _};
 
     use zstd::stream::read::Decoder;
@@ -23,7 +24,18 @@ mod libzstd {
     /// Window sizes that every build of zstd can read, as powers of 2.
     const WINDOW_LOGS: std::ops::RangeInclusive<u32> = 10..=27;
 
+    /// Up to this length, making a context takes longer than using it. A longer message would leave a large one behind.
+    const REUSE_BYTES_MAX: usize = 16 << 10;
+
+    thread_local! {
+    static COMPRESSOR: RefCell<bulk::Compressor<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<bulk::Decompressor<'static>> = RefCell::default();
+    }
+
     pub(crate) fn compress(plain: &[u8]) -> Vec<u8> {
+        if plain.len() <= REUSE_BYTES_MAX {
+            return COMPRESSOR.with_borrow_mut(|it| it.compress(plain)).expect("memory takes every write");
+        }
         let is_small = plain.len() < FAST_COMPRESSION_BYTES_MIN;
         let level = if is_small { DEFAULT_COMPRESSION_LEVEL } else { FAST_COMPRESSION_LEVEL };
         // In one call zstd knows the length. With a stream, both sides would prepare megabytes of memory for a few bytes.
@@ -51,7 +63,10 @@ mod libzstd {
         if let Some(length) = declared.and_then(|length| usize::try_from(length).ok()).filter(|length| *length < most)
             && zstd_safe::find_frame_compressed_size(packed) == Ok(packed.len())
         {
-            return bulk::decompress(packed, length);
+            return match length <= REUSE_BYTES_MAX {
+                true => DECOMPRESSOR.with_borrow_mut(|it| it.decompress(packed, length)),
+                false => bulk::decompress(packed, length),
+            };
         }
         let mut plain = Vec::new();
         Decoder::with_buffer(packed)?.take(most as u64).read_to_end(&mut plain)?;

@@ -69,6 +69,8 @@ pub struct RequestAdditions {
     pub app: Option<String>,
 }
 
+/// The nodes that the core names to one edge.
+pub const NAMED_NODES_MAX: usize = 16;
 /// The documents in each list of an [`Inquiry`].
 pub const INQUIRED_MAX: usize = 256;
 
@@ -112,6 +114,19 @@ pub struct AnswerAdditions {
     /// For the first of [`Inquiry::stubs`], at least one. A history is empty if the core no longer has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
     pub histories: Vec<Vec<Delta>>,
+    /// With each catalog: the URLs of the cluster's nodes, in the order in which this edge should prefer them.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounded::list::<NAMED_NODES_MAX, _, _>"
+    )]
+    pub nodes: Vec<String>,
+    /// Whether the node has so many edges that each should go to the first of its `nodes`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub crowded: bool,
+    /// The node had no room to hold the pull. The edge asks another node, or returns after this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_ms: Option<u32>,
 }
 
 /// The write rules of a catalog. An edge asks them before it stores a write.

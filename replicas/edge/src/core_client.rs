@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
 use skerry_model::{PluginDigest, PluginName};
 
 use crate::limits;
+use crate::placement::{KnownNodes, LEARNS_NODES, NodeLoad, Placement, PlacementStep};
 use crate::wire::Wire;
 
 /// Why a request to the core failed.
@@ -97,11 +99,19 @@ pub enum Error {
 
 /// A client for the nodes of one cluster. Clones share their connections and remember together which node answered
 /// last.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct CoreClient {
     wire: Arc<dyn Wire>,
-    urls: Arc<[String]>,
+    nodes: Arc<Mutex<Nodes>>,
+    /// The position of the node that is asked first.
     preferred: Arc<AtomicUsize>,
+}
+
+struct Nodes {
+    known: KnownNodes,
+    /// In the order in which they are asked.
+    urls: Arc<[String]>,
+    placement: Placement,
 }
 
 impl CoreClient {
@@ -114,7 +124,59 @@ impl CoreClient {
         }
         let base = |url: &String| base_url(url).ok_or_else(|| Error::Url { url: url.clone() });
         let urls = urls.iter().map(base).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { wire, urls: urls.into(), preferred: Arc::default() })
+        let nodes = Nodes {
+            urls: urls.clone().into(),
+            known: KnownNodes { given: urls, named: Vec::new() },
+            placement: Placement::default(),
+        };
+        Ok(Self { wire, nodes: Arc::new(Mutex::new(nodes)), preferred: Arc::default() })
+    }
+
+    /// A client for the same nodes, whose failures do not move this one.
+    pub(crate) fn apart(&self) -> Self {
+        Self { preferred: Arc::default(), ..self.clone() }
+    }
+
+    fn urls(&self) -> Arc<[String]> {
+        Arc::clone(&self.nodes.lock().urls)
+    }
+
+    /// Takes the nodes of an earlier run, unless the edge has other options now.
+    pub(crate) fn recall(&self, known: KnownNodes) {
+        let (first, mut nodes) = (self.url(), self.nodes.lock());
+        if known.given == nodes.known.given {
+            nodes.known = known;
+            self.begin_with(&mut nodes, &first);
+        }
+    }
+
+    /// Takes the nodes that the core names. Returns what must be stored, if that has changed.
+    pub(crate) fn learn(&self, named: &[String]) -> Option<KnownNodes> {
+        let (first, mut nodes) = (self.url(), self.nodes.lock());
+        nodes.known.learn(named.iter().filter_map(|url| base_url(url)).collect()).then(|| {
+            nodes.placement = Placement::default();
+            self.begin_with(&mut nodes, &first);
+            nodes.known.clone()
+        })
+    }
+
+    /// Goes to another node if the load of this one calls for it. Returns the pause before the next pull, if all are full.
+    pub(crate) fn follow(&self, load: NodeLoad, now: Duration) -> Option<Duration> {
+        let (current, mut nodes) = (self.url(), self.nodes.lock());
+        let assigned = nodes.known.named.first().filter(|assigned| LEARNS_NODES && **assigned != current).cloned();
+        let count = nodes.urls.len();
+        match (nodes.placement.step(load, (count, assigned.is_some()), now), assigned) {
+            (PlacementStep::Pause(pause), _) => return Some(pause),
+            (PlacementStep::GoToNext, _) => self.turn_away(),
+            (PlacementStep::GoToAssigned, Some(assigned)) if LEARNS_NODES => self.begin_with(&mut nodes, &assigned),
+            (PlacementStep::GoToAssigned | PlacementStep::Stay, _) => {}
+        }
+        None
+    }
+
+    fn begin_with(&self, nodes: &mut Nodes, first: &str) {
+        nodes.urls = nodes.known.beginning_with(first).into();
+        self.preferred.store(0, Ordering::Relaxed);
     }
 
     pub(crate) fn set_token(&self, token: &str) -> Result<(), Error> {
@@ -123,13 +185,13 @@ impl CoreClient {
 
     /// The URL of the node that is asked first.
     pub(crate) fn url(&self) -> String {
-        self.urls[self.preferred.load(Ordering::Relaxed) % self.urls.len()].clone()
+        let urls = self.urls();
+        urls[self.preferred.load(Ordering::Relaxed) % urls.len()].clone()
     }
 
     /// Lets the next requests begin with another node, for instance because this one belongs to another cluster.
     pub(crate) fn turn_away(&self) {
-        let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.urls.len();
-        self.preferred.store(next, Ordering::Relaxed);
+        self.preferred.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Sends a message. `waiting` is how long the message asks the core to wait. If a node does not answer, the next
@@ -142,10 +204,13 @@ impl CoreClient {
         let silence = limits::EXCHANGE_TIMEOUT + waiting;
         let Some(wire) = self.wire.envelopes() else {
             let body = frame::encode(&request.message)?;
-            return self.first_answer(|url| self.wire.exchange(url, body.clone(), silence)).await.map(Into::into);
+            return self
+                .first_answer(&self.urls(), |url| self.wire.exchange(url, body.clone(), silence))
+                .await
+                .map(Into::into);
         };
         let body = frame::encode(&request)?;
-        self.first_answer(|url| wire.exchange_envelope(url, body.clone(), silence)).await
+        self.first_answer(&self.urls(), |url| wire.exchange_envelope(url, body.clone(), silence)).await
     }
 
     pub(crate) async fn exchange_file(&self, frame: Bytes) -> Result<Bytes, Error> {
@@ -153,7 +218,7 @@ impl CoreClient {
             .wire
             .envelopes()
             .ok_or_else(|| Error::Unreachable { url: self.url(), source: "the wire carries no files".into() })?;
-        self.first_answer(|url| wire.exchange_file(url, frame.clone())).await
+        self.first_answer(&self.urls(), |url| wire.exchange_file(url, frame.clone())).await
     }
 
     /// Whether the wire carries the additions of messages.
@@ -168,20 +233,24 @@ impl CoreClient {
 
     /// Downloads the component of a plugin. The caller has to check its digest.
     pub(crate) async fn component(&self, name: &PluginName, digest: &PluginDigest) -> Result<Bytes, Error> {
-        self.first_answer(|url| self.wire.component(url, name, digest)).await
+        self.first_answer(&self.urls(), |url| self.wire.component(url, name, digest)).await
     }
 
     /// Asks the nodes in turn, beginning with the one that answered last.
     async fn first_answer<'a, T>(
-        &'a self,
+        &self,
+        urls: &'a [String],
         ask: impl Fn(&'a str) -> BoxFuture<'a, Result<T, Error>>,
     ) -> Result<T, Error> {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failed = None;
-        for at in (0..self.urls.len()).map(|step| (first + step) % self.urls.len()) {
-            match ask(&self.urls[at]).await {
+        for step in 0..urls.len() {
+            match ask(&urls[(first + step) % urls.len()]).await {
                 Ok(answer) => {
-                    self.preferred.store(at, Ordering::Relaxed);
+                    // Without a failure, the edge may have gone elsewhere meanwhile.
+                    if step > 0 {
+                        self.preferred.store((first + step) % urls.len(), Ordering::Relaxed);
+                    }
                     return Ok(answer);
                 }
                 Err(error) => failed = failed.or(Some(error)),
@@ -218,7 +287,7 @@ mod tests {
 
     #[track_caller]
     fn check_refused(urls: &[&str], expected: &str) {
-        assert_eq!(client(urls).unwrap_err().to_string(), expected);
+        assert_eq!(client(urls).err().unwrap().to_string(), expected);
     }
 
     #[test]

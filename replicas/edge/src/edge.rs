@@ -27,6 +27,7 @@ use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, RunsOn, Stopped};
 use crate::pace::LineSpeed;
+use crate::placement::LEARNS_NODES;
 use crate::replica::{self, Answer, Counts, Progress, Reader, Replica, RequestError};
 use crate::scheduler::{Memoized, Scheduler};
 use crate::sync::{self, Exchange};
@@ -168,7 +169,7 @@ impl Edge {
         memory: MemoryBudget,
     ) -> Result<Self, OpenError> {
         let Parts { replica: options, cores, wire, runs, disk } = parts;
-        let (core, for_files) = (CoreClient::new(Arc::clone(&wire), &cores)?, CoreClient::new(wire, &cores)?);
+        let core = CoreClient::new(wire, &cores)?;
         let (clock, random) = (Arc::clone(&options.clock), Arc::clone(&options.random));
         let resolvers = Arc::clone(&options.resolvers);
         let memoized = Arc::new(Memoized::new(Arc::clone(&resolvers)));
@@ -177,6 +178,9 @@ impl Edge {
         if let Some(selection) = selection {
             replica.select(selection)?;
             replica.commit()?;
+        }
+        if LEARNS_NODES && let Some(known) = replica.known_nodes()? {
+            core.recall(known);
         }
         let (reader, stored_files) = (replica.reader(), replica.stored_files()?);
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
@@ -198,7 +202,7 @@ impl Edge {
         let surroundings = Surroundings {
             owner: owner.clone(),
             reader: reader.clone(),
-            core: for_files,
+            core: exchange.core.apart(),
             exchange: exchange.clone(),
             clock: Arc::clone(&exchange.clock),
             random: Arc::clone(&random),

@@ -67,6 +67,7 @@ mod keys;
 pub mod limits;
 mod owner;
 mod pace;
+mod placement;
 #[cfg(not(target_family = "wasm"))]
 #[cfg_attr(not(feature = "plugins"), path = "without_plugins.rs")]
 mod plugins;

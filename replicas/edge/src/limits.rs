@@ -106,6 +106,12 @@ pub const SYNC_NOW_TIMEOUT: Duration = Duration::from_secs(120);
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most base URLs of the core that an edge accepts.
 pub const CORE_URLS_MAX: usize = 16;
+/// The first pause before an edge tries its assigned node again.
+pub(crate) const REBALANCE_PAUSE_MIN: Duration = Duration::from_secs(30);
+/// The longest such pause.
+pub(crate) const REBALANCE_PAUSE_MAX: Duration = Duration::from_mins(10);
+/// The longest pause that a full node can ask for.
+pub(crate) const RETURN_PAUSE_MAX: Duration = Duration::from_mins(10);
 /// An edge with selectors compares its documents after an absence, if the core has this many changes for each of them.
 pub(crate) const COMPARE_BEYOND_FACTOR: u64 = 4;
 /// And at least this many changes in all.

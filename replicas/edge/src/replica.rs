@@ -121,6 +121,7 @@ pub(crate) mod known;
 mod live;
 mod migration;
 mod moment;
+mod nodes;
 mod offers;
 mod outbox;
 mod progress;

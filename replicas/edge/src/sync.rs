@@ -31,6 +31,7 @@ pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
+use crate::placement::LEARNS_NODES;
 use crate::replica::{ChangeId, Findings, Replica, Resolvers, Welcomed};
 use crate::scheduler::Scheduler;
 
@@ -190,10 +191,11 @@ impl Exchange {
             }
         };
         self.activity.has_returned.store(true, Ordering::Relaxed);
-        let (catalog, rules) = (welcome.catalog.version, with.rules);
+        let (catalog, rules, nodes, core) = (welcome.catalog.version, with.rules, with.nodes, self.core.clone());
         let take_rules = move |replica: &mut Replica, welcomed: Welcomed| {
             if matches!(welcomed, Welcomed::Home | Welcomed::Returning) {
                 replica.take_rules(catalog, rules.clone());
+                learn_nodes(&core, replica, &nodes);
             }
             welcomed
         };
@@ -448,6 +450,12 @@ impl Exchange {
         self.report_work().await?;
         let has_fewer = counts.borrow().stranded < stranded;
         if has_fewer { self.catch_up().await } else { Ok(()) }
+    }
+}
+
+fn learn_nodes(core: &CoreClient, replica: &mut Replica, named: &[String]) {
+    if LEARNS_NODES && let Some(known) = core.learn(named) {
+        replica.take_nodes(&known);
     }
 }
 

@@ -211,10 +211,23 @@ impl SyncLoop {
             let was_urgent = is_urgent(&counts.borrow_and_update());
             tokio::select! {
                 biased;
-                pulled = self.exchange.pull(limits::PULL_WAIT_MS) => drop(pulled?),
+                pulled = self.poll() => pulled?,
                 _ = counts.wait_for(is_urgent), if !was_urgent => {}
             }
         }
+    }
+
+    /// One long poll, and the pause that a full core asks for.
+    async fn poll(&self) -> Result<(), Error> {
+        let Exchange { core, clock, activity, .. } = &self.exchange;
+        let load = self.exchange.pull(limits::PULL_WAIT_MS).await?.load;
+        if let Some(pause) = core.follow(load, Duration::from_millis(clock.counted_ms())) {
+            activity
+                .delay
+                .send_replace(Some("new data is delayed, because the core has reached its limit of edges".to_owned()));
+            sleep(pause).await;
+        }
+        Ok(())
     }
 
     /// Reports stranded work when it changes, and now and then while there is any.

@@ -12,7 +12,7 @@ use crate::processes::http_client;
 
 const SHARD: ShardId = ShardId::new(0);
 
-fn incarnation() -> Incarnation {
+pub(crate) fn incarnation() -> Incarnation {
     Incarnation { number: 1, nonce: Nonce::from_bytes([7; 16]) }
 }
 

@@ -330,8 +330,11 @@ impl StateMachine {
                 let (record, application) = self.application(index, command).await?;
                 changed = changed_slots(&known, &record.effect, &application);
                 (new_intents, ended_intents) = (application.new_intents, application.ended_intents);
-                changes_tokens =
-                    matches!(record.effect, Effect::Token { .. } | Effect::Edge { .. } | Effect::Issuers(_));
+                // A new edge takes nobody's rights, so the edges that are connected need no check.
+                changes_tokens = matches!(
+                    record.effect,
+                    Effect::Token { .. } | Effect::Edge { before: Some(_), .. } | Effect::Issuers(_)
+                );
                 batch = application.batch;
                 applied = application.applied;
                 // Counted once in the whole cluster, and not again when a node applies its log after a start.

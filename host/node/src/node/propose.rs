@@ -241,7 +241,11 @@ impl Node {
     /// Makes sure that this node's rows have every write that was answered longer than `staleness` ago. Callers within
     /// that time share one read index.
     pub async fn be_recent(&self, shard: &Shard, staleness: Duration) -> Result<(), Problem> {
-        if shard.grants.was_current_within(staleness) { Ok(()) } else { self.read_index(shard).await }
+        if shard.grants.was_current_within(staleness) {
+            return Ok(());
+        }
+        // Boxed, so that it takes no room in the futures of long polls.
+        Box::pin(self.read_index(shard)).await
     }
 
     /// Whether this node can answer a linearizable read of a shard.

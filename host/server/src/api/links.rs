@@ -21,6 +21,7 @@ use super::{Services, audit};
 use crate::env::executor::compute;
 use crate::links::limits::LINK_FRAME_BYTES_MAX;
 use crate::links::message::{Call, Request};
+use crate::sync::EncodedAnswer;
 use crate::sync::frames::{self, Frames};
 
 const LINK: &str = "/v1/link";
@@ -70,11 +71,10 @@ async fn exchange(
         let (client, path) = (client.map(|Extension(client)| client), format!("/v1/link (cluster {cluster} joins)"));
         audit::note(&access, (&sender, client), "POST".to_owned(), path).await;
     }
-    let encoded = compute(node.readers(), move || parts::encode(&frames, &reply)).await.ok_or_else(frames::failed)?;
-    let (frame, digest) = encoded?;
-    let frame = match frame.len() {
-        ..LARGE_REQUEST_BYTES_MIN => frame,
-        bytes => ANSWERS.reserve(bytes).await?.hold(frame),
+    let encoded = compute(node.readers(), move || EncodedAnswer::of(&reply)).await.ok_or_else(frames::failed)??;
+    let reserved = match encoded.frame.len() {
+        ..LARGE_REQUEST_BYTES_MIN => None,
+        bytes => Some(ANSWERS.reserve(bytes).await?),
     };
-    Ok(parts::respond(frame, digest))
+    Ok(parts::respond(&frames, encoded, reserved))
 }

@@ -7,10 +7,10 @@ use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use skerry_api::bodies::FrameReceived;
 use skerry_api::extract::Parameters;
-use skerry_api::memory::REQUESTS;
+use skerry_api::memory::{REQUESTS, Reserved};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::unreadable;
 use skerry_api::problem::ProblemResponse;
@@ -19,6 +19,7 @@ use skerry_channel::frame;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::api::limits::ANSWER_HELD_BYTES_MIN;
+use crate::sync::EncodedAnswer;
 use crate::sync::frames::Frames;
 
 /// `problems` are those with which a whole frame can be answered.
@@ -97,14 +98,15 @@ pub(super) async fn rest_of_answer(
     Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], answer.slice(from..)).into_response())
 }
 
-/// Encodes an answer. A long one is kept for [`rest_of_answer`], and comes with its digest.
-pub(super) fn encode(frames: &Frames, answer: &impl Serialize) -> Result<(Bytes, Option<String>), Problem> {
-    let frame = frame::encode(answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
-    let digest = (frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| frames.keep(&frame));
-    Ok((frame, digest))
-}
-
-pub(super) fn respond(frame: Bytes, digest: Option<String>) -> Response {
-    let tag = digest.map(|digest| [(ETAG, format!("\"{digest}\""))]);
+/// A long answer is kept for [`rest_of_answer`].
+pub(super) fn respond(frames: &Frames, answer: EncodedAnswer, reserved: Option<Reserved>) -> Response {
+    let tag = (answer.frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| {
+        frames.keep_encoded(&answer);
+        [(ETAG, format!("\"{}\"", answer.digest))]
+    });
+    let frame = match reserved {
+        Some(reserved) => reserved.hold(answer.frame),
+        None => answer.frame,
+    };
     ([(CONTENT_TYPE, frame::MEDIA_TYPE)], tag, frame).into_response()
 }

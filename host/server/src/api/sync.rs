@@ -1,5 +1,7 @@
 //! `POST /v1/sync`: one frame in, one frame out. A long frame may take several requests.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, Extension, Path, State};
@@ -7,9 +9,9 @@ use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, USER_AGENT};
 use axum::response::Response;
 use axum::routing::{get, post};
+use futures::future::OptionFuture;
 use skerry_api::access::{Principal, Tenure};
 use skerry_api::extract::Parameters;
-use skerry_api::memory::Reserved;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
@@ -24,11 +26,10 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use super::limits::WAITING_SELECTION_BYTES_MAX;
 use super::parts::{self, PartParameters};
-use crate::env::executor::compute;
 use crate::node::Node;
 use crate::shard::limits::VERSION_CHARS_MAX;
-use crate::sync::SyncService;
-use crate::sync::frames::{self, Frames, failed};
+use crate::sync::frames::{self, Frames};
+use crate::sync::{Reply, SyncService};
 use crate::telemetry::metrics::Metrics;
 
 const SYNC: &str = "/v1/sync";
@@ -40,7 +41,7 @@ pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics, frames:
         .route(SYNC, post(sync))
         .route(FRAMES, get(parts::rest_of_answer).with_state(frames.clone()).put(take_part))
         .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))
-        .with_state(Core { node, service, metrics, frames })
+        .with_state(Arc::new(Core { node, service, metrics, frames }))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
@@ -50,7 +51,6 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     parts::describe_routes(api, FRAMES, PROBLEMS);
 }
 
-#[derive(Clone)]
 struct Core {
     node: Node,
     service: SyncService,
@@ -59,7 +59,7 @@ struct Core {
 }
 
 async fn take_part(
-    State(core): State<Core>,
+    State(core): State<Arc<Core>>,
     sender: Extension<Principal>,
     tenure: Option<Extension<Tenure>>,
     Path(digest): Path<String>,
@@ -72,48 +72,41 @@ async fn take_part(
 }
 
 async fn sync(
-    State(Core { node, service, metrics, frames }): State<Core>,
+    State(core): State<Arc<Core>>,
     Extension(sender): Extension<Principal>,
     tenure: Option<Extension<Tenure>>,
     headers: HeaderMap,
     RawBody(body): RawBody,
 ) -> Result<Response, ProblemResponse> {
-    let answered = answer(&node, &service, (&sender, tenure), &headers, body).await;
-    match answered.as_ref().map(|(answer, _)| &answer.message) {
+    let Core { node, service, metrics, frames } = &*core;
+    let answered = answer(node, service, (&sender, tenure), headers, body).await;
+    match answered.as_ref().map(|reply| &reply.outline.message) {
         Ok(Answer::Pushed(pushed)) => metrics.pushed(pushed),
         Ok(Answer::JointPushed(parts)) => parts.iter().flatten().for_each(|pushed| metrics.pushed(pushed)),
         Ok(Answer::Refused(refusal)) => metrics.refused(&refusal.kind),
         Ok(Answer::Welcome(_) | Answer::Pulled(_) | Answer::Contained(_)) => {}
         Err(problem) => metrics.refused(problem.kind.name()),
     }
-    let (answer, reserved) = answered?;
-    let encode = move || parts::encode(&frames, &answer);
-    let encoded = match reserved {
-        Some(_) => compute(node.readers(), encode).await.ok_or_else(failed)?,
-        None => encode(),
-    };
-    let (frame, digest) = encoded?;
-    let frame = match reserved {
-        Some(reserved) => reserved.hold(frame),
-        None => frame,
-    };
-    Ok(parts::respond(frame, digest))
+    let (answer, reserved) = Box::pin(service.encode(answered?)).await?;
+    Ok(parts::respond(frames, answer, reserved))
 }
 
 async fn answer(
     node: &Node,
     service: &SyncService,
     (sender, tenure): (&Principal, Option<Extension<Tenure>>),
-    headers: &HeaderMap,
+    headers: HeaderMap,
     body: Bytes,
-) -> Result<(AnswerEnvelope, Option<Reserved>), Problem> {
-    let (mut request, mut turn) = frames::decode::<RequestEnvelope>(node, body, REQUEST_BYTES_MAX).await?;
-    if is_of_first_release(headers, &request.message) {
+) -> Result<Reply, Problem> {
+    let (mut request, mut turn) = frames::decode::<Box<RequestEnvelope>>(node, body, REQUEST_BYTES_MAX).await?;
+    if is_of_first_release(&headers, &request.message) {
         let detail = "this edge runs release 0.1.0: upgrade it, which keeps its unsent changes (another client must send a \
                       secret or a User-Agent)";
         let refusal = Refusal { kind: ProblemKind::Refused.name().to_owned(), detail: detail.to_owned() };
-        return Ok((Answer::Refused(refusal).into(), None));
+        return Ok(AnswerEnvelope::from(Answer::Refused(refusal)).into());
     }
+    // They refer to the whole buffer of the request.
+    drop(headers);
     if let Request::Pull(pull) = &mut request.message {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
         if turn.is_some() && request.with.work.is_none() && is_small(pull, request.with.selection.as_deref()) {
@@ -123,15 +116,11 @@ async fn answer(
         }
     }
     let waits = matches!(request.message, Request::Pull(_));
-    let answering = service.sync_envelope(request, sender);
-    let answered = match tenure.filter(|_| waits) {
-        // The token may be revoked while a pull waits for changes.
-        Some(Extension(tenure)) => tokio::select! {
-            biased;
-            problem = tenure.revoked() => Err(problem),
-            answered = answering => answered,
-        },
-        None => answering.await,
+    // The token may be revoked while a pull waits for changes.
+    let answered = tokio::select! {
+        biased;
+        Some(problem) = OptionFuture::from(tenure.filter(|_| waits).map(|tenure| tenure.0.revoked())) => Err(problem),
+        answered = service.reply(request, sender) => answered,
     };
     drop(turn);
     answered

@@ -50,6 +50,7 @@ use crate::node::Reads;
 use crate::plugins::audit::AuditOptions;
 use crate::server::limits::{NODE_OVERLAY_BYTES_MAX, READER_THREADS, REQUESTS_FINISHED_WITHIN, STOP_TIMEOUT};
 use crate::shard::raft::NodeAddress;
+use crate::telemetry::fleet::FleetMetrics;
 use folder::{core_folder, make_folder, open_log, open_state};
 use start::{Running, StartError};
 
@@ -191,6 +192,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
     let mut running = start(node_options(&options, network)?, &listener, &stop).await?;
     let services = running.services.clone();
     running.metrics.include(ServerMetrics { certificates });
+    running.metrics.include(FleetMetrics(services.sync.clone()));
     running.metrics.include(MemoryMetrics(MemoryBudget::of_process()));
     running.metrics.include(QueryMetrics(services.queries.live_queries().clone()));
     let router = |access| {

@@ -1,4 +1,5 @@
 mod census;
+pub(crate) mod fleet;
 pub mod limits;
 mod links;
 pub mod logs;

@@ -189,6 +189,7 @@ impl AccessService {
     pub(super) async fn signer(&self, jwt: &str, now_ms: u64) -> Result<Option<(Principal, u64)>, Problem> {
         let Some(name) = claimed_name(jwt) else { return Ok(None) };
         let shard = self.0.node.catalog_shard();
+        shard.state.store().prefetch(vec![edge::key(&name)]).await;
         let mut known = edge_of(shard, &name)?;
         if known.is_none() {
             // It may have just been enrolled at another node.

@@ -23,7 +23,7 @@ use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Secret, TokenName};
-use skerry_store::{Direction, KeyRange, Limit};
+use skerry_store::{Direction, KeyRange, Limit, OrderedStore as _};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -358,7 +358,7 @@ type Decode<T> = fn(&[u8]) -> Result<T, Unreadable>;
 
 /// Reads a row of a shard, as this node has applied it.
 fn row<T>(shard: &Shard, key: &Bytes, decode: Decode<T>) -> Result<Option<T>, Problem> {
-    let row = shard.state.store().get(key).map_err(read::Error::from);
+    let row = shard.state.store().get_hot(key).map_err(read::Error::from);
     let decoded = row.and_then(|row| Ok(row.map(|row| decode(&row)).transpose()?));
     decoded.map_err(|error| storage_problem(&error))
 }

@@ -54,6 +54,8 @@ pub struct Feed<'a> {
     engines: RefCell<BTreeMap<CollectionId, Option<JsonEngine>>>,
     /// Documents that were saved whole for this batch. They are stored, so that later pulls are faster.
     folds: RefCell<Vec<(DocumentId, Fold)>>,
+    /// The edges that would get an echo of a document that was read.
+    pub(super) writers: RefCell<BTreeSet<Origin>>,
 }
 
 impl<'a> Feed<'a> {
@@ -74,6 +76,7 @@ impl<'a> Feed<'a> {
             takes_waiting: false,
             engines,
             folds,
+            writers: RefCell::default(),
         }
     }
 
@@ -154,7 +157,17 @@ impl Feed<'_> {
     /// # Errors
     /// If rows cannot be read.
     pub fn ends_at(&self, after: VersionId) -> Result<bool, Error> {
-        Ok(!self.has_more_after(after)? && self.has_all_after(after)?)
+        Ok(after >= self.end()?)
+    }
+
+    /// The first position after which the feed has no complete entry, and has had none.
+    pub(super) fn end(&self) -> Result<VersionId, Error> {
+        let complete = feed::all().behind(feed::key(VersionId::last_of(self.progress.resolved)), Direction::Backward);
+        let last = self.rows.last(&complete)?.map_or(Ok(VersionId::ZERO), |(key, _)| feed::decode_key(&key))?;
+        Ok(match feed::floor::<Error>(self.rows)? {
+            Scn::ZERO => last,
+            floor => last.max(VersionId { scn: Scn::from_bits(floor.bits() + 1), ..VersionId::ZERO }),
+        })
     }
 
     fn has_more_after(&self, after: VersionId) -> Result<bool, Error> {
@@ -305,7 +318,7 @@ impl Feed<'_> {
     }
 
     /// The ranges of heads that are covered by their keys alone, in the order of their first keys. They can overlap.
-    fn ranges(&self, subscription: &Subscription) -> Vec<(CollectionId, KeyRange)> {
+    pub(super) fn ranges(&self, subscription: &Subscription) -> Vec<(CollectionId, KeyRange)> {
         let part = |entry: &Entry| Some((self.catalog.collection(&entry.collection)?.id, entry.prefix.clone()));
         let parts: BTreeSet<_> = match (self.selection.and_then(Selection::scopes), subscription) {
             (Some(scopes), _) => {
@@ -577,8 +590,10 @@ impl Feed<'_> {
             withheld,
             echo: None,
         };
+        let writer = Some(&seen.version.origin).filter(|_| has_deltas && head.live && echoes_to.is_some());
+        self.writers.borrow_mut().extend(writer.cloned());
         // Only the newest version is echoed. An earlier batch may have brought the others, and the edge has released those.
-        if has_deltas && head.live && echoes_to == Some(&seen.version.origin) {
+        if writer.is_some() && writer == echoes_to {
             let count = match &document.merge {
                 Some(merge) if is_creation => merge.deltas.len(),
                 _ => read::deltas_of(self.rows, collection, key, head)?.len(),

@@ -16,6 +16,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
+use super::EncodedAnswer;
 use crate::env::executor::compute;
 use crate::node::Node;
 use crate::sync::limits::{
@@ -167,10 +168,14 @@ impl Frames {
     /// Keeps an answer in case the client does not receive all of it. Returns the digest by which it asks for the
     /// rest.
     pub fn keep(&self, answer: &[u8]) -> String {
-        // The encoder's buffer can be twice as large as the answer, so only a copy is kept.
-        let (digest, copy) = (frame::digest(answer), Bytes::copy_from_slice(answer));
-        self.answers.lock().insert(self.key(&digest), copy, answer.len());
+        let digest = frame::digest(answer);
+        self.keep_encoded(&EncodedAnswer { frame: Bytes::copy_from_slice(answer), digest: digest.as_str().into() });
         digest
+    }
+
+    #[doc(hidden)]
+    pub fn keep_encoded(&self, EncodedAnswer { frame, digest }: &EncodedAnswer) {
+        self.answers.lock().insert(self.key(digest), frame.clone(), frame.len());
     }
 
     pub fn answer(&self, digest: &str) -> Option<Bytes> {

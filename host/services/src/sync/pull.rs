@@ -5,24 +5,30 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use serde::Serialize;
 use skerry_api::memory::Reserved;
+use skerry_api::serve::Capacity;
 use skerry_channel::envelope::{AnswerAdditions, AnswerEnvelope, RequestAdditions, Wholeness};
 use skerry_channel::limits::{PULL_BYTES_MIN, PULL_WAIT_MS_MAX};
 use skerry_channel::message::{self, Answer, Pull, Pulled};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::selection::{Scope, Selection};
 use skerry_channel::subscription::Subscription;
-use skerry_model::Scn;
 use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::{Scn, cbor};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::future::FutureExt as _;
 
 use super::SyncService;
+use super::admission::{self, Seat};
 use super::control::control;
+use super::fan_out::{Content, HeldContent, Reply};
 use super::feed::Feed;
-use super::limits::CUT_WAIT_MAX;
+use super::limits::{CUT_WAIT_MAX, SHORT_POLL_MS};
 use super::moment::CutReader;
+use super::narrowed::NarrowedRows;
 use super::read_ahead::ReadAhead;
 use super::selected::BatchError;
 use super::watchers::Skipped;
@@ -39,21 +45,22 @@ use crate::shard::read;
 
 /// The answer to a pull.
 struct Delivery {
+    /// Without the documents, which are in `content`.
     pulled: Pulled,
     /// What the edge shows afterwards. `None` if that stays as it is.
     shows: Option<Wholeness>,
     delay: Option<String>,
-    reserved: Option<Reserved>,
+    content: Option<HeldContent>,
 }
 
 impl From<Pulled> for Delivery {
     fn from(pulled: Pulled) -> Self {
-        Self { pulled, shows: None, delay: None, reserved: None }
+        Self { pulled, shows: None, delay: None, content: None }
     }
 }
 
 /// Which versions a pull reads.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize)]
 enum Versions {
     Newest,
     /// See [`CutReader::read`].
@@ -67,19 +74,40 @@ impl SyncService {
     /// An edge that says what it has shown so far gets its documents as of a cut, and the other additions.
     pub(super) async fn pull(
         &self,
-        pull: Pull,
+        pull: &mut Pull,
         with: &RequestAdditions,
-    ) -> Result<(AnswerEnvelope, Option<Reserved>), Problem> {
-        let replica = pull.replica.clone();
-        let Delivery { pulled, shows, delay, reserved } = self.deliver(pull, with).await?;
-        let Some(shown) = with.shows else { return Ok((Answer::Pulled(pulled).into(), reserved)) };
-        let closed = control(self.node.catalog_shard(), &replica)?.closed;
-        let moved = closed.into_iter().map(|chains| (chains.owner, chains.up_to)).collect();
-        let with = AnswerAdditions { shows: shows.or(Some(shown)), delay, moved, ..AnswerAdditions::default() };
-        Ok((AnswerEnvelope { message: Answer::Pulled(pulled), with }, reserved))
+        seat: &Seat<'_>,
+    ) -> Result<Reply, Problem> {
+        let lacks_room = seat.is_spare && pull.wait_ms > 0;
+        // Only an error makes an older edge pause, but that also ends its pushes.
+        let is_held = with.shows.is_none() && pull.report.as_ref().is_some_and(|report| report.unsent > 0);
+        if lacks_room {
+            pull.wait_ms = if is_held { pull.wait_ms.min(SHORT_POLL_MS) } else { 0 };
+        }
+        let Delivery { pulled, shows, delay, content } = self.deliver(pull, with).await?;
+        let is_current =
+            pulled.too_old.is_empty() && pulled.catalog.is_none() && !pulled.batches.iter().any(|batch| batch.more);
+        let is_sent_away = lacks_room && is_current && !is_held;
+        let Some(shown) = with.shows else {
+            let has_nothing = content.as_ref().is_none_or(|(content, _)| content.is_empty());
+            if is_sent_away && has_nothing {
+                return Err(admission::full(Capacity::of_process().edges));
+            }
+            return Ok(Reply { outline: Answer::Pulled(pulled).into(), content });
+        };
+        let closed = control(self.node.catalog_shard(), &pull.replica)?.closed;
+        let with = AnswerAdditions {
+            shows: shows.or(Some(shown)),
+            delay,
+            moved: closed.into_iter().map(|chains| (chains.owner, chains.up_to)).collect(),
+            crowded: seat.is_crowded,
+            return_ms: is_sent_away.then(|| self.admission.next_return_ms()),
+            ..AnswerAdditions::default()
+        };
+        Ok(Reply { outline: AnswerEnvelope { message: Answer::Pulled(pulled), with }, content })
     }
 
-    async fn deliver(&self, mut pull: Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
+    async fn deliver(&self, pull: &mut Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
         let timeline = self.node.timeline();
         if pull.cursors.len() != self.node.shards().len() {
             let (found, expected) = (pull.cursors.len(), self.node.shards().len());
@@ -104,21 +132,21 @@ impl SyncService {
         if self.went_back(&pull.cursors).await? {
             return Ok(Pulled { went_back: true, ..Pulled::nothing(timeline) }.into());
         }
-        self.catch_up_for(&pull, with.shows).await?;
+        self.catch_up_for(pull, with.shows).await?;
         if let (Some(_), Some(most)) = (&with.selection, with.compare_beyond)
-            && self.has_backlog_beyond(&pull.cursors, most).await?
+            && self.admission.read(Instant::now(), || self.has_backlog_beyond(&pull.cursors, most)).await??
         {
-            return Ok(Pulled { too_old: pull.cursors, ..Pulled::nothing(timeline) }.into());
+            return Ok(Pulled { too_old: pull.cursors.clone(), ..Pulled::nothing(timeline) }.into());
         }
         let cursors = pull.cursors.clone();
-        let mut delivery = self.poll(&mut pull, with).await?;
+        let mut delivery = self.poll(pull, with).await?;
         // Checked after the poll, because its batches may lead past the command. The command itself ends a poll.
         self.admit(&pull.replica)?;
         let too_old = self.before_recopy(&pull.replica, &cursors)?;
         if !too_old.is_empty() {
             return Ok(Pulled { too_old, ..Pulled::nothing(timeline) }.into());
         }
-        begin_at(&mut delivery.pulled, cursors, pull.cursors);
+        begin_at(&mut delivery.pulled, cursors, std::mem::take(&mut pull.cursors));
         Ok(delivery)
     }
 
@@ -138,13 +166,12 @@ impl SyncService {
             let mut progress: Vec<_> = self.node.shards().iter().map(|shard| shard.state.watch()).collect();
             progress.iter_mut().for_each(|progress| drop(progress.borrow_and_update()));
             let watcher = watched.as_ref().filter(|_| !has_moved).map(|scopes| self.watchers.watch(&self.node, scopes));
-            let mut delivery = self.news(pull, with).await?;
+            let mut delivery = Box::pin(self.news(pull, with)).await?;
             let catalog = self.newest_local_catalog();
             delivery.pulled.catalog = (catalog.version > pull.catalog).then(|| catalog.for_edges());
-            let Delivery { pulled: Pulled { batches, too_old, catalog, .. }, shows, delay, .. } = &delivery;
-            let is_news = |batch: &message::Batch| {
-                watcher.is_none() || batch.more || !batch.documents.is_empty() || batch.gone.is_some()
-            };
+            let Delivery { pulled: Pulled { batches, too_old, catalog, .. }, shows, delay, content } = &delivery;
+            let has_documents = content.as_ref().is_some_and(|(content, _)| !content.is_empty());
+            let is_news = |batch: &message::Batch| watcher.is_none() || batch.more || has_documents;
             let is_mended = (with.shows, *shows) == (Some(Wholeness::Pieces), Some(Wholeness::Whole));
             let has_news = batches.iter().any(is_news) || catalog.is_some() || !too_old.is_empty();
             if delay.is_some() && !has_news {
@@ -159,39 +186,41 @@ impl SyncService {
             if batches.is_empty() && !self.unless_ending(self.changes_before(deadline, &mut progress)).await?? {
                 return Ok(Pulled::nothing(self.node.timeline()).into());
             }
-            let Some(watcher) = watcher else { continue };
-            let skipped = self.unless_ending(watcher.hold(deadline)).await?;
-            has_moved = skip_ahead(&mut pull.cursors, batches, skipped);
+            if let Some(watcher) = watcher {
+                let skipped = self.unless_ending(watcher.hold(deadline)).await?;
+                has_moved = skip_ahead(&mut pull.cursors, batches, skipped);
+            }
+            self.admission.wake().await;
         }
     }
 
     /// Reads what this node has applied after the cursors.
     async fn news(&self, pull: &Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
         let shown = with.shows.filter(|_| follows_feeds(pull));
-        if shown != Some(Wholeness::Pieces) && self.has_all(pull)? {
+        if shown != Some(Wholeness::Pieces) && self.has_all(pull).await? {
             return Ok(Pulled::nothing(self.node.timeline()).into());
         }
-        let Some(shown) = shown else { return self.read_reserved(pull, with, Versions::Newest).await };
+        let Some(shown) = shown else { return self.delivery(pull, with, Versions::Newest).await };
         // Before the wait, so that the cut includes the last piece of a link that this catalog calls whole.
         let may_mend =
             shown == Wholeness::Pieces && !has_linked_pieces(&self.newest_local_catalog(), &pull.subscription);
         let delay = self.unless_ending(self.reach_cut()).await?;
         let versions = Versions::OfCut { shown, may_mend: may_mend && delay.is_none() };
-        Ok(Delivery { delay, ..self.read_reserved(pull, with, versions).await? })
+        Ok(Delivery { delay, ..self.delivery(pull, with, versions).await? })
     }
 
     /// Waits for a cut with all that this node has applied. If that takes too long, returns the reason.
     async fn reach_cut(&self) -> Option<String> {
         let shards = self.node.shards();
         let wanted = shards.iter().map(|shard| shard.state.progress().content).fold(Scn::ZERO, Scn::max);
-        let reaching = async {
+        let reach = || async {
             let _turn = self.cutting.acquire().await;
             while self.node.last_cut() < wanted && self.node.await_cut(wanted).await.is_err() {
                 sleep(CUT_PAUSE).await;
             }
         };
         if self.node.last_cut() < wanted {
-            drop(timeout(CUT_WAIT_MAX, reaching).await);
+            drop(timeout(CUT_WAIT_MAX, Box::pin(reach())).await);
         }
         let behind = shards.iter().find(|shard| shard.state.progress().resolved < wanted)?;
         let progress = behind.state.progress();
@@ -217,9 +246,10 @@ impl SyncService {
     }
 
     /// An edge that waits must not delay the end of the node. It asks again, and finds another node.
-    async fn unless_ending<T>(&self, wait: impl Future<Output = T>) -> Result<T, Problem> {
+    fn unless_ending<T>(&self, wait: impl Future<Output = T>) -> impl Future<Output = Result<T, Problem>> {
+        // No async function, whose future would hold `wait` twice.
         let stopping = || Problem::unavailable(Outcome::NotProposed, "this node is stopping: ask another one");
-        self.node.ending().run_until_cancelled(wait).await.ok_or_else(stopping)
+        wait.with_cancellation_token(self.node.ending()).map(move |done| done.ok_or_else(stopping))
     }
 
     /// Whether an edge has received changes that neither this node nor the shard's leader has.
@@ -231,7 +261,7 @@ impl SyncService {
             let is_behind = || shard.state.progress().index < after.ordinal.index;
             if is_behind() {
                 // The edge may have asked another node before, which was ahead of this one.
-                self.node.read_index(shard).await?;
+                Box::pin(self.node.read_index(shard)).await?;
                 if is_behind() {
                     tracing::error!(
                         shard = %shard.id,
@@ -258,7 +288,7 @@ impl SyncService {
         };
         let mut catching_up = Vec::new();
         for (shard, cursor) in self.node.shards().iter().zip(&pull.cursors) {
-            catching_up.extend(needs_all(cursor).then(|| self.node.read_index(shard)));
+            catching_up.extend(needs_all(cursor).then(|| Box::pin(self.node.read_index(shard))));
         }
         futures::future::try_join_all(catching_up).await.map(drop)
     }
@@ -270,21 +300,57 @@ impl SyncService {
     }
 
     /// A quick check whether the edge already has everything that this node has applied.
-    fn has_all(&self, pull: &Pull) -> Result<bool, Problem> {
+    async fn has_all(&self, pull: &Pull) -> Result<bool, Problem> {
         for (shard, cursor) in self.node.shards().iter().zip(&pull.cursors) {
+            let Some(after) = cursor.in_feed() else { return Ok(false) };
             let progress = shard.state.progress();
-            let Position::Feed { after } = cursor.position else { return Ok(false) };
-            let known = self.feed_ends.lock().get(&shard.id).copied();
-            if known.is_some_and(|(index, end)| index == progress.index && end <= after) {
-                continue;
+            let known = {
+                let mut ends = self.feed_ends.lock();
+                let known = ends.entry(shard.id).or_default();
+                if known.0 != progress.index {
+                    *known = (progress.index, Arc::default());
+                }
+                Arc::clone(&known.1)
+            };
+            let (rows, catalog, has_waited) = (shard.state.store(), shard.state.catalog(), !known.initialized());
+            let end = known.get_or_try_init(|| rows.read(move |rows| Feed::new(rows, &catalog, progress).end())).await;
+            if has_waited {
+                self.admission.wake().await;
             }
-            let (rows, catalog) = (shard.state.store(), shard.state.catalog());
-            if !Feed::new(&rows, &catalog, progress).ends_at(after).map_err(|error| storage_problem(&error))? {
+            if after < *end.map_err(|error| storage_problem(&error))? {
                 return Ok(false);
             }
-            self.feed_ends.lock().insert(shard.id, (progress.index, after));
         }
         Ok(true)
+    }
+
+    async fn delivery(&self, pull: &Pull, with: &RequestAdditions, versions: Versions) -> Result<Delivery, Problem> {
+        // Without `..`, so that a new field cannot be forgotten. The cursors have the digest of the subscription.
+        let Pull {
+            replica,
+            cursors,
+            manifests,
+            takes_saved,
+            takes_patches,
+            takes_echoes,
+            takes_compact,
+            subscription: _,
+            catalog: _,
+            wait_ms: _,
+            bytes: _,
+            report: _,
+        } = pull;
+        let takes =
+            (takes_saved, takes_patches, takes_echoes, takes_compact, with.shows.is_some(), with.selection.is_some());
+        let question = manifests.is_empty().then(|| cbor::encode(&(cursors, pull.bytes_target(), takes, versions)));
+        let (content, reserved) =
+            self.read_shared((question, replica), || self.read_reserved(pull, with, versions)).await?;
+        Ok(Delivery {
+            pulled: content.outline.clone(),
+            shows: Some(content.shows),
+            delay: None,
+            content: Some((content, reserved)),
+        })
     }
 
     /// Reserves memory for the answer, then reads it outside of the tokio workers.
@@ -293,7 +359,7 @@ impl SyncService {
         pull: &Pull,
         with: &RequestAdditions,
         versions: Versions,
-    ) -> Result<Delivery, Problem> {
+    ) -> Result<(Content, Reserved), Problem> {
         let mut bytes = pull.bytes_target() + DOCUMENT_BYTES_MAX;
         loop {
             let reserved = self.answers.reserve(bytes).await?;
@@ -301,26 +367,33 @@ impl SyncService {
             let read = compute(self.node.readers(), move || service.read(&pull, &with, versions)).await;
             let failed =
                 || Problem::new(ProblemKind::Internal, "the change feed could not be read: see this node's log");
-            let (delivery, folds) = read.ok_or_else(failed)?.map_err(|BatchError(problem)| problem)?;
+            let (content, folds) = read.ok_or_else(failed)?.map_err(|BatchError(problem)| problem)?;
             for (shard, place, fold) in folds {
                 self.documents.save_fold(&shard, &place, Some(fold)).await;
             }
-            let found = message::content_bytes(&delivery.pulled.batches);
-            if found <= bytes {
-                return Ok(Delivery { reserved: Some(reserved), ..delivery });
+            if content.bytes <= bytes {
+                return Ok((content, reserved));
             }
             // A single document with a long history can exceed the target size, so reserve as much as was found.
-            bytes = found;
+            bytes = content.bytes;
         }
     }
 
     /// Also returns folds to store.
-    fn read(&self, pull: &Pull, with: &RequestAdditions, versions: Versions) -> Result<(Delivery, Folds), BatchError> {
+    fn read(&self, pull: &Pull, with: &RequestAdditions, versions: Versions) -> Result<(Content, Folds), BatchError> {
         let shards = self.node.shards();
         // The progress before the catalogs and the rows. Newer rows are left for the next batch.
         let progress: Vec<_> = shards.iter().map(|shard| shard.state.progress()).collect();
         let stores: Vec<_> = shards.iter().map(|shard| (shard.state.catalog(), shard.state.store())).collect();
-        let rows: Vec<_> = stores.iter().map(|(catalog, rows)| (catalog, ReadAhead::new(rows))).collect();
+        let (cut, mut narrowed) =
+            (progress.iter().map(|progress| progress.resolved).min().unwrap_or(Scn::ZERO), Vec::new());
+        for (((catalog, rows), progress), cursor) in stores.iter().zip(&progress).zip(&pull.cursors) {
+            narrowed.push((
+                catalog,
+                NarrowedRows::new(&Feed::new(rows, catalog, *progress), &pull.subscription, cursor.in_feed(), cut)?,
+            ));
+        }
+        let rows: Vec<_> = narrowed.iter().map(|(catalog, rows)| (catalog, ReadAhead::new(rows))).collect();
         let mut feeds = Vec::new();
         for ((catalog, rows), progress) in rows.iter().zip(progress) {
             let feed = Feed::new(rows, catalog, progress).for_pull(pull).selecting(with.selection.as_deref());
@@ -336,13 +409,14 @@ impl SyncService {
             too_old.extend((!feed.reaches(cursor)?).then(|| cursor.clone()));
         }
         batches.retain(|batch| !too_old.contains(&batch.from));
-        let shows = Some(if too_old.is_empty() { shows } else { Wholeness::Pieces });
+        let shows = if too_old.is_empty() { shows } else { Wholeness::Pieces };
+        let writers = feeds.iter().flat_map(|feed| feed.writers.take()).collect();
         let mut folds = Folds::new();
         for (shard, feed) in shards.iter().zip(feeds) {
             folds.extend(feed.into_folds().into_iter().map(|(place, fold)| (Arc::clone(shard), place, fold)));
         }
         let pulled = Pulled { batches, too_old, ..Pulled::nothing(self.node.timeline()) };
-        Ok((Delivery { shows, ..pulled.into() }, folds))
+        Ok((Content::new(pulled, shows, writers), folds))
     }
 
     /// Reads each shard by itself, until the answer is full.

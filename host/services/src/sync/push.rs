@@ -111,7 +111,7 @@ impl SyncService {
             Judgement::Answer(answer) => answer,
         };
         self.node.local_read_index(shard).await?;
-        Ok(Admission::Answer(self.completed(shard, push, answer)?))
+        Ok(Admission::Answer(self.completed(shard, push, answer).await?))
     }
 
     async fn attempt_push(
@@ -148,7 +148,7 @@ impl SyncService {
         let Proposed::Installed(_) = attempt.propose(evaluation.documents, evaluation.working_documents).await? else {
             return Ok(PushStep::Stale);
         };
-        Ok(PushStep::Answered(self.completed(shard, push, answer)?))
+        Ok(PushStep::Answered(self.completed(shard, push, answer).await?))
     }
 
     /// Latches the documents of a batch and judges their changes, group by group.
@@ -203,7 +203,7 @@ impl SyncService {
             Ok(evaluation) => evaluation,
             Err(0) => {
                 self.node.local_read_index(shard).await?;
-                let answer = self.completed(shard, push, Pushed::EpochEnded { published: None })?;
+                let answer = self.completed(shard, push, Pushed::EpochEnded { published: None }).await?;
                 return Ok(Break(PushStep::Answered(answer)));
             }
             Err(ended) => return Ok(Break(PushStep::OnlyFirst(ended))),
@@ -281,12 +281,18 @@ impl SyncService {
         attempt.evaluate(permit, job).await?
     }
 
-    pub(super) fn completed(&self, shard: &Shard, push: &Push, mut answer: Pushed) -> Result<Pushed, Problem> {
+    pub(super) async fn completed(&self, shard: &Shard, push: &Push, mut answer: Pushed) -> Result<Pushed, Problem> {
         if let Pushed::Judged { takes_ahead, .. } = &mut answer {
             // An older node would not notice that a batch was sent ahead.
             *takes_ahead = shard.state.catalog().format >= Format::LIGHT && self.pipelines.has_room();
         }
-        read::completed(&shard.state.store(), &push.replica, answer).map_err(|error| storage_problem(&error))
+        let replica = push.replica.clone();
+        shard
+            .state
+            .store()
+            .read(move |rows| read::completed(rows, &replica, answer))
+            .await
+            .map_err(|error| storage_problem(&error))
     }
 
     /// The error for an edge that uses the name of another one, recognised by its secret. `None` if the name is free or

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
-use skerry_channel::envelope::{self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, RIGHTS_CHANGED, RequestEnvelope};
+use skerry_api::serve::Capacity;
+use skerry_channel::envelope::{
+    self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, NAMED_NODES_MAX, RIGHTS_CHANGED, RequestAdditions,
+    RequestEnvelope,
+};
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
     self, Answer, Catalog, ChainProgress, Hello, LinkedRestore, Lookup, NAME_TAKEN, OLDEST_PROTOCOL, Pull, Pulled,
@@ -13,18 +17,21 @@ use skerry_channel::message::{
 };
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::push::sender::Confirmed;
+use skerry_store::OrderedStore as _;
 
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CatalogVersion, Origin};
 
 use super::SyncService;
+use super::admission::{Seat, turns_for};
+use super::fan_out::Reply;
 use super::moves::Arrival;
 use super::reissue::may_get_originals;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
-use crate::shard::keys::edge;
+use crate::shard::keys::{edge, edge_control, reapplied, watermark};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
@@ -42,97 +49,134 @@ impl SyncService {
         request: message::Request,
         sender: &Principal,
     ) -> Result<(Answer, Option<Reserved>), Problem> {
-        let (answer, reserved) = self.sync_envelope(request.into(), sender).await?;
+        let (answer, reserved) = self.reply(Box::new(request.into()), sender).await?.into_whole();
         Ok((answer.message, reserved))
     }
 
-    /// Like [`Self::sync`], with the additions of the messages.
+    /// Like [`Self::sync`], with the additions of the messages. This future is the memory of a waiting edge, so all else is boxed.
     #[doc(hidden)]
-    pub async fn sync_envelope(
-        &self,
-        RequestEnvelope { message: request, with }: RequestEnvelope,
-        sender: &Principal,
-    ) -> Result<(AnswerEnvelope, Option<Reserved>), Problem> {
-        let replica = match &request {
+    pub async fn reply(&self, mut request: Box<RequestEnvelope>, sender: &Principal) -> Result<Reply, Problem> {
+        let replica = match &request.message {
             message::Request::Hello(Hello { replica, .. })
             | message::Request::Push(Push { replica, .. })
             | message::Request::Pull(Pull { replica, .. })
             | message::Request::Lookup(Lookup { replica, .. }) => replica,
             message::Request::JointPush(joint) => joint.check().map(|()| &joint.parts[0].replica)?,
         };
+        self.prefetch(replica).await;
         self.check_name(replica, sender)?;
         if let Some(user) = sender.user() {
-            self.check_user(&request, replica, user)?;
+            self.check_user(&request.message, replica, user)?;
         }
         if *replica == Origin::core() {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
-        let answer = match request {
-            message::Request::Lookup(lookup) => Answer::Contained(self.look_up(lookup, &sender.rights).await?),
+        let seat = self.admission.seat(&request.message, Capacity::of_process().edges)?;
+        let RequestEnvelope { message, with } = &mut *request;
+        match message {
             message::Request::Hello(hello) => {
-                let welcome = self.welcome_edge(&hello, sender).await?.into();
-                return Ok((
-                    if hello.protocol >= envelope::PROTOCOL { self.with_rules(welcome, sender) } else { welcome },
-                    None,
-                ));
-            }
-            message::Request::Push(push) => self.push(push, sender).await?,
-            message::Request::JointPush(joint) => {
-                joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
-                Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?)
-            }
-            message::Request::Pull(pull) if let Some(report) = with.work.clone() => {
-                let fates = Box::pin(self.take_report(report, pull.replica, sender)).await?;
-                let with = AnswerAdditions { fates, ..AnswerAdditions::default() };
-                return Ok((
-                    AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with },
-                    None,
-                ));
-            }
-            message::Request::Pull(pull) if let Some(inquiry) = with.inquiry.clone() => {
-                let with = Box::pin(self.answer_inquiry(inquiry, &pull.replica, Arc::clone(&sender.rights))).await?;
-                return Ok((
-                    AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with },
-                    None,
-                ));
-            }
-            message::Request::Pull(_) if with.rights.is_some_and(|known| known != sender.rights.digest()) => {
-                let detail = format!("the rights of {sender} have changed");
-                Answer::Refused(Refusal { kind: RIGHTS_CHANGED.to_owned(), detail })
-            }
-            message::Request::Pull(mut pull) => {
-                self.admit(&pull.replica)?;
-                let missing = match &with.selection {
-                    Some(selection) => {
-                        pull.subscription = selection.keys();
-                        sender.rights.missing_in(selection)
-                    }
-                    None => sender.rights.missing_for(&pull.subscription).map(|right| right.to_string()),
-                };
-                if let Some(missing) = missing {
-                    return Err(sender.lacks(&missing));
+                self.admission.enter().await?;
+                let mut welcome = Box::pin(self.welcome_edge(hello, sender)).await?.into();
+                if hello.protocol >= envelope::PROTOCOL {
+                    self.add_to_catalog(&mut welcome, &hello.replica, sender);
                 }
-                if !sender.rights.concern(None) {
-                    // Then no catalog is newer.
-                    pull.catalog = CatalogVersion::new(u64::MAX);
-                }
-                self.note_contact(&pull, &with);
-                let (pulled, reserved) = self.pull(pull, &with).await?;
-                return Ok((if with.shows.is_some() { self.with_rules(pulled, sender) } else { pulled }, reserved));
+                Ok(welcome.into())
             }
-        };
-        Ok((answer.into(), None))
+            message::Request::Pull(pull) if with.work.is_none() && with.inquiry.is_none() => {
+                self.answer_pull(pull, with, sender, &seat).await
+            }
+            _ => self
+                .admission
+                .write(turns_for(message), || self.answer_in_turn(*request, sender))
+                .await?
+                .map(Reply::from),
+        }
     }
 
-    /// Adds the write rules to an answer that has a catalog. They are at least as new as that.
-    fn with_rules(&self, mut answer: AnswerEnvelope, sender: &Principal) -> AnswerEnvelope {
+    /// Reads the rows about an edge that its requests are checked against.
+    async fn prefetch(&self, replica: &Origin) {
+        for shard in self.node.shards() {
+            let mut keys = vec![edge_control::key(replica), watermark::key(replica), reapplied::key(replica)];
+            keys.extend((shard.id == self.node.catalog_shard().id).then(|| edge::key(replica)));
+            shard.state.store().prefetch(keys).await;
+        }
+    }
+
+    async fn answer_in_turn(
+        &self,
+        RequestEnvelope { message, with }: RequestEnvelope,
+        sender: &Principal,
+    ) -> Result<AnswerEnvelope, Problem> {
+        let only = |with| AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with };
+        Ok(match (message, with.work, with.inquiry) {
+            (message::Request::Lookup(lookup), ..) => {
+                Answer::Contained(self.look_up(lookup, &sender.rights).await?).into()
+            }
+            (message::Request::Push(push), ..) => self.push(push, sender).await?.into(),
+            (message::Request::JointPush(joint), ..) => {
+                joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
+                Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?).into()
+            }
+            (message::Request::Pull(pull), Some(report), _) => {
+                let fates = Box::pin(self.take_report(report, pull.replica, sender)).await?;
+                only(AnswerAdditions { fates, ..AnswerAdditions::default() })
+            }
+            (message::Request::Pull(pull), None, Some(inquiry)) => {
+                only(Box::pin(self.answer_inquiry(inquiry, &pull.replica, Arc::clone(&sender.rights))).await?)
+            }
+            (message::Request::Hello(_) | message::Request::Pull(_), ..) => {
+                unreachable!("hellos and pulls have turns of their own")
+            }
+        })
+    }
+
+    async fn answer_pull(
+        &self,
+        pull: &mut Pull,
+        with: &RequestAdditions,
+        sender: &Principal,
+        seat: &Seat<'_>,
+    ) -> Result<Reply, Problem> {
+        if with.rights.is_some_and(|known| known != sender.rights.digest()) {
+            let refusal =
+                Refusal { kind: RIGHTS_CHANGED.to_owned(), detail: format!("the rights of {sender} have changed") };
+            return Ok(AnswerEnvelope::from(Answer::Refused(refusal)).into());
+        }
+        self.admit(&pull.replica)?;
+        let missing = match &with.selection {
+            Some(selection) => {
+                pull.subscription = selection.keys();
+                sender.rights.missing_in(selection)
+            }
+            None => sender.rights.missing_for(&pull.subscription).map(|right| right.to_string()),
+        };
+        if let Some(missing) = missing {
+            return Err(sender.lacks(&missing));
+        }
+        if !sender.rights.concern(None) {
+            // Then no catalog is newer.
+            pull.catalog = CatalogVersion::new(u64::MAX);
+        }
+        self.note_contact(pull, with);
+        let mut reply = self.pull(pull, with, seat).await?;
+        if with.shows.is_some() {
+            self.add_to_catalog(&mut reply.outline, &pull.replica, sender);
+        }
+        Ok(reply)
+    }
+
+    /// Adds the write rules and the nodes to an answer that has a catalog. They are at least as new as that.
+    fn add_to_catalog(&self, answer: &mut AnswerEnvelope, edge: &Origin, sender: &Principal) {
         let has_catalog =
             matches!(answer.message, Answer::Welcome(_) | Answer::Pulled(Pulled { catalog: Some(_), .. }));
         if has_catalog && sender.rights.concern(None) {
             answer.with.rules = self.newest_local_catalog().rules_for_edge(|| sender.signature());
+            // Rendezvous hashing: a new node takes an equal part of the edges of each other node, and no further edge moves.
+            let mut nodes = Vec::from_iter(self.node.members_now());
+            nodes.sort_by_cached_key(|(node, _)| *blake3::hash(format!("{node} {edge}").as_bytes()).as_bytes());
+            answer.with.nodes = nodes.into_iter().map(|(_, address)| address.http).take(NAMED_NODES_MAX).collect();
         }
-        answer
     }
 
     /// Checks that an edge sends requests only under its own name. A copy of its folder may use the name with four digits
@@ -145,7 +189,7 @@ impl SyncService {
             Proof::Operator | Proof::Session { token: None, .. } | Proof::Nothing => return Ok(()),
         };
         let is_enrolled = |name: &Origin| {
-            let row = self.node.catalog_shard().state.store().get(&edge::key(name)).map_err(read::Error::from);
+            let row = self.node.catalog_shard().state.store().get_hot(&edge::key(name)).map_err(read::Error::from);
             row.map(|row| row.is_some()).map_err(|error| storage_problem(&error))
         };
         let may_use = match (signer, replica.copied_from()) {

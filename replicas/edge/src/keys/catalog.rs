@@ -1,12 +1,14 @@
-//! The core's latest catalog: its collections and active plugins. One row, and one more if it has write rules.
+//! The core's latest catalog: its collections and active plugins. One row, and one each for its write rules and its nodes.
 
 use skerry_channel::envelope::Rules;
 use skerry_channel::message::Catalog;
 
 use super::{RowKind, Rows};
+use crate::placement::KnownNodes;
 
 pub(crate) const ROWS: Rows<(), Catalog> = Rows::new(RowKind::Catalog, "catalog");
 pub(crate) const RULES: Rows<(), Rules> = Rows::new(RowKind::Rules, "write rules");
+pub(crate) const NODES: Rows<(), KnownNodes> = Rows::new(RowKind::Nodes, "core nodes");
 
 #[cfg(test)]
 mod tests {

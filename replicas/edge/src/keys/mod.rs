@@ -60,6 +60,7 @@ enum RowKind {
     Tally = 0x04,
     Subscription = 0x05,
     Rules = 0x06,
+    Nodes = 0x07,
     Plugin = 0x10,
     Cursor = 0x20,
     Heard = 0x21,

@@ -12,9 +12,10 @@ use skerry_channel::mistake::FurtherMistake;
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::ShardId;
 
-use super::{Error, Exchange};
+use super::{Error, Exchange, learn_nodes};
 use crate::keys::DocumentId;
 use crate::limits;
+use crate::placement::NodeLoad;
 use crate::replica::{Counts, Installed, Replica};
 
 /// How much of the answer to a pull was installed.
@@ -37,6 +38,7 @@ pub(crate) struct Round {
     ends: Option<Vec<Cursor>>,
     /// Whether an answer had news, or documents are still joining the subscription.
     has_news: bool,
+    pub(crate) load: NodeLoad,
 }
 
 struct Question {
@@ -85,6 +87,7 @@ impl Exchange {
             return Ok(Round { has_news: true, ..round });
         };
         loop {
+            round.load = NodeLoad { is_crowded: delivery.with.crowded, return_ms: delivery.with.return_ms };
             let is_delayed = delivery.with.delay.is_some();
             round.ends = feed_ends(&question.pull, &delivery.message).filter(|_| !is_delayed);
             // While a new part of the subscription is copied, two feeds take turns, and nothing is requested ahead.
@@ -195,6 +198,7 @@ impl Exchange {
         if let Some(catalog) = &catalog {
             self.fetch_replacements(catalog.clone()).await?;
         }
+        let core = self.core.clone();
         let taking = self.owner.run(move |replica| {
             if replica.doubts_core() {
                 return Ok(None);
@@ -203,6 +207,7 @@ impl Exchange {
             let taken = replica.pulled(timeline, catalog, &too_old)?;
             if let Some(version) = version.filter(|_| taken) {
                 replica.take_rules(version, with.rules);
+                learn_nodes(&core, replica, &with.nodes);
             }
             Ok(Some((taken, replica.missing_components())))
         });
@@ -260,7 +265,7 @@ impl Exchange {
         loop {
             // While documents join the subscription, a pull reads only one of two feeds.
             let is_joining = self.owner.counts().borrow().joining;
-            let Round { from, ends, has_news } = self.pull(0).await?;
+            let Round { from, ends, has_news, .. } = self.pull(0).await?;
             let all = |goal: &[Cursor], holds: fn(&Cursor, &Cursor) -> bool| {
                 from.iter().zip(goal).all(|(from, end)| holds(from, end))
             };

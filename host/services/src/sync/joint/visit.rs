@@ -133,7 +133,7 @@ impl SyncService {
         let in_doubt = |problem: Problem| Problem::unavailable(Outcome::Unknown, problem.detail);
         Ok(match logged {
             Logged::Prepared(attempt, scn, _) => PartReply::Prepared(attempt, scn),
-            Logged::Committed => PartReply::Committed(self.completed(shard, push, judged).map_err(in_doubt)?),
+            Logged::Committed => PartReply::Committed(self.completed(shard, push, judged).await.map_err(in_doubt)?),
             _ => PartReply::Busy,
         })
     }

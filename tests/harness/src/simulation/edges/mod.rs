@@ -378,8 +378,8 @@ async fn all_stranded(edge: &skerry_edge::Edge) -> Option<Vec<StrandedChange>> {
 /// A node's answer to a frame, as its HTTP route gives it.
 async fn answer(service: &SyncService, request: &[u8]) -> Result<Bytes, Problem> {
     let request = frame::decode(request).map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()))?;
-    let (answer, _) = service.sync_envelope(request, &Principal::local_operator()).await?;
-    frame::encode(&answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))
+    let reply = service.reply(request, &Principal::local_operator()).await?;
+    Ok(service.encode(reply).await?.0.frame)
 }
 
 fn name(at: &Address) -> String {

@@ -81,7 +81,7 @@ pub(super) async fn answer(
     count_whole_pulls(&request.message, &company);
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
     // A simulated node reads and answers without a pause, unless it stores a fold.
-    let (answer, _) = tokio::task::unconstrained(sync.sync_envelope(request, &sender)).await?;
+    let (answer, _) = tokio::task::unconstrained(sync.reply(Box::new(request), &sender)).await?.into_whole();
     let mut wrong = format!("{answer:?}").contains(SECRET).then(|| "heard of a secret job".to_owned());
     if let Answer::Pulled(pulled) = &answer.message {
         let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);

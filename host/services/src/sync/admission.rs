@@ -1,0 +1,197 @@
+//! Admission control. After an outage all edges return at once, and one write can wake them all.
+//!
+//! Each request in progress has a *seat*, which stands for its connection and its memory. Its work waits for a *turn*, in the order
+//! of arrival, so the node's other queues stay short. Only a few hellos wait among that work. So further edges come in as fast as the
+//! earlier ones finish, and wait where it costs least.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
+use skerry_channel::message::{Push, Request};
+use skerry_model::problem::{Problem, ProblemKind};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::limits::{
+    CHANGES_PER_TURN, CROWDED_EDGES_MIN, HELLO_TURNS, PUSH_TURNS, READ_TURNS, RETURN_AFTER, RETURN_SPACING, SEAT_BYTES,
+    TURN_MAX, TURN_WAIT_MAX, TURNS_PER_PUSH_MAX, WAKE_TURNS,
+};
+
+/// A full node has one spare seat in this many, for requests that do not wait for changes. Hellos get half of them.
+const SPARE_ONE_IN: usize = 16;
+
+pub(super) struct AdmissionControl {
+    seats: AtomicUsize,
+    pushes: Semaphore,
+    reads: Semaphore,
+    hellos: Semaphore,
+    wakes: Semaphore,
+    /// When the last edge returns that found no room.
+    last_return: Mutex<Option<Instant>>,
+}
+
+impl Default for AdmissionControl {
+    fn default() -> Self {
+        let [pushes, reads, hellos, wakes] =
+            [PUSH_TURNS as usize, READ_TURNS as usize, HELLO_TURNS, WAKE_TURNS].map(Semaphore::new);
+        Self { seats: AtomicUsize::new(0), pushes, reads, hellos, wakes, last_return: Mutex::default() }
+    }
+}
+
+pub(super) struct Seat<'a> {
+    seats: &'a AtomicUsize,
+    count: usize,
+    pub(super) is_spare: bool,
+    pub(super) is_crowded: bool,
+}
+
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        self.seats.fetch_sub(self.count, Relaxed);
+    }
+}
+
+impl AdmissionControl {
+    pub(super) fn seats(&self) -> usize {
+        self.seats.load(Relaxed)
+    }
+
+    /// At a node that has room for this many waiting `edges`.
+    pub(super) fn seat(&self, request: &Request, edges: usize) -> Result<Seat<'_>, Problem> {
+        // Large frames have a limit of their own.
+        let count = 1 + changes_in(request).map(Bytes::len).sum::<usize>().min(LARGE_REQUEST_BYTES_MIN) / SEAT_BYTES;
+        let taken = self.seats.fetch_add(count, Relaxed);
+        let seat = Seat { seats: &self.seats, count, is_spare: taken >= edges, is_crowded: taken >= CROWDED_EDGES_MIN };
+        let spare = edges.div_ceil(if matches!(request, Request::Hello(_)) { 2 * SPARE_ONE_IN } else { SPARE_ONE_IN });
+        if taken < edges + spare { Ok(seat) } else { Err(full(edges)) }
+    }
+
+    /// Waits behind the pushes and reads that wait now.
+    pub(super) async fn enter(&self) -> Result<(), Problem> {
+        let entering = async {
+            let _turn = self.hellos.acquire().await;
+            drop(self.pushes.acquire().await);
+            drop(self.reads.acquire().await);
+            self.wake().await;
+        };
+        timeout(TURN_WAIT_MAX, entering).await.map_err(|_| busy())
+    }
+
+    /// Runs a request that may write, with the [`turns_for`] it.
+    pub(super) async fn write<F: Future>(&self, turns: u32, work: impl FnOnce() -> F) -> Result<F::Output, Problem> {
+        in_turn((&self.pushes, turns), Instant::now(), work).await
+    }
+
+    pub(super) async fn read<F: Future>(
+        &self,
+        waits_since: Instant,
+        work: impl FnOnce() -> F,
+    ) -> Result<F::Output, Problem> {
+        in_turn((&self.reads, 1), waits_since, work).await
+    }
+
+    /// Lets other tasks run between those that one event has woken.
+    pub(super) async fn wake(&self) {
+        if self.seats() > WAKE_TURNS {
+            let _turn = self.wakes.acquire().await;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Gives each edge that finds no room a time of its own, in milliseconds from now.
+    pub(super) fn next_return_ms(&self) -> u32 {
+        let (now, mut last, (earliest, latest)) = (Instant::now(), self.last_return.lock(), RETURN_AFTER);
+        let pause = (last.unwrap_or(now) + RETURN_SPACING).saturating_duration_since(now).clamp(earliest, latest);
+        *last = Some(now + pause);
+        u32::try_from(pause.as_millis()).expect("it is a few minutes")
+    }
+}
+
+/// `work` makes its future only in its turn, because that takes tens of kilobytes.
+async fn in_turn<F: Future>(
+    (turns, count): (&Semaphore, u32),
+    waits_since: Instant,
+    work: impl FnOnce() -> F,
+) -> Result<F::Output, Problem> {
+    let deadline = Some(waits_since + TURN_WAIT_MAX).filter(|deadline| Instant::now() < *deadline).ok_or_else(busy)?;
+    let turn = timeout_at(deadline, turns.acquire_many(count)).await.map_err(|_| busy())?;
+    let mut work = Box::pin(work());
+    if let Ok(done) = timeout(TURN_MAX, &mut work).await {
+        return Ok(done);
+    }
+    drop(turn);
+    Ok(work.await)
+}
+
+pub(super) fn turns_for(request: &Request) -> u32 {
+    u32::try_from(1 + changes_in(request).count() / CHANGES_PER_TURN).unwrap_or(u32::MAX).min(TURNS_PER_PUSH_MAX)
+}
+
+fn changes_in(request: &Request) -> impl Iterator<Item = &Bytes> {
+    let pushes: &[Push] = match request {
+        Request::Push(push) => std::slice::from_ref(push),
+        Request::JointPush(joint) => &joint.parts,
+        Request::Hello(_) | Request::Pull(_) | Request::Lookup(_) => &[],
+    };
+    pushes.iter().flat_map(|push| &push.changes)
+}
+
+pub(super) fn full(edges: usize) -> Problem {
+    let detail = format!(
+        "this node serves {edges} edges, the limit of its --memory or its open files: ask another node, or try again"
+    );
+    Problem::new(ProblemKind::Overloaded, detail)
+}
+
+fn busy() -> Problem {
+    Problem::new(ProblemKind::Overloaded, "many edges are syncing with this node at once: try again")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(100);
+
+    /// When each of these pushes begins, if each takes a quarter of the turns for this time.
+    async fn beginnings(control: &AdmissionControl, pushes: usize, time: Duration) -> Vec<Option<Duration>> {
+        let began = Instant::now();
+        let work = async || {
+            let waited = began.elapsed();
+            sleep(time).await;
+            waited
+        };
+        join_all((0..pushes).map(async |_| control.write(TURNS_PER_PUSH_MAX, work).await.ok())).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pushes_take_turns_in_order_and_a_hello_waits_behind_them() {
+        let (control, began) = (AdmissionControl::default(), Instant::now());
+        let hello = async { control.enter().await.map(|()| began.elapsed()) };
+        let (pushes, hello) = tokio::join!(beginnings(&control, 9, STEP), hello);
+        assert_eq!(pushes, [0, 0, 0, 0, 1, 1, 1, 1, 2].map(|steps| Some(STEP * steps)));
+        assert_eq!(hello, Ok(2 * STEP));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stuck_pushes_give_up_their_turns_and_nobody_waits_for_ever() {
+        let pushes = beginnings(&AdmissionControl::default(), 120, 10 * TURN_WAIT_MAX).await;
+        assert_eq!((pushes[4], pushes[119]), (Some(TURN_MAX), None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn edges_without_room_return_one_after_another() {
+        let control = AdmissionControl::default();
+        let returns: Vec<_> = (0..40_000).map(|_| control.next_return_ms()).collect();
+        assert_eq!([0, 1, 100, 39_999].map(|at| returns[at]), [5_000, 5_010, 6_000, 300_000]);
+        sleep(RETURN_AFTER.1).await;
+        assert_eq!(control.next_return_ms(), 5_000);
+    }
+}

@@ -1,0 +1,133 @@
+//! Decides which node of the core an edge uses. The edge stays where it is, until that node is crowded or full. From a crowded node it
+//! goes to its *assigned* one, which the core names first. From a full one it goes to the next, and pauses if all are full.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{REBALANCE_PAUSE_MAX, REBALANCE_PAUSE_MIN, RETURN_PAUSE_MAX};
+
+/// A web page may reach only the origins that its author has allowed.
+pub(crate) const LEARNS_NODES: bool = !cfg!(target_family = "wasm");
+
+/// Base URLs of the core.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownNodes {
+    /// From the options of the edge.
+    pub(crate) given: Vec<String>,
+    /// From the core, the assigned node first.
+    pub(crate) named: Vec<String>,
+}
+
+impl KnownNodes {
+    /// Takes the nodes that the core names. Returns whether anything has changed.
+    pub(crate) fn learn(&mut self, mut named: Vec<String>) -> bool {
+        // The credential must not leave TLS.
+        let is_secure = |url: &String| url.starts_with("https:");
+        named.retain(|url| is_secure(url) || !self.given.iter().any(is_secure));
+        // Otherwise the edge is behind a proxy, and the addresses mean nothing here.
+        let is_direct = self.all().any(|known| named.contains(known));
+        is_direct && std::mem::replace(&mut self.named, named) != self.named
+    }
+
+    /// The order in which the nodes are asked.
+    pub(crate) fn beginning_with(&self, first: &str) -> Vec<String> {
+        let mut urls = Vec::new();
+        for url in self.all().filter(|url| *url == first).chain(self.all()) {
+            urls.extend((!urls.contains(url)).then(|| url.clone()));
+        }
+        urls
+    }
+
+    fn all(&self) -> impl Iterator<Item = &String> {
+        self.named.iter().chain(&self.given)
+    }
+}
+
+/// What a node has said in its answer to a pull.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct NodeLoad {
+    pub(crate) is_crowded: bool,
+    /// Only from a full node.
+    pub(crate) return_ms: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PlacementStep {
+    Stay,
+    GoToAssigned,
+    GoToNext,
+    Pause(Duration),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Placement {
+    /// The full nodes since the last pause.
+    full: usize,
+    /// When the edge may go to its assigned node again. That one may be down or full, so the pause grows.
+    rebalance_at: Duration,
+    pause: Duration,
+}
+
+impl Placement {
+    /// `is_elsewhere` if the edge has an assigned node, and the answer came from another one of its `nodes`.
+    pub(crate) fn step(
+        &mut self,
+        load: NodeLoad,
+        (nodes, is_elsewhere): (usize, bool),
+        now: Duration,
+    ) -> PlacementStep {
+        if let Some(return_ms) = load.return_ms {
+            self.full = (self.full + 1) % nodes;
+            let pause = Duration::from_millis(return_ms.into()).min(RETURN_PAUSE_MAX);
+            return if self.full == 0 { PlacementStep::Pause(pause) } else { PlacementStep::GoToNext };
+        }
+        self.full = 0;
+        if !is_elsewhere {
+            *self = Self::default();
+        } else if load.is_crowded && now >= self.rebalance_at {
+            self.pause = (2 * self.pause).clamp(REBALANCE_PAUSE_MIN, REBALANCE_PAUSE_MAX);
+            self.rebalance_at = now + self.pause;
+            return PlacementStep::GoToAssigned;
+        }
+        PlacementStep::Stay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PlacementStep::{GoToAssigned, GoToNext, Pause, Stay};
+    use super::*;
+
+    fn urls(list: &str) -> Vec<String> {
+        list.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn nodes_are_learnt_only_on_a_direct_line_and_never_without_tls() {
+        let mut nodes = KnownNodes { given: urls("https://b"), named: Vec::new() };
+        assert!(!nodes.learn(urls("https://10.0.0.1 https://10.0.0.2")));
+        assert!(nodes.learn(urls("https://c http://d https://b https://a")));
+        assert_eq!(nodes.beginning_with("https://a"), urls("https://a https://c https://b"));
+        assert!(nodes.learn(urls("https://e https://c")));
+        assert!(!nodes.learn(urls("https://e https://c")));
+        assert_eq!(nodes.beginning_with("https://a"), urls("https://e https://c https://b"));
+    }
+
+    #[test]
+    fn an_assigned_node_that_is_down_is_tried_less_and_less() {
+        let (mut placement, crowded) = (Placement::default(), NodeLoad { is_crowded: true, return_ms: None });
+        assert_eq!(placement.step(NodeLoad::default(), (3, true), Duration::ZERO), Stay);
+        assert_eq!(placement.step(crowded, (3, false), Duration::ZERO), Stay);
+        let tries =
+            (0..2_500).filter(|now| placement.step(crowded, (3, true), Duration::from_secs(*now)) == GoToAssigned);
+        assert_eq!(Vec::from_iter(tries), [0, 30, 90, 210, 450, 930, 1_530, 2_130]);
+    }
+
+    #[test]
+    fn an_edge_pauses_only_when_all_nodes_are_full() {
+        let (mut placement, full) = (Placement::default(), NodeLoad { is_crowded: true, return_ms: Some(u32::MAX) });
+        let steps = [(); 4].map(|()| placement.step(full, (3, true), Duration::ZERO));
+        assert_eq!(steps, [GoToNext, GoToNext, Pause(RETURN_PAUSE_MAX), GoToNext]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Many edges at one cluster: shared deliveries, full nodes, the return after an outage, and spreading.
+
+use std::process::Command;
+
+use serde_json::json;
+use skerry_channel::subscription::Subscription;
+use skerry_tests::crowd::{Crowd, ORDERS_PER_SHIFT, check_orders, prices_and_orders_of};
+use skerry_tests::processes::{Cluster, Edge, metric, until};
+
+use super::requests::{BINARIES, create, read, sync_status, write};
+
+fn start(nodes: usize, shards: u16) -> Cluster {
+    let cluster = Cluster::start(BINARIES, nodes, shards);
+    ["prices", "orders"].into_iter().for_each(|name| create(&cluster.url(0), name, "lww"));
+    cluster
+}
+
+fn until_held(crowd: &Crowd, documents: usize) {
+    let what = std::fmt::from_fn(|f| write!(f, "{documents} documents, and not {}", crowd.documents()));
+    until(what, || (crowd.unsent() == 0 && crowd.documents() == documents).then_some(()));
+}
+
+fn until_waiting(url: &str, edges: usize) {
+    until("the edges to wait", || (metric(url, "skerry_sync_edges") >= edges as f64).then_some(()));
+}
+
+/// Leaves node 1 room for so few edges that a test can fill it. Returns their number.
+fn shrink(cluster: &Cluster) -> usize {
+    let limit = ["--pid", &cluster.process_id(0).to_string(), "--nofile=640"];
+    assert!(Command::new("prlimit").args(limit).status().unwrap().success());
+    assert_eq!(metric(&cluster.url(0), "skerry_sync_edges_limit"), 143.0);
+    143
+}
+
+#[test]
+fn a_write_is_read_and_encoded_once_for_each_protocol() {
+    const EDGES: usize = 60;
+    let cluster = start(1, 1);
+    let (core, crowd) = (cluster.url(0), Crowd::start(&cluster.urls(), EDGES, |_| Subscription::All));
+    let deliver = |count: usize| {
+        assert_eq!(
+            write(&core, "PUT", "prices", &count.to_string(), &json!({ "text": "x".repeat(1 << (3 * count)) })),
+            201
+        );
+        until_held(&crowd, count * EDGES);
+        ["reads", "encodings"].map(|name| metric(&core, &format!("skerry_sync_{name}_total")))
+    };
+    let counts = [1, 2, 3, 4, 5].map(deliver);
+    for at in [0, 1] {
+        // Another entry of the log can divide the edges.
+        assert!((8.0..=12.0).contains(&(counts[4][at] - counts[0][at])), "{counts:?}");
+    }
+    // Each edge checks that it gets no echo of another one.
+    crowd.work();
+    until_held(&crowd, (5 + EDGES * ORDERS_PER_SHIFT) * EDGES);
+}
+
+#[test]
+fn all_edges_return_with_their_work_although_they_do_not_fit() {
+    const EDGES: usize = 200;
+    let mut cluster = start(1, 2);
+    let crowd = Crowd::start(&cluster.urls(), EDGES, prices_and_orders_of);
+    cluster.kill(0);
+    crowd.work();
+    cluster.start_node(0);
+    cluster.ready();
+    shrink(&cluster);
+    assert_eq!(write(&cluster.url(0), "PUT", "prices", "rope", &json!({})), 201);
+    until_held(&crowd, EDGES * (1 + ORDERS_PER_SHIFT));
+    until("an edge without room", || (crowd.sent_away() > 0).then_some(()));
+    check_orders(&cluster.cli(&["export", "orders"]).unwrap(), EDGES, 1);
+}
+
+#[test]
+fn an_edge_without_room_syncs_in_pauses_until_a_node_is_added() {
+    let mut cluster = start(1, 1);
+    let (core, room) = (cluster.url(0), shrink(&cluster));
+    let _crowd = Crowd::start(&cluster.urls(), room, prices_and_orders_of);
+    until_waiting(&core, room);
+    let edge = Edge::start(&cluster, "shop");
+    until("the reason", || {
+        sync_status(&edge, "error").as_str().filter(|error| error.contains("limit of edges")).map(drop)
+    });
+    assert_eq!(write(&edge.url(), "PUT", "orders", "sent", &json!({})), 201);
+    until("the push", || read(&core, "orders", "sent"));
+    assert_eq!(write(&core, "PUT", "orders", "received", &json!({})), 201);
+    until("the pull", || read(&edge.url(), "orders", "received"));
+
+    let new = add_node(&mut cluster);
+    until("the edge to have room", || {
+        (sync_status(&edge, "core") == new || sync_status(&edge, "error").is_null()).then_some(())
+    });
+}
+
+fn add_node(cluster: &mut Cluster) -> String {
+    let node = cluster.add_node();
+    let (id, address) = ((node + 1).to_string(), cluster.address(node));
+    cluster.cli_at(0, &[&["cluster", "add", &id], &address.each_ref().map(String::as_str)[..]].concat()).unwrap();
+    cluster.ready();
+    cluster.url(node)
+}
+
+#[test]
+fn edges_spread_from_a_crowded_node_and_remember_the_new_ones() {
+    let mut cluster = start(1, 1);
+    let first = cluster.url(0);
+    let mut edges: Vec<_> = (0..8).map(|number| Edge::start(&cluster, &format!("shop-{number}"))).collect();
+    let added = [add_node(&mut cluster), add_node(&mut cluster)];
+    let deliver = |edges: &[Edge], key| {
+        until("a write", || (write(&added[0], "PUT", "prices", key, &json!({})) < 300).then_some(()));
+        edges.iter().for_each(|edge| drop(until("the delivery", || read(&edge.url(), "prices", key))));
+    };
+    deliver(&edges, "few");
+    assert!(edges.iter().all(|edge| sync_status(edge, "core") == first));
+
+    let crowd = Crowd::start(std::slice::from_ref(&first), 110, prices_and_orders_of);
+    until_waiting(&first, 118);
+    let mut number = 0;
+    until("edges at all nodes", || {
+        number += 1;
+        write(&first, "PUT", "orders", "busy", &json!({ "number": number }));
+        cluster.urls().iter().all(|url| edges.iter().any(|edge| sync_status(edge, "core") == *url)).then_some(())
+    });
+    drop(crowd);
+
+    cluster.kill(0);
+    edges[0].restart();
+    deliver(&edges, "later");
+}

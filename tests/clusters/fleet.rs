@@ -1,11 +1,15 @@
 //! Many edges at one cluster: shared deliveries, full nodes, the return after an outage, and spreading.
 
+use std::collections::BTreeMap;
 use std::process::Command;
+use std::time::Duration;
 
-use serde_json::json;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
 use skerry_channel::subscription::Subscription;
 use skerry_tests::crowd::{Crowd, ORDERS_PER_SHIFT, check_orders, prices_and_orders_of};
-use skerry_tests::processes::{Cluster, Edge, metric, until};
+use skerry_tests::processes::{Cluster, Edge, metric, run, until, until_periodic};
 
 use super::requests::{BINARIES, create, read, sync_status, write};
 
@@ -113,10 +117,17 @@ fn edges_spread_from_a_crowded_node_and_remember_the_new_ones() {
     deliver(&edges, "few");
     assert!(edges.iter().all(|edge| sync_status(edge, "core") == first));
 
+    cluster.node(2).signal("STOP");
     let crowd = Crowd::start(std::slice::from_ref(&first), 110, prices_and_orders_of);
     until_waiting(&first, 118);
+    // An edge that went to the stopped node would name it until its long poll fails.
+    for key in ["a", "b", "c", "d"] {
+        deliver(&edges, key);
+        assert!(edges.iter().all(|edge| sync_status(edge, "core") != added[1]));
+    }
+    cluster.node(2).signal("CONT");
     let mut number = 0;
-    until("edges at all nodes", || {
+    until_periodic(Duration::from_secs(30), "edges at all nodes", || {
         number += 1;
         write(&first, "PUT", "orders", "busy", &json!({ "number": number }));
         cluster.urls().iter().all(|url| edges.iter().any(|edge| sync_status(edge, "core") == *url)).then_some(())
@@ -126,4 +137,34 @@ fn edges_spread_from_a_crowded_node_and_remember_the_new_ones() {
     cluster.kill(0);
     edges[0].restart();
     deliver(&edges, "later");
+}
+
+#[test]
+fn a_small_subscription_gets_each_change_from_a_backlog_of_others() {
+    let cluster = start(1, 2);
+    let (core, edge) = (cluster.url(0), Edge::start_with(&cluster, "shop", &["--subscribe", "orders/own-"]));
+    let (mut random, mut ledger) = (StdRng::seed_from_u64(1), BTreeMap::<String, Option<Value>>::new());
+    let tell = |command| drop(run(BINARIES.edge, &edge.url(), &[command]).unwrap());
+    for round in 0..8 {
+        tell("offline");
+        for step in 0..60 {
+            let key = if random.random_ratio(1, 6) {
+                format!("own-{}", random.random_range(0..4))
+            } else {
+                format!("other-{step}")
+            };
+            let document = ledger.entry(key.clone()).or_default();
+            if document.take_if(|_| random.random_ratio(1, 3)).is_some() {
+                cluster.cli(&["delete", "orders", &key]).unwrap();
+            } else {
+                let document = document.get_or_insert(json!({}));
+                document[format!("{round}-{step}")] = json!(true);
+                assert!(write(&core, "PUT", "orders", &key, document) < 300);
+            }
+        }
+        ["online", "sync"].into_iter().for_each(tell);
+        for (key, document) in ledger.iter().filter(|(key, _)| key.starts_with("own-")) {
+            assert_eq!(read(&edge.url(), "orders", key), *document, "{key} in round {round}");
+        }
+    }
 }

@@ -71,15 +71,15 @@ pub(crate) const LARGE_GROUPS_BYTES_MIN: usize = 1 << 20;
 
 /// The long-lived HTTP connections of a server with a small memory budget. There are fewer when the process may open fewer files.
 pub const CONNECTIONS_MAX: usize = 4_096;
-/// A larger budget allows one waiting edge for this many bytes. The edge itself takes about a quarter of them.
+/// A larger budget allows one waiting edge for this many bytes. The edge itself takes about a third of them.
 #[cfg(feature = "http")]
 pub(crate) const BUDGET_BYTES_PER_EDGE: u64 = 64 << 10;
 /// With more connections, the quiet ones give up their buffers. Tests reach that with few clients.
 #[cfg(feature = "http")]
 pub(crate) const AWAKE_CONNECTIONS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 128 };
-/// Accepted connections whose tasks have not run yet.
+/// New connections that wait among the tasks of the others.
 #[cfg(feature = "http")]
-pub(crate) const STARTING_CONNECTIONS_MAX: usize = 8;
+pub(crate) const STARTING_CONNECTIONS_MAX: usize = 4;
 /// TCP connections that wait to be accepted. Behind more handshakes, a client would give up before its turn.
 #[cfg(feature = "http")]
 pub(crate) const TCP_BACKLOG: i32 = 1_024;

@@ -6,6 +6,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -90,15 +91,12 @@ impl Server {
     fn open(&self, accepted: Accepted, turn: OwnedSemaphorePermit) -> impl Future<Output = ()> + use<> {
         let (dispatcher, opened) = (Arc::clone(&self.dispatcher), self.connections.open(accepted.tcp()));
         async move {
-            // Behind all other tasks, so that a storm of handshakes cannot starve the clients that are connected.
-            tokio::task::yield_now().await;
-            drop(turn);
             let close = opened.connection.close.clone();
             let client = accepted.client().into();
             let stream = tokio::select! {
                 biased;
                 () = close.cancelled() => return,
-                stream = Box::pin(accepted.open()) => stream,
+                stream = in_turns(Box::pin(accepted.open()), turn) => stream,
             };
             match stream {
                 Ok(stream) => converse(stream, (dispatcher, client), opened).await,
@@ -110,6 +108,21 @@ impl Server {
     /// Serves a connection until it ends.
     pub fn converse<S: AsyncRead + AsyncWrite + Send + 'static>(&self, stream: S) -> impl Future<Output = ()> + use<S> {
         converse(Box::pin(stream), (Arc::clone(&self.dispatcher), "a cache node".into()), self.connections.open(None))
+    }
+}
+
+/// Each step of a handshake waits for a turn, and then behind all other tasks. So a storm of new clients cannot starve those
+/// that are connected.
+async fn in_turns<F: Future + Unpin>(mut handshake: F, mut turn: OwnedSemaphorePermit) -> F::Output {
+    let turns = Arc::clone(turn.semaphore());
+    loop {
+        tokio::task::yield_now().await;
+        drop(turn);
+        if let Poll::Ready(done) = futures::poll!(&mut handshake) {
+            return done;
+        }
+        futures::pending!();
+        turn = Arc::clone(&turns).acquire_owned().await.expect("the semaphore is never closed");
     }
 }
 

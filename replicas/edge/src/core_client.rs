@@ -13,7 +13,7 @@ use skerry_channel::message::{Answer, Request};
 use skerry_model::{PluginDigest, PluginName};
 
 use crate::limits;
-use crate::placement::{KnownNodes, LEARNS_NODES, NodeLoad, Placement, PlacementStep};
+use crate::placement::{Choices, KnownNodes, LEARNS_NODES, NodeLoad, Placement, PlacementStep};
 use crate::wire::Wire;
 
 /// Why a request to the core failed.
@@ -160,18 +160,32 @@ impl CoreClient {
         })
     }
 
-    /// Goes to another node if the load of this one calls for it. Returns the pause before the next pull, if all are full.
-    pub(crate) fn follow(&self, load: NodeLoad, now: Duration) -> Option<Duration> {
-        let (current, mut nodes) = (self.url(), self.nodes.lock());
-        let assigned = nodes.known.named.first().filter(|assigned| LEARNS_NODES && **assigned != current).cloned();
-        let count = nodes.urls.len();
-        match (nodes.placement.step(load, (count, assigned.is_some()), now), assigned) {
-            (PlacementStep::Pause(pause), _) => return Some(pause),
-            (PlacementStep::GoToNext, _) => self.turn_away(),
-            (PlacementStep::GoToAssigned, Some(assigned)) if LEARNS_NODES => self.begin_with(&mut nodes, &assigned),
-            (PlacementStep::GoToAssigned | PlacementStep::Stay, _) => {}
+    /// What the load of the present node calls for, after this many other nodes have `failed` to answer.
+    pub(crate) fn next_step(&self, load: NodeLoad, failed: usize, now: Duration) -> PlacementStep {
+        let Nodes { known, urls, placement } = &mut *self.nodes.lock();
+        let url = |ahead| &urls[(self.preferred.load(Ordering::Relaxed) + ahead) % urls.len()];
+        let assigned = known.named.first().filter(|assigned| LEARNS_NODES && *assigned != url(0));
+        placement.step(
+            load,
+            Choices { nodes: urls.len(), next: url(1 + failed), assigned: assigned.map(String::as_str) },
+            now,
+        )
+    }
+
+    pub(crate) fn go_to(&self, url: &str) {
+        log_move(url);
+        let mut nodes = self.nodes.lock();
+        if LEARNS_NODES && nodes.known.named.first().is_some_and(|assigned| assigned == url) {
+            // Each edge has an order of its own, so those of a failed node spread evenly.
+            self.begin_with(&mut nodes, url);
+        } else if let Some(at) = nodes.urls.iter().position(|known| known == url) {
+            self.preferred.store(at, Ordering::Relaxed);
         }
-        None
+    }
+
+    /// A client for one node.
+    pub(crate) fn only(&self, url: &str) -> Result<Self, Error> {
+        Self::new(Arc::clone(&self.wire), &[url.to_owned()])
     }
 
     fn begin_with(&self, nodes: &mut Nodes, first: &str) {
@@ -249,15 +263,26 @@ impl CoreClient {
                 Ok(answer) => {
                     // Without a failure, the edge may have gone elsewhere meanwhile.
                     if step > 0 {
+                        log_move(&urls[(first + step) % urls.len()]);
                         self.preferred.store((first + step) % urls.len(), Ordering::Relaxed);
                     }
                     return Ok(answer);
+                }
+                // A node that is down must not hide that the others refuse the credential.
+                Err(error @ Error::Status { status: 401 | 403, .. })
+                    if matches!(failed, Some(Error::Unreachable { .. })) =>
+                {
+                    failed = Some(error)
                 }
                 Err(error) => failed = failed.or(Some(error)),
             }
         }
         Err(failed.expect("there is at least one node, and each has failed"))
     }
+}
+
+fn log_move(core: &str) {
+    tracing::info!(core, "going to another node");
 }
 
 #[cfg(not(target_family = "wasm"))]

@@ -52,11 +52,19 @@ pub(crate) struct NodeLoad {
     pub(crate) return_ms: Option<u32>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
+pub(crate) struct Choices<'a> {
+    pub(crate) nodes: usize,
+    pub(crate) next: &'a str,
+    /// `None` if the edge is there, or has no assigned node.
+    pub(crate) assigned: Option<&'a str>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PlacementStep {
     Stay,
-    GoToAssigned,
-    GoToNext,
+    /// Go to this node if it answers. Otherwise take the next step.
+    Try(String),
     Pause(Duration),
 }
 
@@ -70,25 +78,26 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    /// `is_elsewhere` if the edge has an assigned node, and the answer came from another one of its `nodes`.
     pub(crate) fn step(
         &mut self,
         load: NodeLoad,
-        (nodes, is_elsewhere): (usize, bool),
+        Choices { nodes, next, assigned }: Choices<'_>,
         now: Duration,
     ) -> PlacementStep {
         if let Some(return_ms) = load.return_ms {
             self.full = (self.full + 1) % nodes;
             let pause = Duration::from_millis(return_ms.into()).min(RETURN_PAUSE_MAX);
-            return if self.full == 0 { PlacementStep::Pause(pause) } else { PlacementStep::GoToNext };
+            return if self.full == 0 { PlacementStep::Pause(pause) } else { PlacementStep::Try(next.to_owned()) };
         }
         self.full = 0;
-        if !is_elsewhere {
+        let Some(assigned) = assigned else {
             *self = Self::default();
-        } else if load.is_crowded && now >= self.rebalance_at {
+            return PlacementStep::Stay;
+        };
+        if load.is_crowded && now >= self.rebalance_at {
             self.pause = (2 * self.pause).clamp(REBALANCE_PAUSE_MIN, REBALANCE_PAUSE_MAX);
             self.rebalance_at = now + self.pause;
-            return PlacementStep::GoToAssigned;
+            return PlacementStep::Try(assigned.to_owned());
         }
         PlacementStep::Stay
     }
@@ -96,8 +105,10 @@ impl Placement {
 
 #[cfg(test)]
 mod tests {
-    use super::PlacementStep::{GoToAssigned, GoToNext, Pause, Stay};
+    use super::PlacementStep::{Pause, Stay, Try};
     use super::*;
+
+    const ELSEWHERE: Choices<'_> = Choices { nodes: 3, next: "next", assigned: Some("assigned") };
 
     fn urls(list: &str) -> Vec<String> {
         list.split_whitespace().map(str::to_owned).collect()
@@ -117,17 +128,18 @@ mod tests {
     #[test]
     fn an_assigned_node_that_is_down_is_tried_less_and_less() {
         let (mut placement, crowded) = (Placement::default(), NodeLoad { is_crowded: true, return_ms: None });
-        assert_eq!(placement.step(NodeLoad::default(), (3, true), Duration::ZERO), Stay);
-        assert_eq!(placement.step(crowded, (3, false), Duration::ZERO), Stay);
-        let tries =
-            (0..2_500).filter(|now| placement.step(crowded, (3, true), Duration::from_secs(*now)) == GoToAssigned);
+        assert_eq!(placement.step(NodeLoad::default(), ELSEWHERE, Duration::ZERO), Stay);
+        assert_eq!(placement.step(crowded, Choices { assigned: None, ..ELSEWHERE }, Duration::ZERO), Stay);
+        let tries = (0..2_500)
+            .filter(|now| placement.step(crowded, ELSEWHERE, Duration::from_secs(*now)) == Try("assigned".into()));
         assert_eq!(Vec::from_iter(tries), [0, 30, 90, 210, 450, 930, 1_530, 2_130]);
     }
 
     #[test]
     fn an_edge_pauses_only_when_all_nodes_are_full() {
         let (mut placement, full) = (Placement::default(), NodeLoad { is_crowded: true, return_ms: Some(u32::MAX) });
-        let steps = [(); 4].map(|()| placement.step(full, (3, true), Duration::ZERO));
-        assert_eq!(steps, [GoToNext, GoToNext, Pause(RETURN_PAUSE_MAX), GoToNext]);
+        let next = || Try("next".into());
+        let steps = [(); 4].map(|()| placement.step(full, ELSEWHERE, Duration::ZERO));
+        assert_eq!(steps, [next(), next(), Pause(RETURN_PAUSE_MAX), next()]);
     }
 }

@@ -455,6 +455,7 @@ impl Exchange {
 
 fn learn_nodes(core: &CoreClient, replica: &mut Replica, named: &[String]) {
     if LEARNS_NODES && let Some(known) = core.learn(named) {
+        tracing::info!(nodes = known.named.join(" "), "the core has named its nodes");
         replica.take_nodes(&known);
     }
 }

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use crate::core_client;
 use crate::limits;
+use crate::placement::{LEARNS_NODES, PlacementStep};
 use crate::replica::Counts;
 use crate::sync::{Error, Exchange, ReadyPush};
 
@@ -217,15 +218,23 @@ impl SyncLoop {
         }
     }
 
-    /// One long poll, and the pause that a full core asks for.
+    /// One long poll, and the move or pause that the node's load calls for.
     async fn poll(&self) -> Result<(), Error> {
         let Exchange { core, clock, activity, .. } = &self.exchange;
         let load = self.exchange.pull(limits::PULL_WAIT_MS).await?.load;
-        if let Some(pause) = core.follow(load, Duration::from_millis(clock.counted_ms())) {
-            activity
-                .delay
-                .send_replace(Some("new data is delayed, because the core has reached its limit of edges".to_owned()));
-            sleep(pause).await;
+        for failed in 0.. {
+            match core.next_step(load, failed, Duration::from_millis(clock.counted_ms())) {
+                PlacementStep::Stay => {}
+                PlacementStep::Try(url) if LEARNS_NODES && !self.exchange.is_served_at(&url).await? => continue,
+                PlacementStep::Try(url) => core.go_to(&url),
+                PlacementStep::Pause(pause) => {
+                    let reason = "new data is delayed, because the core has reached its limit of edges";
+                    activity.delay.send_replace(Some(reason.to_owned()));
+                    sleep(pause).await;
+                    activity.delay.send_replace(None);
+                }
+            }
+            break;
         }
         Ok(())
     }

@@ -524,6 +524,8 @@ impl Edge {
     /// What `skerry-edge enrol` says.
     pub fn enrol_in(cluster: &Cluster, name: &str, folder: &str, token: &str) -> Result<Self, String> {
         let mut edge = Self { cores: Vec::new(), is_enrolled: true, ..Self::new(cluster, name, folder) };
+        // A token would take the place of the key.
+        edge.access.token = None;
         let mut command = Command::new(edge.binaries.edge);
         let ran = command.args(["enrol", "--replica", name, "--data"]).arg(&edge.data).arg(token).output();
         let ran = ran.expect("it was built");

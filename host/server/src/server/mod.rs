@@ -22,7 +22,7 @@ use skerry_api::memory::ANSWERS;
 use skerry_api::metrics::{MemoryMetrics, QueryMetrics, ServerMetrics};
 use skerry_api::open_files;
 use skerry_api::queries::Queries as _;
-use skerry_api::serve::serve;
+use skerry_api::serve::{Capacity, serve};
 use skerry_console::CoreOptions;
 use skerry_model::NodeId;
 use skerry_model::env::{SystemClock, SystemRandom};
@@ -205,7 +205,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
         )
     };
     let (open, guarded) = (router(Access::Open), router(options.http.access(Arc::new(services.access.clone()))));
-    tracing::info!(node = %options.node, http = %options.http.address, "serving");
+    tracing::info!(node = %options.node, http = %options.http.address, edges_limit = Capacity::of_process().edges, "serving");
     ready();
     tell_systemd(&[NotifyState::Ready]);
     let failed = {

@@ -4,6 +4,8 @@
 //! of arrival, so the node's other queues stay short. Only a few hellos wait among that work. So further edges come in as fast as the
 //! earlier ones finish, and wait where it costs least.
 
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
@@ -15,8 +17,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::limits::{
-    CHANGES_PER_TURN, CROWDED_EDGES_MIN, HELLO_TURNS, PUSH_TURNS, READ_TURNS, RETURN_AFTER, RETURN_SPACING, SEAT_BYTES,
-    TURN_MAX, TURN_WAIT_MAX, TURNS_PER_PUSH_MAX, WAKE_TURNS,
+    CHANGES_PER_TURN, CROWDED_EDGES_MIN, FULL_LOGGED_EVERY, HELLO_TURNS, HOLDER_SEATS_MAX, PUSH_TURNS, READ_TURNS,
+    RETURN_AFTER, RETURN_SPACING, SEAT_BYTES, TURN_MAX, TURN_WAIT_MAX, TURNS_PER_PUSH_MAX, WAKE_TURNS,
 };
 
 /// A full node has one spare seat in this many, for requests that do not wait for changes. Hellos get half of them.
@@ -24,24 +26,37 @@ const SPARE_ONE_IN: usize = 16;
 
 pub(super) struct AdmissionControl {
     seats: AtomicUsize,
+    /// The seats of each user and each enrolled edge.
+    held: Mutex<BTreeMap<Arc<str>, usize>>,
     pushes: Semaphore,
     reads: Semaphore,
     hellos: Semaphore,
     wakes: Semaphore,
     /// When the last edge returns that found no room.
     last_return: Mutex<Option<Instant>>,
+    warned: Mutex<Option<Instant>>,
 }
 
 impl Default for AdmissionControl {
     fn default() -> Self {
         let [pushes, reads, hellos, wakes] =
             [PUSH_TURNS as usize, READ_TURNS as usize, HELLO_TURNS, WAKE_TURNS].map(Semaphore::new);
-        Self { seats: AtomicUsize::new(0), pushes, reads, hellos, wakes, last_return: Mutex::default() }
+        Self {
+            seats: AtomicUsize::new(0),
+            held: Mutex::default(),
+            pushes,
+            reads,
+            hellos,
+            wakes,
+            last_return: Mutex::default(),
+            warned: Mutex::default(),
+        }
     }
 }
 
 pub(super) struct Seat<'a> {
-    seats: &'a AtomicUsize,
+    control: &'a AdmissionControl,
+    holder: Option<&'a Arc<str>>,
     count: usize,
     pub(super) is_spare: bool,
     pub(super) is_crowded: bool,
@@ -49,7 +64,15 @@ pub(super) struct Seat<'a> {
 
 impl Drop for Seat<'_> {
     fn drop(&mut self) {
-        self.seats.fetch_sub(self.count, Relaxed);
+        self.control.seats.fetch_sub(self.count, Relaxed);
+        if let Some(holder) = self.holder
+            && let Entry::Occupied(mut held) = self.control.held.lock().entry(Arc::clone(holder))
+        {
+            *held.get_mut() -= self.count;
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
     }
 }
 
@@ -58,14 +81,36 @@ impl AdmissionControl {
         self.seats.load(Relaxed)
     }
 
-    /// At a node that has room for this many waiting `edges`.
-    pub(super) fn seat(&self, request: &Request, edges: usize) -> Result<Seat<'_>, Problem> {
+    /// At a node that has room for this many waiting `edges`. A `holder` with many seats has only half of that room, so that no user can
+    /// shut out the others.
+    pub(super) fn seat<'a>(
+        &'a self,
+        request: &Request,
+        holder: Option<&'a Arc<str>>,
+        edges: usize,
+    ) -> Result<Seat<'a>, Problem> {
         // Large frames have a limit of their own.
         let count = 1 + changes_in(request).map(Bytes::len).sum::<usize>().min(LARGE_REQUEST_BYTES_MIN) / SEAT_BYTES;
         let taken = self.seats.fetch_add(count, Relaxed);
-        let seat = Seat { seats: &self.seats, count, is_spare: taken >= edges, is_crowded: taken >= CROWDED_EDGES_MIN };
+        let held = holder.map(|holder| {
+            *self.held.lock().entry(Arc::clone(holder)).and_modify(|held| *held += count).or_insert(count)
+        });
+        let edges = if held > Some(HOLDER_SEATS_MAX) { edges / 2 } else { edges };
+        let seat =
+            Seat { control: self, holder, count, is_spare: taken >= edges, is_crowded: taken >= CROWDED_EDGES_MIN };
+        if seat.is_spare
+            && let warned = &mut *self.warned.lock()
+            && warned.is_none_or(|at| at.elapsed() >= FULL_LOGGED_EVERY)
+        {
+            *warned = Some(Instant::now());
+            tracing::warn!(
+                edges,
+                sender = holder.map(|name| &**name),
+                "this node is full: raise --memory and its open files, or add a node"
+            );
+        }
         let spare = edges.div_ceil(if matches!(request, Request::Hello(_)) { 2 * SPARE_ONE_IN } else { SPARE_ONE_IN });
-        if taken < edges + spare { Ok(seat) } else { Err(full(edges)) }
+        if taken < edges + spare { Ok(seat) } else { Err(full()) }
     }
 
     /// Waits behind the pushes and reads that wait now.
@@ -138,10 +183,9 @@ fn changes_in(request: &Request) -> impl Iterator<Item = &Bytes> {
     pushes.iter().flat_map(|push| &push.changes)
 }
 
-pub(super) fn full(edges: usize) -> Problem {
-    let detail = format!(
-        "this node serves {edges} edges, the limit of its --memory or its open files: ask another node, or try again"
-    );
+pub(super) fn full() -> Problem {
+    let detail =
+        "this node has reached its limit of edges, which follows from --memory and its open files: try another node";
     Problem::new(ProblemKind::Overloaded, detail)
 }
 
@@ -154,6 +198,7 @@ mod tests {
     use std::time::Duration;
 
     use futures::future::join_all;
+    use skerry_model::{ShardId, Timeline};
     use tokio::time::sleep;
 
     use super::*;
@@ -184,6 +229,19 @@ mod tests {
     async fn stuck_pushes_give_up_their_turns_and_nobody_waits_for_ever() {
         let pushes = beginnings(&AdmissionControl::default(), 120, 10 * TURN_WAIT_MAX).await;
         assert_eq!((pushes[4], pushes[119]), (Some(TURN_MAX), None));
+    }
+
+    #[test]
+    fn one_user_leaves_half_of_the_seats_to_the_others() {
+        let request =
+            Request::Push(Push::probe("van".parse().unwrap(), Timeline::from_bytes([0; 16]), ShardId::new(0)));
+        let (control, user) = (AdmissionControl::default(), Arc::from("greedy"));
+        let seats = [Some(&user), None]
+            .map(|holder| Vec::from_iter(std::iter::from_fn(|| control.seat(&request, holder, 1_600).ok())));
+        let counts = seats.each_ref().map(|seats| (seats.iter().filter(|seat| !seat.is_spare).count(), seats.len()));
+        assert_eq!(counts, [(800, 850), (750, 850)]);
+        drop(seats);
+        assert_eq!((control.seats(), control.held.lock().len()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]

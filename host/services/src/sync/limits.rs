@@ -65,7 +65,7 @@ pub(crate) const DEMOTED_FIRST_PUSHES_MAX: u32 = 256;
 /// Characters that are kept of the name of an edge's application.
 pub(super) const APP_CHARS_MAX: usize = 100;
 /// Turns for pushes. More would only lengthen the queues in which the writes of other clients wait.
-pub(super) const PUSH_TURNS: u32 = 48;
+pub(super) const PUSH_TURNS: u32 = 32;
 /// A push takes a further turn for this many changes.
 pub(super) const CHANGES_PER_TURN: usize = 8;
 /// The turns of one push. A full window of one edge leaves room for other edges.
@@ -75,13 +75,17 @@ pub(super) const READ_TURNS: u32 = 8;
 /// Hellos that wait among the requests of connected edges.
 pub(super) const HELLO_TURNS: usize = 8;
 /// Woken pulls that wait among the tasks of other clients.
-pub(super) const WAKE_TURNS: usize = 32;
+pub(super) const WAKE_TURNS: usize = 8;
 /// Longer work gives up its turn. It probably waits for a leader or a plugin, which other edges may not need.
 pub(super) const TURN_MAX: Duration = Duration::from_millis(500);
 /// How long a request waits for its turn. An edge gives up after 20 s.
 pub(super) const TURN_WAIT_MAX: Duration = Duration::from_secs(12);
 /// A push counts as a further edge for this many bytes.
 pub(super) const SEAT_BYTES: usize = 16 << 10;
+/// The seats of one user or enrolled edge at a node that is more than half full.
+pub(super) const HOLDER_SEATS_MAX: usize = 256;
+/// The shortest time between two warnings that the node is full.
+pub(super) const FULL_LOGGED_EVERY: Duration = Duration::from_mins(1);
 /// From this many edges on, a node lets them spread over the cluster. Fewer stay where they were sent.
 pub(super) const CROWDED_EDGES_MIN: usize = 100;
 /// The time between the returns of two edges that found no room.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use serde::Serialize;
 use skerry_api::memory::Reserved;
-use skerry_api::serve::Capacity;
 use skerry_channel::envelope::{AnswerAdditions, AnswerEnvelope, RequestAdditions, Wholeness};
 use skerry_channel::limits::{PULL_BYTES_MIN, PULL_WAIT_MS_MAX};
 use skerry_channel::message::{self, Answer, Pull, Pulled};
@@ -91,7 +90,7 @@ impl SyncService {
         let Some(shown) = with.shows else {
             let has_nothing = content.as_ref().is_none_or(|(content, _)| content.is_empty());
             if is_sent_away && has_nothing {
-                return Err(admission::full(Capacity::of_process().edges));
+                return Err(admission::full());
             }
             return Ok(Reply { outline: Answer::Pulled(pulled).into(), content });
         };

@@ -72,7 +72,9 @@ impl SyncService {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
-        let seat = self.admission.seat(&request.message, Capacity::of_process().edges)?;
+        // A token can be that of a whole fleet.
+        let holder = matches!(sender.proof, Proof::User(_) | Proof::Edge(_)).then_some(&sender.name);
+        let seat = self.admission.seat(&request.message, holder, Capacity::of_process().edges)?;
         let RequestEnvelope { message, with } = &mut *request;
         match message {
             message::Request::Hello(hello) => {

@@ -126,6 +126,23 @@ impl Exchange {
         Ok(asking.await?)
     }
 
+    /// Whether another node answers quickly, and is in touch with this edge's cluster. A long poll would notice that only after 45 s.
+    pub(crate) async fn is_served_at(&self, url: &str) -> Result<bool, Error> {
+        let Some(Question { pull, with }) = self.question(0).await? else { return Ok(false) };
+        let (node, timeline) = (self.core.only(url)?, pull.cursors.first().map(|cursor| cursor.timeline));
+        let message = Request::Pull(Pull { bytes: Some(0), report: Some(self.counts_report()), ..pull });
+        let with = RequestAdditions { app: self.app.as_deref().map(str::to_owned), ..with };
+        let answer =
+            timeout(limits::CONNECT_TIMEOUT, node.exchange_envelope(Envelope { message, with }, Duration::ZERO)).await;
+        let Ok(Ok(Envelope { message: Answer::Pulled(pulled), .. })) = answer else { return Ok(false) };
+        Ok(Some(pulled.timeline) == timeline && !pulled.went_back)
+    }
+
+    fn counts_report(&self) -> Report {
+        let Counts { unsent, stranded, documents, .. } = *self.owner.counts().borrow();
+        Report { unsent, stranded, documents, version: env!("CARGO_PKG_VERSION").to_owned() }
+    }
+
     /// Sends one pull, only for the additions of its answer.
     pub(super) async fn ask_once(&self) -> Result<(), Error> {
         let Some(mut question) = self.question(0).await? else { return Ok(()) };
@@ -148,8 +165,7 @@ impl Exchange {
         self.yield_to_pushes().await;
         let waiting = Duration::from_millis(u64::from(pull.wait_ms));
         let pace = self.line.down.bytes();
-        let Counts { unsent, stranded, documents, .. } = *self.owner.counts().borrow();
-        let report = Report { unsent, stranded, documents, version: env!("CARGO_PKG_VERSION").to_owned() };
+        let report @ Report { documents, .. } = self.counts_report();
         (pull.bytes, pull.report) = (u32::try_from(pace).ok(), Some(report));
         let began = Instant::now();
         // Only once after an absence. Otherwise a busy core would make this edge compare for ever.

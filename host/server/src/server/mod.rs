@@ -10,7 +10,6 @@ pub mod start;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -216,7 +215,7 @@ pub async fn run(options: ServeOptions, stop: CancellationToken, ready: impl FnO
         let socket = futures::future::OptionFuture::from(
             socket.map(|socket| serve(socket, open, ends.clone().cancelled_owned())),
         );
-        let mut server = pin!(async { tokio::join!(serve(listener, guarded, ends.cancelled_owned()), socket) });
+        let mut server = Box::pin(async { tokio::join!(serve(listener, guarded, ends.cancelled_owned()), socket) });
         let told = async {
             stop.cancelled().await;
             let needed =

@@ -114,7 +114,7 @@ impl Machine {
         let options = ServeOptions { origins: self.options.origins.clone(), ..options };
         let (node, stop) = (options.node, self.stop.clone());
         self.tasks.spawn(async move {
-            Box::pin(server::run(options, stop, || {})).await.map_err(|source| Error::Core { node, source })
+            server::run(options, stop, || {}).await.map_err(|source| Error::Core { node, source })
         });
     }
 

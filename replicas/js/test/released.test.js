@@ -1,4 +1,4 @@
-// The check of the type declarations, shown on edited copies of those of 0.3.0. These tests need no build.
+// The check of the type declarations, shown on edited copies of released ones. These tests need no build.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -10,10 +10,15 @@ import { findBreaks } from "../tools/breaks.js";
 import { PACKAGE } from "./support/core.js";
 import { temporaryFolder } from "./support/scope.js";
 
-const FOLDER = join(PACKAGE, "test/released/0.3.0");
-const released = { entries: JSON.parse(await readFile(join(FOLDER, "entries.json"))), files: {} };
-for (const name of await readdir(FOLDER, { recursive: true })) {
-  if (name.endsWith(".d.ts")) released.files[name] = await readFile(join(FOLDER, name), "utf8");
+const released = await declarationsOf("0.3.0");
+
+async function declarationsOf(release) {
+  const folder = join(PACKAGE, "test/released", release);
+  const declarations = { entries: JSON.parse(await readFile(join(folder, "entries.json"))), files: {} };
+  for (const name of await readdir(folder, { recursive: true })) {
+    if (name.endsWith(".d.ts")) declarations.files[name] = await readFile(join(folder, name), "utf8");
+  }
+  return declarations;
 }
 
 function breaksAfter(before, after, file = "types.d.ts") {
@@ -68,6 +73,14 @@ for (const [change, ...edit] of [
 ]) {
   test(`${change} is no break`, () => assert.equal(breaksAfter(...edit), ""));
 }
+
+test("the refs of Vue, which have symbols as keys, are a break only if they change", async () => {
+  const withVue = await declarationsOf("0.4.0");
+  assert.deepEqual(findBreaks(withVue, withVue), []);
+  const edited = withVue.files["vue.d.ts"].replace("Readonly<Ref<V | undefined>>", "{ value: V | undefined }");
+  const breaks = findBreaks(withVue, { ...withVue, files: { ...withVue.files, "vue.d.ts": edited } });
+  assert.match(breaks.join("\n"), /RefSymbol.* is removed/);
+});
 
 test("a removed entry point is a break", () => {
   const entries = Object.fromEntries(Object.entries(released.entries).filter(([entry]) => entry !== ". (node)"));

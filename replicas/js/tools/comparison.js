@@ -86,11 +86,11 @@ export class Comparison {
   /** @type {Comparison["types"]} */
   #members(old, now, flow, place) {
     const breaks = old.getProperties().flatMap((member) => {
-      const [kept, path] = [now.getProperty(member.name), `${place}.${member.name}`];
+      const [kept, path] = [counterpart(member, now), `${place}.${member.name}`];
       return kept ? this.#symbols(member, kept, flow, path) : [`${path} is removed`];
     });
     for (const member of flow === "input" ? now.getProperties() : []) {
-      if (isRequired(member) && !isRequired(old.getProperty(member.name))) {
+      if (isRequired(member) && !isRequired(counterpart(member, old))) {
         breaks.push(`${place}.${member.name} is now required`);
       }
     }
@@ -156,6 +156,14 @@ export class Comparison {
     const isBuiltIn = file ? this.#program.isSourceFileDefaultLibrary(file) : this.#checker.isTupleType(type);
     return isBuiltIn && reference.objectFlags & ts.ObjectFlags.Reference ? reference : undefined;
   }
+}
+
+/**
+ * Finds a member in another type. `getProperty` misses a member whose key is a symbol, as in the `Ref` of Vue.
+ * @type {(member: ts.Symbol, type: ts.Type) => ts.Symbol | undefined}
+ */
+function counterpart(member, type) {
+  return type.getProperty(member.name) ?? type.getProperties().find((it) => it.escapedName === member.escapedName);
 }
 
 /**

@@ -1,0 +1,19 @@
+import type { Json } from "./types.js";
+type Scalar = number | string | boolean;
+export type NoValues = {};
+export type NotInferred<V> = [V][V extends unknown ? 0 : never];
+export type GroupValue<T, Path> = Path extends "$key" ? string : Path extends `$${"day" | "month" | "year"}(${string})` ? string | null : ValueAt<T, Path>;
+export type GroupOrder<Field extends string> = `${"" | "-"}${Field | `$folded(${Field})`}`;
+export type AggregateResult<T, Aggregate> = Aggregate extends "$count" | {
+    $sum: string;
+} ? number : Aggregate extends {
+    $min: infer Path;
+} | {
+    $max: infer Path;
+} ? Comparable<GroupValue<T, Path>> | null : number | null;
+type ValueAt<T, Path> = Path extends `${infer First}.${infer Rest}` ? ValueAt<ValueAt<T, First>, Rest> : Path extends `${infer List}[]` ? ElementOf<NonNullable<FieldOf<T, List>>> : FieldOf<T, Path>;
+type FieldOf<T, Name> = T extends null ? null : Name extends keyof T ? UndefinedAsNull<T[Name]> | (string extends keyof T ? null : never) : Json;
+type ElementOf<List> = List extends readonly (infer Element)[] ? Element : Json;
+type UndefinedAsNull<V> = V extends undefined ? null : V;
+type Comparable<V> = V extends Scalar | null ? V : Scalar;
+export {};

@@ -2,12 +2,28 @@
 
 use std::io::Write as _;
 
-/// A command, and its source.
-type Runner = (&'static str, &'static str);
+/// A command that runs test programs.
+struct Runner {
+    command: &'static str,
+    source: &'static str,
+    /// The source has each of these texts before the name of a program that it runs.
+    prefixes: &'static [&'static str],
+}
 
-const CI: Runner = (".ci/run", include_str!("../../../.ci/run"));
-const LONG: Runner = (".ci/long", include_str!("../../../.ci/long"));
-const LOAD: Runner = ("cargo xtask load", include_str!("load.rs"));
+impl Runner {
+    fn runs(&self, program: &str) -> bool {
+        let is_comment = |line: &str| line.starts_with('#') || line.starts_with("//");
+        let lines = self.source.lines().filter(|line| !is_comment(line.trim_start()));
+        let code = lines.map(|line| line.replace(['"', ',', '[', ']'], "") + " ").collect::<String>();
+        self.prefixes.iter().all(|prefix| code.contains(&format!("{prefix} {program} ")))
+    }
+}
+
+/// One step builds the programs, and others run the built files.
+const CI: Runner =
+    Runner { command: ".ci/run", source: include_str!("../../../.ci/run"), prefixes: &["--test", ".ci/programs run"] };
+const LONG: Runner = Runner { command: ".ci/long", source: include_str!("../../../.ci/long"), prefixes: &["--test"] };
+const LOAD: Runner = Runner { command: "cargo xtask load", source: include_str!("load.rs"), prefixes: &["--test"] };
 
 const SKIPPED: [(&str, &str, Runner); 8] = [
     ("chaos", "real processes under random faults", CI),
@@ -31,8 +47,9 @@ fn another_command_runs_each_skipped_program() {
     let mut said =
         "\nSkipped: the tests that are shown as ignored, and these programs. To run one, add `--test NAME`.\n"
             .to_owned();
-    for (name, subject, (command, source)) in SKIPPED {
-        assert!(source.replace(['"', ','], "").contains(&format!("--test {name}")), "{command} does not run {name}");
+    for (name, subject, runner) in SKIPPED {
+        let command = runner.command;
+        assert!(runner.runs(name), "{command} does not run {name}");
         said += &format!("  {name:<10}{subject:<40}in {command}\n");
     }
     // The test runner hides the output of tests that pass, except for what they write directly to standard error.

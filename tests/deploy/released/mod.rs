@@ -1,5 +1,6 @@
 //! Programs that were written for a release work with every later one.
 
 mod components;
+mod encodings;
 mod interface;
 mod programs;

@@ -1,0 +1,166 @@
+//! The records of the log. An archive has the same bytes.
+
+use bytes::Bytes;
+use skerry_host::shard::ancestry::Ancestry;
+use skerry_host::shard::catalog::expiry::Expiry;
+use skerry_host::shard::claims::Claims;
+use skerry_host::shard::envelope::{EffectEnvelope, FurtherEffect, FurtherStep, StepEnvelope};
+use skerry_host::shard::format::Format;
+use skerry_host::shard::keys::attachment::{FileChange, FileState, StoredFile, Upload};
+use skerry_host::shard::keys::erasure::{Erasure, ErasureScope};
+use skerry_host::shard::keys::head::StoredSize;
+use skerry_host::shard::keys::refused::ListedWork;
+use skerry_host::shard::keys::version::{StoredView, Version};
+use skerry_host::shard::raft::Command;
+use skerry_host::shard::record::{DocumentEffect, Documents, Effect, LinkNote, Record, SharedVersion, VersionEffect};
+use skerry_model::attachment::PartList;
+use skerry_model::policy::ConflictCount;
+use skerry_model::{CatalogVersion, CollectionName, Epoch, NodeId, Nonce, Scn, VersionId, cbor};
+
+use super::values::{
+    CLUSTER, ORDERS, SCN, TIME_MS, TIMELINE, VERSION, WORK_ID, document, file_store, refused_work, signature,
+};
+use super::{Case, decoded};
+
+const CATALOG: CatalogVersion = CatalogVersion::new(7);
+const CONTENT: &[u8] = br#"{"price":1}"#;
+
+pub(super) fn cases() -> Vec<Case> {
+    let mut cases = vec![
+        record("no-additions", Effect::Nothing.into()),
+        record("documents/signature-and-marks", write(Vec::new()).into()),
+        record("documents/consuming", write(vec![LinkNote::consuming(WORK_ID)]).into()),
+        Case::cbor("note/consuming", &LinkNote::consuming(WORK_ID)),
+        Case::cbor("row/version", &version_row()),
+    ];
+    for (name, step) in steps() {
+        cases.push(record(&format!("step/{name}"), StepEnvelope::from(step).into_effect(CATALOG)));
+    }
+    for (name, effect) in effects() {
+        cases.push(record(&format!("effect/{name}"), effect.into()));
+    }
+    cases
+}
+
+#[test]
+fn a_released_version_row_has_its_signature_and_the_marks_of_its_conflicts() {
+    let version: Version = decoded("row/version");
+    assert_eq!(version.conflict_count(), ConflictCount::new(3, false));
+    assert_eq!(version.user, Some(signature()));
+}
+
+fn record(name: &str, effect: EffectEnvelope) -> Case {
+    let bytes = Record::of_envelope(Format::SELECTORS, SCN, effect).encode().bytes().to_vec();
+    let recode = |bytes: &[u8]| Record::decode(&Command::new(bytes.to_vec())).unwrap().encode().bytes().to_vec();
+    Case { name: format!("log/{name}"), bytes, recode }
+}
+
+pub(super) fn steps() -> Vec<(&'static str, FurtherStep)> {
+    let name: CollectionName = "orders".parse().unwrap();
+    let expiry = Expiry { field: "closed_at".to_owned(), after_seconds: 86_400, timeline: TIMELINE };
+    vec![
+        ("set-rule", FurtherStep::SetRule { name: name.clone(), plugin: Some("orders-rule".parse().unwrap()) }),
+        ("remove-rule", FurtherStep::SetRule { name: name.clone(), plugin: None }),
+        ("set-expiry", FurtherStep::SetExpiry { name: name.clone(), expiry: Some(expiry) }),
+        ("remove-expiry", FurtherStep::SetExpiry { name, expiry: None }),
+        ("set-file-store", FurtherStep::SetFileStore(file_store())),
+    ]
+}
+
+/// All effects but the steps of the catalog.
+pub(super) fn effects() -> Vec<(&'static str, FurtherEffect)> {
+    let listed = ListedWork {
+        id: WORK_ID,
+        writer: "app:ann".to_owned(),
+        replica: "van".parse().unwrap(),
+        time_ms: TIME_MS + 1,
+        catalog: CATALOG,
+        timeline: Some(TIMELINE),
+        work: refused_work(),
+    };
+    let erasures = vec![erasure("1", ErasureScope::History), erasure("2", ErasureScope::Document)];
+    let file = |change| FurtherEffect::File(Box::new(change));
+    let beginning = StoredFile { objects: Vec::new(), revision: Scn::ZERO, ..stored_file(FileState::InUse) };
+    let unnamed = stored_file(FileState::Unnamed { since: SCN, head: Some(VERSION) });
+    vec![
+        ("list-work", FurtherEffect::ListWork(vec![listed])),
+        ("discard-work", FurtherEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
+        ("hide-history", FurtherEffect::HideHistory(erasures)),
+        ("scrubbed", FurtherEffect::Scrubbed(NodeId::new(2), TIMELINE, VERSION)),
+        ("file-put-new", file(FileChange::Put(beginning))),
+        ("file-put-unnamed", file(FileChange::Put(unnamed))),
+        ("file-put-at-head", file(FileChange::PutAt(stored_file(FileState::Deleting), Some(VERSION)))),
+        ("file-put-at-no-head", file(FileChange::PutAt(stored_file(FileState::Deleting), None))),
+        ("file-remove", file(FileChange::Remove(stored_file(FileState::Deleting)))),
+        ("file-cursor-from", FurtherEffect::FileCursor(CLUSTER, true, Bytes::from_static(b"position"))),
+        ("file-cursor-for", FurtherEffect::FileCursor(CLUSTER, false, Bytes::from_static(b"position"))),
+    ]
+}
+
+fn erasure(key: &str, scope: ErasureScope) -> Erasure {
+    Erasure { collection: ORDERS, key: key.parse().unwrap(), scope, version: VERSION, epoch: Epoch::new(2) }
+}
+
+fn stored_file(state: FileState) -> StoredFile {
+    let list = PartList(Bytes::from_static(&[10; 32]));
+    StoredFile {
+        document: document("1"),
+        name: list.name(300).unwrap(),
+        list,
+        upload: Upload { timeline: TIMELINE, began_ms: TIME_MS.unsigned_abs(), random: 77 },
+        objects: vec![12_345],
+        state,
+        floor: VersionId::ZERO,
+        revision: SCN,
+    }
+}
+
+/// The marks of decided conflicts. They take the place of a writer with revision 0.
+fn marks() -> Ancestry {
+    cbor::decode(&cbor::encode(&[(ConflictCount::new(3, false).marks(), 0)])).unwrap()
+}
+
+/// A signed write with three decided conflicts.
+fn write(notes: Vec<LinkNote>) -> Effect {
+    let version = VersionEffect {
+        origin: "van".parse().unwrap(),
+        time_ms: TIME_MS,
+        body: StoredView::Whole(Bytes::from_static(CONTENT)),
+        stored: StoredSize { bytes: CONTENT.len().try_into().unwrap(), ..StoredSize::default() },
+        plugin: None,
+        conflicts: 3,
+        fallback: None,
+        merge: None,
+        shared: SharedVersion::default(),
+        ancestry: marks(),
+    };
+    let document = DocumentEffect {
+        collection: ORDERS,
+        key: "1".parse().unwrap(),
+        epoch: Epoch::new(0),
+        expected: Some(VERSION),
+        automerge: None,
+        versions: vec![version],
+        users: Vec::new(),
+    };
+    let documents = vec![document.by(Some(&signature()))];
+    Effect::Documents(vec![Documents { catalog: CATALOG, documents, push: None, notes }])
+}
+
+/// The row of a signed write with three decided conflicts.
+fn version_row() -> Version {
+    Version {
+        previous: Some(VERSION),
+        origin: "van".parse().unwrap(),
+        time_ms: TIME_MS,
+        body: StoredView::Whole(Bytes::from_static(CONTENT)),
+        plugin: None,
+        conflicts: 3,
+        fallback: None,
+        seen: None,
+        epoch: Epoch::new(0),
+        user: Some(signature()),
+        ancestry: marks(),
+        claims: Claims::default(),
+    }
+}

@@ -2,8 +2,12 @@
 //! them to a change of the SDK.
 
 #[cfg(test)]
+mod asking_resolver;
+#[cfg(test)]
 mod document_resolver;
 #[cfg(test)]
 mod merge_policy;
 #[cfg(test)]
 mod resolver;
+#[cfg(test)]
+mod write_rule;

@@ -71,7 +71,7 @@ start_lane() {
         niceness=$2
         trap '(($? == 0)) || record failed "the lane $lane"; touch "$work/lanes/$lane.ended"' EXIT
         "$lane"
-    ) > "$work/lanes/$lane" 2>&1 &
+    ) > "$work/lanes/$lane.log" 2>&1 &
 }
 
 # await_lane FUNCTION: waits until a lane has ended.
@@ -87,7 +87,8 @@ await_lane() {
 
 finish_lane() {
     await_lane "$1"
-    cat "$work/lanes/$1"
+    cat "$work/lanes/$1.log"
+    rm "$work/lanes/$1.log"
 }
 
 stop_everything() {
@@ -100,6 +101,8 @@ stop_everything() {
     for group in "$work"/groups/[0-9]*; do
         [ ! -e "$group" ] || kill -KILL -- "-${group##*/}" "$(cat "$group")" 2> /dev/null || true
     done
+    # After an interruption, the lanes still have unprinted output.
+    cat "$work"/lanes/*.log 2> /dev/null || true
     rm -rf "$work"
 }
 

@@ -93,7 +93,13 @@ fn present() -> Interface {
     let (guarded, _edge, core) = in_use(&certificates, 1);
     assert_eq!(guarded.ask("GET", "/v1/tokens", None).0, 401);
     let token = guarded.token("prometheus", "monitor");
-    for line in ["\nskerry_link_clock_ahead_millis", "\nskerry_conflicts_open"] {
+    guarded.operator(&["index", "create", "notes", "by-n", "--fields", "n"]).unwrap();
+    for line in [
+        "\nskerry_link_clock_ahead_millis",
+        "\nskerry_conflicts_open",
+        "\nskerry_collection_bytes",
+        "\nskerry_index_bytes",
+    ] {
         let page = until(line, || Some(guarded.text("/metrics", &token)).filter(|page| page.contains(line)));
         interface.add_metrics("core", &page);
     }

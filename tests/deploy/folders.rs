@@ -1,5 +1,6 @@
 //! Data folders of earlier releases. Each release adds files with its folders, and all later releases must open them.
 
+mod archive;
 mod attachments;
 mod claims;
 mod erasures;
@@ -148,6 +149,7 @@ fn make_folders() {
     questions::make(binaries, &format);
     erasures::make(binaries, &format);
     attachments::make(binaries, &format);
+    archive::make(binaries, &format);
 }
 
 fn make(binaries: Binaries, format: &str) {

@@ -99,7 +99,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.4.0
+          image: registry.example/skerry:0.5.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID
@@ -210,7 +210,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.4.0
+          image: registry.example/skerry:0.5.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID
@@ -321,7 +321,7 @@ spec:
                     app: skerry
       containers:
         - name: skerry
-          image: registry.example/skerry:0.4.0
+          image: registry.example/skerry:0.5.0
           args: ["serve", "--config", "/etc/skerry/config/skerry.toml"]
           env:
             - name: SKERRY_NODE_ID

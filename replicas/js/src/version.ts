@@ -1,7 +1,7 @@
 // Tabs and cached modules of different releases must not mix.
 
 /** The version in package.json. */
-export const VERSION = "0.4.0";
+export const VERSION = "0.5.0";
 
 /** Whether `version` is newer than `other`. A pre-release, such as `1.0.0-rc.1`, is older than its release. */
 export function isNewer(version: string, other: string): boolean {

@@ -12,6 +12,8 @@ mod browsers;
 #[cfg(test)]
 mod bulk_changes;
 #[cfg(test)]
+mod bulk_filters;
+#[cfg(test)]
 mod caches;
 #[cfg(test)]
 mod changes;

@@ -52,8 +52,10 @@ pub(super) enum Error {
     Source(#[from] skerry_api::cli::Error),
     #[error(transparent)]
     Invalid(#[from] Problem),
-    #[error("the {what} is not valid: {source}")]
-    Json { what: &'static str, source: document::Error },
+    #[error("the filter is not valid: it must be a JSON object, and '{{}}' matches all documents")]
+    FilterIsNoObject,
+    #[error("the patch is not valid: {0}")]
+    Patch(#[source] document::Error),
     #[error("{0} cannot be copied, because its policy changes documents only by operations")]
     OnlyOperations(CollectionName),
     #[error("the collection {0} already exists with other settings: choose another name")]
@@ -74,13 +76,13 @@ impl Bulk {
             Self::Delete(selected) => (selected, BulkChange::Delete),
             Self::Patch { selected, patch } => (selected, BulkChange::Patch(merge_patch(patch, output)?)),
         };
-        Ok(change.run(Matches { client, collection }, &object("filter", filter)?.into(), *dry_run, output).await?)
+        Ok(change.run(Matches { client, collection }, &read_filter(filter)?, *dry_run, output).await?)
     }
 }
 
 /// Other databases read operators and paths here, which would become fields of every document.
 fn merge_patch(source: &Source, output: Output) -> Result<Map<String, Value>, Error> {
-    let patch = object("patch", source)?;
+    let patch = document::parse(&source.read_json(DOCUMENT_BYTES_MAX)?).map_err(Error::Patch)?;
     for (name, value) in &patch {
         if name.starts_with('$') && value.is_object() {
             return Err(Error::Operator(name.clone()));
@@ -93,8 +95,9 @@ fn merge_patch(source: &Source, output: Output) -> Result<Map<String, Value>, Er
     Ok(patch)
 }
 
-pub(super) fn object(what: &'static str, source: &Source) -> Result<Map<String, Value>, Error> {
-    document::parse(&source.read_json(DOCUMENT_BYTES_MAX)?).map_err(|source| Error::Json { what, source })
+/// `find` also takes `null` for all documents. Here that is refused, because a failed step of a script prints it.
+pub(super) fn read_filter(source: &Source) -> Result<Value, Error> {
+    Some(source.read_filter()?).filter(Value::is_object).ok_or(Error::FilterIsNoObject)
 }
 
 /// The schema and the write rule come last, because old documents need not meet them. A setting that the target has stays.

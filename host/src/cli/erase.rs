@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt as _;
-use serde_json::{Value, json};
+use serde_json::json;
 use skerry_api::cli::transfer::bulk::{count_example, counter};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, Table, complete, patiently, utc};
@@ -14,7 +14,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey};
 
-use super::bulk::{Error, object};
+use super::bulk::{Error, read_filter};
 use super::collection::is_confirmed;
 
 const OUT_OF_REACH: &str = "out of reach: exports, copied collections and folders, other archives, Automerge clients, \
@@ -97,8 +97,8 @@ impl Erase {
     }
 
     async fn keys(&self, matches: Matches<'_>, output: Output) -> Result<Vec<DocumentKey>, Error> {
-        let filter: Value = match &self.filter {
-            Some(filter) => object("filter", filter)?.into(),
+        let filter = match &self.filter {
+            Some(filter) => read_filter(filter)?,
             None => json!({ "$key": self.key }),
         };
         let (mut pages, bar, mut keys) = (pin!(matches.pages(&filter, Some(&[]))), counter(), Vec::new());

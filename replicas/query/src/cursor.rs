@@ -15,6 +15,12 @@ pub(crate) struct Cursor {
     pub(crate) next: DocumentKey,
 }
 
+/// A cursor at the same position whose page shows the present, and not the moment of the first page. `None` if it is no cursor.
+#[must_use]
+pub fn cursor_at_present(cursor: &str) -> Option<String> {
+    Some(Cursor { moment: String::new(), ..Cursor::decode(cursor)? }.encode())
+}
+
 impl Cursor {
     pub(crate) fn encode(&self) -> String {
         let fingerprint = self.fingerprint.to_be_bytes();

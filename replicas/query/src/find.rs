@@ -8,14 +8,14 @@ use serde_json::{Map, Value, json};
 use skerry_model::document;
 use skerry_model::problem::Problem;
 
-use crate::{GroupedFind, Grouping, limits, malformed};
+use crate::{GroupedFind, Grouping, limits, malformed, unique};
 
 /// A request for the documents of a collection that match a filter. All fields are optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Find {
     /// The filter, such as `{"shop": "north", "total": {"$gte": 10}}`. Without one, all documents match.
-    #[serde(rename = "where", skip_serializing_if = "Value::is_null")]
+    #[serde(rename = "where", skip_serializing_if = "Value::is_null", deserialize_with = "unique::deserialize")]
     #[schemars(with = "Option<Map<String, Value>>")]
     pub filter: Value,
     /// The paths to sort by; `-total` is descending. The key breaks ties.
@@ -46,7 +46,7 @@ impl Find {
     /// Parses the body of a request. An empty body asks for all documents.
     ///
     /// # Errors
-    /// When the body is too long, is no JSON object, or has an unknown field or one of the wrong type.
+    /// When the body is too long, is no JSON object, or has a field that is unknown, repeated or of the wrong type.
     pub fn parse(body: &[u8]) -> Result<Self, Problem> {
         Self::from_fields(parse_object(body)?)
     }
@@ -151,6 +151,7 @@ fn parse_object(body: &[u8]) -> Result<Map<String, Value>, Problem> {
     if body.trim_ascii().is_empty() {
         return Ok(Map::new());
     }
+    unique::check_unique_fields(body)?;
     match document::parse_value(body) {
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(_) => Err(malformed(r#"a query must be an object like {"where": {"shop": "north"}}"#)),

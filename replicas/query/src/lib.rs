@@ -31,9 +31,12 @@ mod source;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod unique;
 mod words;
 
 pub use answer::{Answer, Count, Explanation, Found, FoundPage, IndexList, IndexState, IndexStatus};
+#[doc(hidden)]
+pub use cursor::cursor_at_present;
 pub use execution::Execution;
 pub use find::Find;
 pub use group::{GroupedFind, Grouping, Groups};
@@ -45,6 +48,8 @@ pub use registry::{LiveId, Registry};
 pub use selector::{Selector, SelectorIndex};
 use skerry_model::problem::{Problem, ProblemKind};
 pub use source::{KeyRange, Scanned, Source};
+#[doc(hidden)]
+pub use unique::check_unique_fields;
 
 fn malformed(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Malformed, detail)

@@ -71,6 +71,20 @@ pub(super) fn field(text: &str) -> Result<String, &'static str> {
     if text.starts_with("--") { Err("the list of fields is missing") } else { Ok(text.trim().to_owned()) }
 }
 
+impl Source {
+    /// Reads the filter of a command.
+    #[doc(hidden)]
+    pub fn read_filter(&self) -> Result<Value, Error> {
+        let text = self.read_json(REQUEST_BYTES_MAX)?;
+        skerry_query::check_unique_fields(&text)
+            .map_err(|problem| client::Error::Problem { problem: problem.about("the filter") })?;
+        document::parse_value(&text).map_err(|error| match error {
+            document::Error::Syntax(error) => Error::Filter { reason: document::syntax(&error) },
+            error => Error::Filter { reason: error.to_string() },
+        })
+    }
+}
+
 /// A result of `--watch`.
 #[derive(Serialize)]
 struct Watched<'a> {
@@ -125,15 +139,7 @@ impl Find {
     }
 
     fn request(&self) -> Result<skerry_query::Find, Error> {
-        let filter = match &self.filter {
-            Some(source) => {
-                document::parse_value(&source.read_json(REQUEST_BYTES_MAX)?).map_err(|error| match error {
-                    document::Error::Syntax(error) => Error::Filter { reason: document::syntax(&error).to_string() },
-                    error => Error::Filter { reason: error.to_string() },
-                })?
-            }
-            None => Value::Null,
-        };
+        let filter = self.filter.as_ref().map(Source::read_filter).transpose()?.unwrap_or_default();
         let mut find = skerry_query::Find::matching(filter);
         (find.sort, find.fields, find.prefix) = (self.sort.clone(), self.fields.clone(), self.prefix.clone());
         (find.count, find.explain) = (self.count, self.explain);

@@ -51,8 +51,7 @@ pub(super) fn form(link: &TableLink, columns: &[String]) -> Markup {
 pub(super) fn read(link: &mut TableLink) -> Result<Find, Problem> {
     let mut filter = match link.filter.trim() {
         "" => Map::new(),
-        text => document::check(parse_json(text, "the filter")?)
-            .map_err(|error| Problem::from(error).about("the filter"))?,
+        text => parse_filter(text)?,
     };
     if !link.field.is_empty() {
         let (field, (operator, operand)) = (std::mem::take(&mut link.field), condition(&link.operator, &link.value));
@@ -69,6 +68,11 @@ pub(super) fn read(link: &mut TableLink) -> Result<Find, Problem> {
     let mut find = if filter.is_empty() { Find::all() } else { Find::matching(filter.into()) };
     find.sort = list(&link.sort)?;
     Ok(if link.search.trim().is_empty() { find } else { find.search(&link.search, list(&link.within)?) })
+}
+
+fn parse_filter(text: &str) -> Result<Map<String, Value>, Problem> {
+    skerry_query::check_unique_fields(text.as_bytes()).map_err(|problem| problem.about("the filter"))?;
+    document::check(parse_json(text, "the filter")?).map_err(|error| Problem::from(error).about("the filter"))
 }
 
 fn condition(operator: &str, typed: &str) -> (String, Value) {

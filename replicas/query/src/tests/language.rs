@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{collection, index, key, page, query, view};
-use crate::{Answer, Find, Index, LiveResult};
+use crate::{Answer, Find, GroupedFind, Index, LiveResult};
 
 #[test]
 fn filters_match_as_the_manual_says() {
@@ -125,4 +125,25 @@ fn answers_are_written_as_serde_writes_them() {
     }
     let update = LiveResult::default().update(&page(&mut orders, &Find::all())).unwrap();
     assert_eq!(update.to_json(), serde_json::to_vec(&update).unwrap());
+}
+
+#[test]
+fn a_query_that_repeats_a_field_is_refused() {
+    #[track_caller]
+    fn check(query: &str, field: &str) {
+        let refusals = [
+            Find::parse(query.as_bytes()).unwrap_err().detail,
+            GroupedFind::parse(query.as_bytes()).unwrap_err().detail,
+            serde_json::from_str::<Find>(query).unwrap_err().to_string(),
+        ];
+        assert!(refusals.iter().all(|refusal| refusal.contains(field)), "{refusals:?}");
+    }
+    check(r#"{"where": {"year": {"$gt": 1}, "year": {"$lt": 3}}}"#, r#""year" is repeated"#);
+    check(r#"{"where": {"year": 1, "\u0079ear": 2}}"#, r#""year" is repeated"#);
+    check(r#"{"where": {"year": {"$ne": 1, "$ne": 2}}}"#, r#""$ne" is repeated"#);
+    check(r#"{"where": {"$or": [{"a": 1}], "$or": [{"b": 1}]}}"#, r#""$or" is repeated"#);
+    check(r#"{"where": {"$nor": [{"a": {"$elemMatch": {"b": 1, "b": 2}}}]}}"#, r#""b" is repeated"#);
+    check(r#"{"where": {"a": 1}, "where": {}}"#, "where");
+    let filter = json!({"a": {"a": [{"a": -1}, {"a": 0.5}, null, true, "a"]}});
+    assert_eq!(Find::parse(json!({"where": filter}).to_string().as_bytes()).unwrap().filter, filter);
 }

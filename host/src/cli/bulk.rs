@@ -5,7 +5,7 @@ use std::io;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 use skerry_api::bodies::CollectionSpec;
-use skerry_api::cli::transfer::bulk::BulkChange;
+use skerry_api::cli::transfer::bulk::{BulkChange, BulkMode};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, complete, transfer};
 use skerry_api::client::{self, Client};
@@ -76,7 +76,9 @@ impl Bulk {
             Self::Delete(selected) => (selected, BulkChange::Delete),
             Self::Patch { selected, patch } => (selected, BulkChange::Patch(merge_patch(patch, output)?)),
         };
-        Ok(change.run(Matches { client, collection }, &read_filter(filter)?, *dry_run, output).await?)
+        Ok(change
+            .run(Matches { client, collection }, &read_filter(filter)?, BulkMode::of_user(*dry_run), output)
+            .await?)
     }
 }
 
@@ -126,7 +128,7 @@ pub(super) async fn copy(
         Err(_) if is_dry_run => None,
         Err(_) => client.put_collection(to, &spec).await.map(|_| Some(to))?,
     };
-    let copied = BulkChange::Copy(target).run(source, &json!({}), is_dry_run, output).await;
+    let copied = BulkChange::Copy(target).run(source, &json!({}), BulkMode::of_user(is_dry_run), output).await;
     if !is_dry_run && matches!(copied, Ok(()) | Err(transfer::Error::LeftOut { .. })) {
         copy_settings(client, from, to).await?;
     }

@@ -7,7 +7,7 @@ use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use futures::{StreamExt, TryStreamExt};
 use skerry_api::bodies::{self, CollectionSpec};
-use skerry_api::cli::transfer::bulk::BulkChange;
+use skerry_api::cli::transfer::bulk::{BulkChange, BulkMode};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, Table, complete, list_collections, patiently, short};
 use skerry_api::client::{self, Client};
@@ -246,7 +246,7 @@ impl Collection {
             }
             Self::Empty { collection, dry_run } => {
                 let emptied = BulkChange::Delete
-                    .run(Matches { client, collection }, &serde_json::json!({}), *dry_run, output)
+                    .run(Matches { client, collection }, &serde_json::json!({}), BulkMode::of_user(*dry_run), output)
                     .await;
                 emptied.map_err(bulk::Error::from)?;
             }

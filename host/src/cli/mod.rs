@@ -36,6 +36,8 @@ use skerry_api::cli::{
 };
 use skerry_model::problem::Problem;
 
+#[doc(hidden)]
+pub use self::restore::collection as collection_restore;
 use crate::server::limits::STOP_TIMEOUT;
 
 /// The nodes that a command talks to without `--url`: the first one that answers. `skerry serve` listens on port 7400,

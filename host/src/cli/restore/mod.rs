@@ -1,6 +1,6 @@
 //! `skerry restore`: a whole cluster from its archive, or a collection of a running cluster.
 
-mod collection;
+pub mod collection;
 pub(super) mod copy;
 pub(super) mod moment;
 
@@ -20,7 +20,7 @@ use skerry_model::env::{Clock, SystemClock, SystemRandom};
 use skerry_model::request;
 use skerry_model::{ClusterId, CollectionName, NodeId, RestorePointName, Scn, Timeline, VersionId};
 
-use self::collection::{Past, Wanted};
+use self::collection::{Past, Surroundings, Wanted};
 use self::copy::{RunningCopy, Scratch};
 use self::moment::MomentText;
 use super::recover::access_lines;
@@ -217,10 +217,11 @@ impl Restore {
     ) -> Result<(), Error> {
         let name = names.iter().map(CollectionName::as_str).collect::<Vec<_>>().join(", ");
         let wanted = Wanted { names, into: self.into.clone(), is_preview: self.preview };
+        let surroundings = Surroundings { client, output, random: &SystemRandom };
         if self.source.from.is_none() {
             let past = Past { client, moment: Some(in_cluster(client, moment).await?) };
             output.note(&format!("comparing {name} with the documents of {}", described(moment)));
-            return Ok(Box::pin(collection::restore(client, &wanted, past, output)).await?);
+            return Ok(Box::pin(collection::restore(surroundings, &wanted, past)).await?);
         }
         let folder = self.scratch.folder()?;
         let data = folder.data();
@@ -230,7 +231,7 @@ impl Restore {
             let copy = RunningCopy::start(&data, addresses, self.source.key()?).await?;
             super::attachments::follow_move(&copy.client, client).await;
             let past = Past { client: &copy.client, moment: None };
-            let done = collection::restore(client, &wanted, past, output).await;
+            let done = collection::restore(surroundings, &wanted, past).await;
             copy.stop().await;
             Ok::<_, Error>(done?)
         };

@@ -83,10 +83,11 @@ pub async fn copy_files(
     (target, to): (&Client, &Address),
     json: &[u8],
     (source, from, as_of): (&Client, &Address, Option<&str>),
+    output: Output,
 ) -> Result<(), client::Error> {
     for name in BTreeSet::from_iter(Attachment::named_in(json)) {
         match copy(&name, (&source.file(from, name, as_of), &target.file(to, name, None)), Naming::Later, &drop).await {
-            Err(problem) if is_lacking(&problem) => warn_left_out(from, &problem),
+            Err(problem) if is_lacking(&problem) => warn_left_out(from, &problem, output),
             copied => copied.map_err(|problem| client::Error::Problem { problem: problem.about(from) })?,
         }
     }
@@ -102,8 +103,8 @@ pub(super) fn is_lacking(problem: &Problem) -> bool {
         || problem.kind == ProblemKind::DocumentNotFound
 }
 
-pub(super) fn warn_left_out(at: &Address, problem: &Problem) {
-    Output::new(false).warn(&plain(&format!("an attachment of {at} is left out: {problem}")));
+pub(super) fn warn_left_out(at: &Address, problem: &Problem, output: Output) {
+    output.warn(&plain(&format!("an attachment of {at} is left out: {problem}")));
 }
 
 impl Attach {

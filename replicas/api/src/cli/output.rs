@@ -25,13 +25,22 @@ pub(super) const SPINNER_TICK: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub struct Output {
     json: bool,
+    /// Whether tracing events take the place of standard output and standard error.
+    is_traced: bool,
 }
 
 impl Output {
     /// Prints JSON if `json` is set, else text.
     #[must_use]
     pub fn new(json: bool) -> Self {
-        Self { json }
+        Self { json, is_traced: false }
+    }
+
+    /// For a command that runs inside another program: its results and warnings become tracing events.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn traced() -> Self {
+        Self { json: true, is_traced: true }
     }
 
     /// Whether the output is JSON.
@@ -53,6 +62,10 @@ impl Output {
     /// # Errors
     /// When standard output cannot be written.
     pub fn bytes(self, bytes: &[u8]) -> io::Result<()> {
+        if self.is_traced {
+            tracing::info!(output = %String::from_utf8_lossy(bytes).trim_end(), "a command prints");
+            return Ok(());
+        }
         let mut stdout = io::stdout().lock();
         stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(|error| match error.kind() {
             io::ErrorKind::BrokenPipe => io::Error::new(error.kind(), ReaderGone),
@@ -85,7 +98,7 @@ impl Output {
 
     /// Prints a warning on standard error, also when the output is JSON. The command continues.
     pub fn warn(self, text: &str) {
-        write_note(text);
+        if self.is_traced { tracing::info!(warning = text, "a command warns") } else { write_note(text) }
     }
 }
 

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skerry_model::request::{ETag, Stamp, VersionState};
 
+use super::carrier::Connection;
 use super::error::{Effect, Error};
 use super::events::Events;
 use crate::limits::{ANSWER_BYTES_MAX, REQUEST_TIMEOUT};
@@ -86,7 +87,7 @@ impl Request {
     /// time that the caller has left, if it is limited.
     pub(super) async fn send(
         &self,
-        http: &reqwest::Client,
+        connection: &Connection,
         node: &str,
         common: &HeaderMap,
         left: Option<Duration>,
@@ -94,9 +95,9 @@ impl Request {
         let timeout = left.unwrap_or(self.timeout);
         let mut headers = self.headers.clone();
         headers.extend(common.clone());
-        let request = http.request(self.method.clone(), format!("{node}{}", self.path)).headers(headers);
+        let url = format!("{node}{}", self.path);
         let exchange = async {
-            let sent = request.body(self.body.clone()).send().await;
+            let sent = connection.send(self.method.clone(), url, headers, self.body.clone()).await;
             let response = sent.map_err(|error| self.failure(node, timeout, error))?;
             let (status, headers) = (response.status(), response.headers().clone());
             let (body, unread) = match self.is_endless && status.is_success() {

@@ -4,6 +4,7 @@
 
 mod attachments;
 mod bulk;
+mod carrier;
 mod changes;
 mod error;
 mod events;
@@ -44,6 +45,9 @@ use skerry_tls::{ClientConfig, Trust};
 use tokio::time::{Instant, timeout};
 
 pub use self::bulk::BulkWritten;
+#[doc(hidden)]
+pub use self::carrier::Carrier;
+use self::carrier::Connection;
 pub use self::changes::ChangeLines;
 pub use self::error::{Effect, Error};
 use self::exchange::{Answer, Request};
@@ -70,7 +74,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// An HTTP client. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct Client {
-    http: reqwest::Client,
+    connection: Connection,
     tls: Arc<ClientConfig>,
     nodes: Arc<[String]>,
     preferred: Arc<AtomicUsize>,
@@ -123,7 +127,7 @@ impl Client {
         };
         let http = http.build().map_err(|source| Error::Start { source })?;
         Ok(Self {
-            http,
+            connection: Connection::Network(http),
             tls: Arc::new(tls),
             nodes: nodes.into(),
             preferred: Arc::default(),
@@ -757,7 +761,7 @@ impl Client {
         let mut failed: Option<Error> = None;
         for at in (0..self.nodes.len()).map(|step| (preferred + step) % self.nodes.len()) {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            match request.send(&self.http, &self.nodes[at], &self.headers, left).await {
+            match request.send(&self.connection, &self.nodes[at], &self.headers, left).await {
                 // The answer of a node says more than a failed connection. Otherwise the first error counts.
                 Err(error) if error.is_of_this_node(request.only_reads) => {
                     let is_better =

@@ -17,16 +17,17 @@ mod writer;
 use serde::Serialize;
 use skerry_api::cli::{Output, patiently};
 use skerry_api::client::{self, Client};
+use skerry_model::env::Random;
 use skerry_model::policy::Policy;
 use skerry_model::problem::ProblemKind;
 use skerry_model::{CollectionName, document};
 
-pub(super) use self::past::Past;
+pub use self::past::Past;
 use self::report::Report;
 use self::target::{Target, needs_settings};
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum Error {
+pub enum Error {
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
@@ -64,11 +65,21 @@ pub(in crate::cli) enum Error {
 
 /// What to restore, and where.
 #[derive(Debug, Clone)]
-pub(super) struct Wanted {
-    pub(super) names: Vec<CollectionName>,
+pub struct Wanted {
+    pub names: Vec<CollectionName>,
     /// Another collection that gets the old documents. Its present documents stay. Only with one name.
-    pub(super) into: Option<CollectionName>,
-    pub(super) is_preview: bool,
+    pub into: Option<CollectionName>,
+    pub is_preview: bool,
+}
+
+/// The surroundings of a restore, which a simulation replaces.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    /// The cluster that gets the old documents.
+    pub client: &'a Client,
+    pub output: Output,
+    /// Draws the ids of fences.
+    pub random: &'a dyn Random,
 }
 
 #[derive(Serialize)]
@@ -78,11 +89,12 @@ struct NamedReport<'a> {
     report: &'a Report,
 }
 
-/// Restores collections of the cluster behind `client`. Creates them with their old settings if they do not exist.
-pub(super) async fn restore(client: &Client, wanted: &Wanted, past: Past<'_>, output: Output) -> Result<(), Error> {
+/// Restores collections. Creates them with their old settings if they do not exist.
+pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past<'_>) -> Result<(), Error> {
+    let Surroundings { client, output, .. } = surroundings;
     let (mut targets, into, is_preview) = (Vec::new(), wanted.into.as_ref(), wanted.is_preview);
     for name in &wanted.names {
-        targets.push(patiently("checking", Target::examine(client, &past, (name, into))).await?);
+        targets.push(patiently("checking", Target::examine(surroundings, &past, (name, into))).await?);
     }
     let reports = if is_preview {
         patiently("comparing", restore_all(&targets, true)).await?

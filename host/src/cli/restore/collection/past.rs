@@ -13,11 +13,11 @@ use skerry_model::{CollectionName, PluginName};
 use super::{Error, has_kind};
 
 /// The documents of a collection at an earlier moment.
-pub(in crate::cli::restore) struct Past<'a> {
+pub struct Past<'a> {
     /// The cluster that shows them: the running one, or a copy from the archive.
-    pub(in crate::cli::restore) client: &'a Client,
+    pub client: &'a Client,
     /// `None` for the present moment of that cluster.
-    pub(in crate::cli::restore) moment: Option<Moment>,
+    pub moment: Option<Moment>,
 }
 
 impl Past<'_> {

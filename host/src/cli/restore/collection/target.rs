@@ -3,9 +3,9 @@
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Map, Value};
 use skerry_api::bodies::CollectionSpec;
+use skerry_api::cli::Output;
 use skerry_api::client::Client;
 use skerry_model::document::View;
-use skerry_model::env::{Random as _, SystemRandom};
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -17,7 +17,7 @@ use super::differences::{Difference, Differences};
 use super::past::Past;
 use super::report::{Documents, Report};
 use super::writer::Writer;
-use super::{Error, has_kind};
+use super::{Error, Surroundings, has_kind};
 
 /// The id of a restore begins with this if the collection still needs its old schema, indexes and rule. So the next run knows it.
 const NEEDS_SETTINGS: &[u8] = b"settings";
@@ -28,6 +28,7 @@ pub(super) fn needs_settings(id: Nonce) -> bool {
 
 pub(super) struct Target<'a> {
     client: &'a Client,
+    output: Output,
     past: &'a Past<'a>,
     pub(super) name: &'a CollectionName,
     /// The collection that gets the documents.
@@ -60,7 +61,7 @@ impl Settings {
 impl<'a> Target<'a> {
     /// Fails if anything would stop the restore. Changes nothing.
     pub(super) async fn examine(
-        client: &'a Client,
+        Surroundings { client, output, random }: Surroundings<'a>,
         past: &'a Past<'a>,
         (name, into): (&'a CollectionName, Option<&'a CollectionName>),
     ) -> Result<Self, Error> {
@@ -74,6 +75,7 @@ impl<'a> Target<'a> {
         let open = if present.is_some() { client.restore_of(written).await? } else { None };
         let mut target = Self {
             client,
+            output,
             past,
             name,
             written,
@@ -94,7 +96,7 @@ impl<'a> Target<'a> {
             target.settings = Some(old);
         }
         target.check_documents().await?;
-        let mut id = SystemRandom.id();
+        let mut id = random.id();
         if target.settings.is_some() {
             id[..NEEDS_SETTINGS.len()].copy_from_slice(NEEDS_SETTINGS);
         }
@@ -232,10 +234,18 @@ impl<'a> Target<'a> {
 
     /// Writes the old documents, or only compares them.
     pub(super) async fn restore(&self, is_preview: bool) -> Result<Report, Error> {
-        let Self { client, written: target, only_missing, .. } = *self;
+        let Self { client, output, written: target, only_missing, .. } = *self;
         let (policy, has_template) = (self.spec.policy.clone(), self.spec.template.is_some());
-        let writer =
-            Writer { client, target, source: (self.past, self.name), policy, has_template, only_missing, is_preview };
+        let writer = Writer {
+            client,
+            output,
+            target,
+            source: (self.past, self.name),
+            policy,
+            has_template,
+            only_missing,
+            is_preview,
+        };
         let report = writer.undo_all(self.differences(!(self.is_missing && is_preview))).await?;
         // Rule and schema come last, because they may refuse old documents.
         if let Some(plugin) = self.settings.as_ref().and_then(|it| it.rule.as_ref()).filter(|_| !is_preview) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Map, Value, json};
+use skerry_api::cli::Output;
 use skerry_api::cli::attachments::copy_files;
 use skerry_api::client::Client;
 use skerry_model::CollectionName;
@@ -22,6 +23,7 @@ const IN_FLIGHT_MAX: usize = 64;
 
 pub(super) struct Writer<'a> {
     pub(super) client: &'a Client,
+    pub(super) output: Output,
     pub(super) target: &'a CollectionName,
     /// The old documents, and the name of their collection.
     pub(super) source: (&'a Past<'a>, &'a CollectionName),
@@ -75,6 +77,7 @@ impl Writer<'_> {
                 (self.client, &at),
                 old.bytes(),
                 (client, &from, moment.as_ref().map(|moment| &*moment.0)),
+                self.output,
             ))
             .await?;
         }

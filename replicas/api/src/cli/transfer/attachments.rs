@@ -88,7 +88,7 @@ impl Attachments<'_> {
 
     fn leave_out(&self, at: &Address, problem: &Problem) {
         if self.lacking.fetch_add(1, Ordering::Relaxed) < WARNINGS_MAX {
-            warn_left_out(at, problem);
+            warn_left_out(at, problem, Output::new(false));
         }
     }
 

@@ -7,7 +7,6 @@ use futures::{TryStreamExt as _, future};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use skerry_files::Document;
-use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
@@ -15,7 +14,8 @@ use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::Found;
 
 use super::Error;
-use super::journal::{self, Journal};
+use super::journal::Journal;
+pub use super::journal::JournalPlace;
 use super::limits::{BATCH_BYTES_MAX, BATCHES_IN_FLIGHT_MAX, PREVIEW_CHARS_MAX, PREVIEW_DOCUMENTS};
 use super::matches::Matches;
 use super::plan::{PlannedWrite, Seen, complete, content};
@@ -33,6 +33,20 @@ pub enum BulkChange<'a> {
     Copy(Option<&'a CollectionName>),
 }
 
+pub enum BulkMode {
+    /// Counts the documents, and shows the first ones.
+    DryRun,
+    Write(JournalPlace),
+}
+
+impl BulkMode {
+    /// For the command line, whose journals are in the user's folder.
+    #[must_use]
+    pub fn of_user(is_dry_run: bool) -> Self {
+        if is_dry_run { Self::DryRun } else { Self::Write(JournalPlace::of_user()) }
+    }
+}
+
 /// Writes the batches of one command, and counts them.
 pub(super) struct Run<'a> {
     /// `None` in a dry run.
@@ -44,13 +58,8 @@ pub(super) struct Run<'a> {
 }
 
 impl BulkChange<'_> {
-    pub async fn run(
-        &self,
-        source: Matches<'_>,
-        filter: &Value,
-        is_dry_run: bool,
-        output: Output,
-    ) -> Result<(), Error> {
+    pub async fn run(&self, source: Matches<'_>, filter: &Value, mode: BulkMode, output: Output) -> Result<(), Error> {
+        let is_dry_run = matches!(mode, BulkMode::DryRun);
         let source = Matches { client: &source.client.clone().in_background(), ..source };
         let (target, verbs) = match self {
             Self::Delete => (source.collection, ["delete", "deleted"]),
@@ -61,8 +70,8 @@ impl BulkChange<'_> {
         let known = source.client.collection(target).await?;
         if known.spec.policy.engine(known.world) == EngineKind::State {
             output.warn("no undo is possible: the policy changes documents only by operations");
-        } else if let Some(writer) = &mut run.writer {
-            writer.journal = Some(begin_journal(target)?);
+        } else if let (Some(writer), BulkMode::Write(place)) = (&mut run.writer, &mode) {
+            writer.journal = Some(begin_journal(target, place)?);
         }
         let fields = (matches!(self, Self::Delete) && !is_dry_run).then_some(&[][..]);
         let change = async |page| run.write(self.plan(source, page, &run).await?).await;
@@ -86,7 +95,7 @@ impl BulkChange<'_> {
             for found in page.iter().filter(|found| !copies.contains_key(&found.key)) {
                 let [from, to] =
                     [source.collection, target].map(|it| Address { collection: it.clone(), key: found.key.clone() });
-                copy_files((client, &to), found.view.bytes(), (client, &from, None)).await?;
+                copy_files((client, &to), found.view.bytes(), (client, &from, None), run.output).await?;
             }
         }
         let plan = |found: &Found| match (self, copies.get(&found.key)) {
@@ -208,9 +217,8 @@ pub fn count_example(counter: &ProgressBar, output: Output, example: impl FnOnce
     counter.inc(1);
 }
 
-pub(super) fn begin_journal(collection: &CollectionName) -> Result<Journal, Error> {
-    let now = jiff::Timestamp::from_millisecond(SystemClock.now_ms().cast_signed()).unwrap_or_default();
-    Journal::create(collection, now).map_err(|source| Error::Write { path: journal::folder(), source })
+pub(super) fn begin_journal(collection: &CollectionName, place: &JournalPlace) -> Result<Journal, Error> {
+    Journal::create(collection, place).map_err(|source| Error::Write { path: place.folder.clone(), source })
 }
 
 pub(super) fn finish_journal(writer: &BatchWriter<'_>, output: Output) -> Option<String> {

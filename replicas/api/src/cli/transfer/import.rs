@@ -26,7 +26,7 @@ use super::batches::Batcher;
 use super::bulk::{begin_journal, finish_journal};
 use super::field_types::{field_types, text_fields};
 use super::input::{Chunks, read_records};
-use super::journal::Journal;
+use super::journal::{Journal, JournalPlace};
 use super::limits::{PREVIEW_CHARS_MAX, PREVIEW_DOCUMENTS};
 use super::matches::Matches;
 use super::plan::{self, PlannedWrite, Seen};
@@ -76,7 +76,7 @@ impl Import {
         if self.dry_run || client.sync_status().await.is_ok() {
             return self.run(client, output).await;
         }
-        let journal = begin_journal(&self.collection);
+        let journal = begin_journal(&self.collection, &JournalPlace::of_user());
         self.run_with(
             client,
             output,

@@ -13,6 +13,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use skerry_files::Document;
 use skerry_model::document::View;
+use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::request::ETag;
 use skerry_model::{CollectionName, DocumentKey};
 
@@ -75,6 +76,20 @@ impl From<&PlannedWrite> for Entry {
     }
 }
 
+/// Where and when a command begins its journal.
+pub struct JournalPlace {
+    /// It is created if it does not exist.
+    pub folder: PathBuf,
+    /// In milliseconds since 1970.
+    pub now_ms: u64,
+}
+
+impl JournalPlace {
+    pub(super) fn of_user() -> Self {
+        Self { folder: folder(), now_ms: SystemClock.now_ms() }
+    }
+}
+
 pub(super) fn folder() -> PathBuf {
     let state = std::env::var_os("XDG_STATE_HOME").filter(|folder| !folder.is_empty()).map(PathBuf::from);
     state.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".local/state")).join("skerry/undo")
@@ -82,12 +97,16 @@ pub(super) fn folder() -> PathBuf {
 
 impl Journal {
     /// Also deletes the old journals.
-    pub(super) fn create(collection: &CollectionName, now: jiff::Timestamp) -> io::Result<Self> {
-        let (folder, mut builder) = (folder(), fs::DirBuilder::new());
+    pub(super) fn create(
+        collection: &CollectionName,
+        JournalPlace { folder, now_ms }: &JournalPlace,
+    ) -> io::Result<Self> {
+        let now = jiff::Timestamp::from_millisecond(now_ms.cast_signed()).unwrap_or_default();
+        let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(&folder)?;
-        for old in fs::read_dir(&folder)?.flatten() {
+        builder.recursive(true).create(folder)?;
+        for old in fs::read_dir(folder)?.flatten() {
             if old
                 .metadata()
                 .and_then(|it| it.modified())

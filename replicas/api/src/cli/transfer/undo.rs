@@ -2,6 +2,7 @@
 //! that again if the document is still as the write has left it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -47,22 +48,26 @@ impl Undo {
             let ids: BTreeSet<_> = files.filter_map(|file| file.file_name().into_string().ok()).collect();
             return output.show(&Vec::from_iter(ids), |ids| ids.join("\n")).map_err(Error::Output);
         };
-        let path = journal::folder().join(id);
-        let unreadable = |source| Error::Read { from: format!("the journal {}", path.display()), source };
-        let (header, mut batches) = Batches::open(&path).map_err(unreadable)?;
-        let run = Run::new(client, &header.collection, self.dry_run, output).await?;
-        let ended = async {
-            while let Some(entries) = batches.take_last().map_err(unreadable)? {
-                for entries in entries.chunks(UNDONE_AT_ONCE_MAX) {
-                    let plans = stream::iter(entries).map(|entry| plan(client, &header, entry, &run));
-                    let writes: Vec<_> = plans.buffered(SINGLE_WRITES_IN_FLIGHT_MAX).try_collect().await?;
-                    run.write(writes.into_iter().flatten().collect()).await?;
-                }
-            }
-            Ok(())
-        };
-        run.finish(["revert", "reverted"], ended.await)
+        undo(client, &journal::folder().join(id), self.dry_run, output).await
     }
+}
+
+/// Takes back the writes that the journal at `path` names.
+pub async fn undo(client: &Client, path: &Path, is_dry_run: bool, output: Output) -> Result<(), Error> {
+    let unreadable = |source| Error::Read { from: format!("the journal {}", path.display()), source };
+    let (header, mut batches) = Batches::open(path).map_err(unreadable)?;
+    let run = Run::new(client, &header.collection, is_dry_run, output).await?;
+    let ended = async {
+        while let Some(entries) = batches.take_last().map_err(unreadable)? {
+            for entries in entries.chunks(UNDONE_AT_ONCE_MAX) {
+                let plans = stream::iter(entries).map(|entry| plan(client, &header, entry, &run));
+                let writes: Vec<_> = plans.buffered(SINGLE_WRITES_IN_FLIGHT_MAX).try_collect().await?;
+                run.write(writes.into_iter().flatten().collect()).await?;
+            }
+        }
+        Ok(())
+    };
+    run.finish(["revert", "reverted"], ended.await)
 }
 
 async fn plan(

@@ -10,7 +10,7 @@ use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::sync::SyncService;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Conditions, WriteRequest};
+use skerry_model::request::WriteRequest;
 use skerry_model::transaction::TransactionId;
 use skerry_model::{CatalogVersion, NodeId, Nonce, ShardId};
 
@@ -85,7 +85,7 @@ fn work_of_leaders() -> Vec<Case> {
         let envelope = StepEnvelope::from(further);
         let with = RequestAdditions { step: envelope.with, ..none() };
         cases.push(call(&format!("step/{name}"), Request::Catalog(envelope.step.clone()), with.clone()));
-        let conditional = Request::CatalogIf(envelope.step, Box::new(Conditions::default()));
+        let conditional = Request::CatalogIf(envelope.step, Box::default());
         cases.push(call(&format!("step-if/{name}"), conditional, with));
     }
     cases

@@ -90,6 +90,9 @@ struct NamedReport<'a> {
 }
 
 /// Restores collections. Creates them with their old settings if they do not exist.
+///
+/// # Errors
+/// If the old documents cannot be read or written. Running it again continues an open restore.
 pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past<'_>) -> Result<(), Error> {
     let Surroundings { client, output, .. } = surroundings;
     let (mut targets, into, is_preview) = (Vec::new(), wanted.into.as_ref(), wanted.is_preview);

@@ -98,7 +98,7 @@ fn writes_are_refused_while_too_many_wait_for_the_archive() {
 #[ignore = "slow: .ci/run runs it"]
 fn lost_clusters_are_restored_from_their_archives() {
     let lose_their_core = (1..).map(Setup::archived).filter(|setup| setup.restored.is_some());
-    let run = |setup| run(&setup).unwrap_or_else(|failure| panic!("with SKERRY_ARCHIVED=1: {failure}"));
+    let run = |setup| run(&setup).unwrap_or_else(|failure| panic!("seed {}: {}", failure.seed, failure.what));
     let restored: u64 = lose_their_core.take(12).map(|setup| run(setup).faults.of(FaultKind::RestoreFromArchive)).sum();
     assert!(restored > 1, "{restored} worlds were restored");
 }

@@ -6,6 +6,7 @@ use std::panic::catch_unwind;
 use skerry_host::shard::mistake::FurtherMistake::{self, *};
 use skerry_host::telemetry::logs;
 use skerry_tests::simulation::faults::FaultKind;
+use skerry_tests::simulation::features::Features;
 use skerry_tests::simulation::{Failure, Report, Setup, run};
 
 use crate::seeds::number;
@@ -15,7 +16,8 @@ const SEEDS: u64 = 60;
 /// A world of one node in which only the crew writes, which is faster.
 fn live(seed: u64) -> Result<Report, Box<Failure>> {
     let drawn = Setup::of(seed);
-    run(&Setup { nodes: 1, shards: drawn.shards.max(2), spares: 0, edges: 0, transactions: false, ..drawn }.with_crew())
+    run(&Setup { nodes: 1, shards: drawn.shards.max(2), spares: 0, edges: 0, transactions: false, ..drawn }
+        .with_company(Features::default()))
 }
 
 /// Each mistake must fail a seed that passes without it. The product's own assertions count too. SKERRY_MISTAKE selects one.

@@ -18,8 +18,7 @@ impl Checker for EdgeWritesKept {
     }
 
     fn look(&mut self, view: &View) -> Result<(), String> {
-        // Which writes are stranded is known only at the end, so edges with stranded changes are checked there.
-        for edge in view.edges.iter().filter(|edge| edge.stranded == 0) {
+        for edge in &view.edges {
             if let Some(lost) = missing(&edge.stored, &[], &[], &edge.shown) {
                 let shown = excerpt(&edge.shown, &lost.document);
                 return Err(format!("{} has stored {lost:?} and does not show it: {shown}", edge.replica));
@@ -116,10 +115,7 @@ mod tests {
 
     fn at_edge(view: &str) -> View {
         let replica = "shop".parse().unwrap();
-        View {
-            edges: vec![EdgeView { replica, stored: vec![write(part())], stranded: 0, shown: shown(view) }],
-            ..View::default()
-        }
+        View { edges: vec![EdgeView { replica, stored: vec![write(part())], shown: shown(view) }], ..View::default() }
     }
 
     fn at_rest(view: &str, stored: Vec<StoredWrite>, stranded: &[Added]) -> View {

@@ -19,11 +19,13 @@ mod edge_chain;
 mod edge_convergence;
 pub(crate) mod edge_writes_kept;
 mod election_safety;
+pub mod excuse;
 pub(crate) mod index_rows;
 pub(crate) mod jobs;
 mod leader_completeness;
 pub mod ledger;
 mod log_matching;
+pub(crate) mod loss;
 mod monotonic;
 pub(crate) mod orders;
 mod scn_order;
@@ -170,10 +172,8 @@ pub struct StoredWrite {
 #[derive(Debug, Clone)]
 pub struct EdgeView {
     pub replica: Origin,
-    /// The writes that the edge has answered and must show.
+    /// The writes that the edge has answered and must show, because it does not list them as stranded.
     pub stored: Vec<StoredWrite>,
-    /// How many changes of this edge the core has refused.
-    pub stranded: u64,
     pub shown: Shown,
 }
 

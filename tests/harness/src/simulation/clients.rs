@@ -8,6 +8,8 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use skerry_api::documents::Documents;
 use skerry_host::documents::DocumentService;
+use skerry_host::node::Node;
+use skerry_host::shard::read;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, Consistency, Match, WriteRequest};
@@ -48,6 +50,25 @@ impl Clients {
             value: 0,
             unread: None,
             history: History::default(),
+        }
+    }
+
+    /// Begins a new history after a loss, with the values that a node has. A restored core may lack acknowledged writes.
+    pub(super) fn begin_anew(&mut self, node: &Node) {
+        self.history = History::default();
+        self.waiting.fill(None);
+        self.answers = Arc::default();
+        self.unread = None;
+        for at in &self.documents {
+            let state = &node.shard_of(&at.collection, &at.key).state;
+            let live = state
+                .catalog()
+                .collection(&at.collection)
+                .and_then(|it| read::live(&state.store(), it.id, &at.key).ok()?);
+            if let Some(value) = live.and_then(|live| live.view?.object().ok()?.get("value")?.as_u64()) {
+                let number = self.history.ask(&at.to_string(), Ask::Put(value));
+                self.history.hear(number, Heard::Done);
+            }
         }
     }
 

@@ -62,7 +62,7 @@ impl Letter {
     pub(super) async fn answer(self, services: Services) {
         let malformed = |error: frame::Error| Problem::new(ProblemKind::Malformed, error.to_string());
         let reply = async {
-            if let Some(reply) = super::files::answer(&services, &self.request).await {
+            if let Some(reply) = super::edges::answer_transfer(&services, &self.request).await {
                 return Ok(reply);
             }
             let request = frame::decode_within(&self.request, LINK_FRAME_BYTES_MAX).map_err(malformed)?;

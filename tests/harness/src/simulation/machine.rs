@@ -1,16 +1,20 @@
 //! A machine with a core node: a disk that outlives the process, a clock, and a tokio runtime for the node alone.
 //! Dropping the runtime stops the node at any point, as if its process were killed.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use axum::Router;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use skerry_api::access::{Access, Principals};
 use skerry_api::bodies::Replica;
+use skerry_api::guard::Allowed;
 use skerry_api::memory::Memory;
-use skerry_host::api::Services;
+use skerry_host::api::{self, Services};
 use skerry_host::archive;
 use skerry_host::consensus::snapshot::Thresholds;
 use skerry_host::documents::sweep::Retention;
@@ -22,6 +26,7 @@ use skerry_host::node::{Node, Reads};
 use skerry_host::plugins::audit::AuditOptions;
 use skerry_host::server::start::{Options, Running, start_with};
 use skerry_host::shard::raft::NodeAddress;
+use skerry_host::telemetry::metrics::Metrics;
 use skerry_model::NodeId;
 use skerry_model::env::{Clock, Random};
 use skerry_store::simulated::Disk;
@@ -35,7 +40,7 @@ use super::network::Wires;
 use super::stock::PLUGINS;
 
 /// Where simulated time starts: November 2023, in milliseconds since 1970.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(super) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 pub struct Machine {
     pub id: NodeId,
@@ -63,6 +68,8 @@ struct Process {
     members: Vec<(NodeId, NodeAddress)>,
     /// Whether the process still has to skip the wait after a restart ([`Flaw::NoWaitAfterRestart`]).
     jumps: bool,
+    /// Built for the first request, because most processes get none.
+    router: OnceCell<Router>,
 }
 
 /// Longer than the wait of a restarted node, so advancing its timers by this skips the wait.
@@ -217,6 +224,18 @@ impl Machine {
         self.process.as_ref().and_then(|process| process.started.lock().services.clone())
     }
 
+    /// The HTTP routes of the node, which trust these principals; `None` until the node has started.
+    pub(super) fn router(&self, principals: Arc<dyn Principals>) -> Option<Router> {
+        let process = self.process.as_ref()?;
+        let services = self.services()?;
+        let _entered = process.runtime.enter();
+        let build = || {
+            let metrics = Metrics::new(process.log.counters());
+            api::router(&services, &metrics, Default::default(), Allowed::default(), Access::Guarded(principals))
+        };
+        Some(process.router.get_or_init(build).clone())
+    }
+
     /// What the node says about the linked clusters. That depends on the time of its runtime.
     #[must_use]
     pub fn links(&self) -> Option<Vec<Replica>> {
@@ -293,6 +312,7 @@ impl Machine {
             started,
             members,
             jumps: plan.flaw == Flaw::NoWaitAfterRestart,
+            router: OnceCell::new(),
         });
         self.paused_at = None;
     }

@@ -2,10 +2,10 @@
 //! thread. They run Skerry's real code for consensus, networking, evaluation and syncing. Only disks, network, clocks
 //! and randomness are simulated.
 //!
-//! **What the seed decides.** [`Setup::of`] draws the world from the seed: 1 to 7 nodes, up to 2 spare machines, 1 to 4
-//! shards, up to 3 edges, when logs are purged, how long faults happen, and whether the core is lost and restored.
-//! In half of the worlds clients run transactions ([`transactions`]). [`cities`] links several clusters in one world.
-//! Edges write transactions too (`edges/tills.rs`). In some worlds, users with their own rights work under a rule (`edges/crews`).
+//! **What the seed decides.** [`run_seed`] draws the world from the seed: 1 to 7 nodes, up to 2 spare machines, 1 to 4
+//! shards, up to 3 edges, when logs are purged, how long faults happen, and its [`features`]. In half of the worlds clients run
+//! transactions ([`transactions`]). [`cities`] links several clusters in one world. Edges write transactions too (`edges/tills.rs`).
+//! In each world a company uses all drawn features on the same documents, under its users' own rights (`edges/crews`).
 //! Every random choice of the run follows from the seed too: those of network, disks, faults, clients and edges, and of
 //! the nodes themselves. So one seed gives the same run each time, as long as the code is the same.
 //!
@@ -19,6 +19,7 @@
 //! - edges: they crash, also during a commit, lose requests and answers, and run on empty, older or cloned folders;
 //! - archive: its store fails, is slow, loses answers, or keeps only a part of an object (`store.rs`);
 //! - whole core: it is lost and recovered from an older copy of one node's folder, or from the archive (`restore.rs`).
+//!   A second cluster is restored from the archive while the original runs (`copies.rs`).
 //!
 //! **How time passes.** [`World::tick`] moves simulated time on by 2 ms. It delivers the frames that are due, then lets
 //! each node and each edge run for 2 ms on its own tokio runtime, whose timers follow simulated time. Real time plays
@@ -29,31 +30,37 @@
 //!   ([`checkers`]); a node may stop only because of its disk or because it was removed; an edge that calls its
 //!   documents complete shows whole transactions (`edges/moments.rs`);
 //! - every 500 ms, in addition: the logs and votes on all disks, and the documents that edges show;
+//! - at each version of the company's jobs, at each acknowledgement, and at the end: the five oracles of `checkers/jobs`;
 //! - at random moments: queries, live results and the rows of indexes (`queries/mod.rs`);
 //! - after the last fault, with everything repaired: every shard serves requests, membership changes finish, all voters
 //!   hold the same rows, the answers to clients are linearizable, transactions are strictly serializable and leave no
 //!   intents, and nodes and edges show the same documents, with every stored write in them or listed by its edge as
 //!   stranded. Each of these steps may take 60 s of simulated time.
 //!
+//! **Exceptions.** No check is switched off. After a loss, the histories of the clients begin anew. Each exception is an [`Excuse`]
+//! for one write or object, and a run counts their uses.
+//!
 //! **Replay.** A failure prints its seed. `cargo xtask sim --seed N` runs that seed again, with the nodes' logs.
 
 pub mod cities;
 mod clients;
+mod copies;
 mod edges;
 pub mod faults;
-mod files;
+pub mod features;
 mod flawed;
 pub mod history;
 mod lines;
 pub mod machine;
 pub mod network;
 mod queries;
-mod removals;
 mod restore;
+mod seeded;
 mod setup;
 mod stock;
 pub mod store;
 mod storm;
+mod terminal;
 pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,23 +88,27 @@ use skerry_model::engine::Write;
 use skerry_model::policy::Policy;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, WriteRequest, Written};
-use skerry_model::{CollectionName, NodeId, ShardId};
+use skerry_model::{CollectionName, NodeId, ShardId, Timeline};
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit};
 
 use self::cities::City;
 use self::clients::Clients;
+use self::copies::Copies;
 pub use self::edges::crews::Company;
 use self::edges::{CHANGING, COLLECTING, COUNTING, Edges, GROWING, LOADING, STRICT, TEXT, shown_by_node};
 use self::faults::{Counts, FaultKind};
+use self::features::Meetings;
 use self::machine::{Machine, Plan};
 use self::network::{Weather, Wires};
 use self::queries::QueryClients;
+pub use self::seeded::{Overrides, run_seed};
 pub use self::setup::{Archived, Setup};
 use self::store::SimulatedStore;
 use self::storm::Storm;
 use self::transactions::history::Ending;
 use self::transactions::{ListClients, Versions};
+use crate::checkers::excuse::{Excuse, Findings};
 use crate::checkers::{self, Checker, LogLine, RestView, RunningView, ShardView, View, VoteView};
 
 /// How far simulated time moves in one step.
@@ -129,6 +140,9 @@ const SHARED: [(&str, Policy); 5] = [
 #[derive(Debug, Clone)]
 pub struct Report {
     pub faults: Counts,
+    /// How many writes or objects each excuse has covered.
+    pub excuses: BTreeMap<Excuse, usize>,
+    pub meetings: Meetings,
     /// Operations of clients that were answered with a result.
     pub answered: usize,
     /// Writes that edges stored or the core acknowledged, in the collections that edges write to.
@@ -195,8 +209,10 @@ pub struct World {
     clients: Clients,
     list_clients: ListClients,
     query_clients: QueryClients,
-    removals: Option<removals::Removals>,
-    files: Option<files::Files>,
+    copies: Copies,
+    /// The timelines of practice restores.
+    drills: BTreeSet<Timeline>,
+    findings: Findings,
     /// `None` while no transactions run.
     versions: Option<Versions>,
     edges: Edges,
@@ -265,8 +281,9 @@ impl World {
             clients: Clients::new(random.random(), REGISTERS.map(|(name, _)| name).as_slice()),
             list_clients: ListClients::new(!setup.seed),
             query_clients: QueryClients::new(setup.seed),
-            removals: setup.has_removals.then(|| removals::Removals::new(setup)),
-            files: setup.has_files.then(|| files::Files::new(setup)),
+            copies: Copies::new(setup.seed),
+            drills: BTreeSet::new(),
+            findings: setup.findings.clone(),
             versions: setup.transactions.then(Versions::default),
             edges: Edges::new(random.random(), setup, cores),
             checkers_of_core: checkers::of_core(),
@@ -294,13 +311,19 @@ impl World {
             return self.live_with_restore(storm, restored);
         }
         self.endure(&mut storm, setup.storm_us)?;
+        self.come_to_rest(&mut storm)
+    }
+
+    /// Ends all faults, and makes the last checks.
+    fn come_to_rest(&mut self, storm: &mut Storm) -> Result<(), String> {
         storm.end(self);
         self.edges.calm();
         self.heal()?;
         self.hear_all()?;
         self.rest()?;
-        self.check_crews(true)?;
-        self.check_histories()
+        self.check_company()?;
+        self.check_histories()?;
+        self.findings.check()
     }
 
     fn check_histories(&self) -> Result<(), String> {
@@ -329,8 +352,7 @@ impl World {
     fn stir(&mut self, storm: &mut Storm) {
         storm.blow(self);
         let is_due = self.city.is_none() || (self.now_us / TICK_US).is_multiple_of(LOCAL_CLIENTS_RARITY);
-        // A restored core may lack writes that clients saw acknowledged, so their history ends with the restore.
-        if is_due && self.setbacks() == 0 {
+        if is_due {
             self.clients.ask(&self.machines, self.now_us);
         }
         if is_due && self.versions.is_some() {
@@ -340,8 +362,7 @@ impl World {
             city.customers.ask(self);
         }
         self.query_clients.ask(&self.machines, &self.edges);
-        self.removals.iter_mut().for_each(|it| it.ask(&self.machines, &self.edges));
-        self.files.iter_mut().for_each(|it| it.ask(&self.machines, &self.edges));
+        self.perhaps_copy();
         self.edges.live(self.now_us, &self.machines, &mut self.faults);
     }
 
@@ -396,12 +417,6 @@ impl World {
         // Linked clusters get the articles from the first one.
         if !self.edges.is_empty() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.stock_up()?;
-        }
-        if self.removals.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
-            self.create_lww(removals::PEOPLE)?;
-        }
-        if self.files.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
-            self.create_lww(files::ALBUMS)?;
         }
         if self.edges.crew.is_some() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.found_company()?;
@@ -607,8 +622,8 @@ impl World {
         self.edges.tick(self.now_us, TICK, &self.machines, &self.runs);
         self.clients.hear();
         self.query_clients.check()?;
-        self.removals.iter().try_for_each(removals::Removals::check)?;
-        self.files.iter().try_for_each(files::Files::check)?;
+        self.copies.tick(self.now_us);
+        self.findings.check()?;
         if let Some(versions) = &mut self.versions {
             self.list_clients.go_on(&self.machines, self.now_us)?;
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| versions.look(&node))?;
@@ -616,9 +631,6 @@ impl World {
         if !self.edges.is_empty() {
             self.machines.iter().filter_map(Machine::node).try_for_each(|node| self.edges.tills.look(&node))?;
             self.check_edge_moments()?;
-        }
-        if let Some(crew) = &mut self.edges.crew {
-            self.machines.iter().filter_map(Machine::node).try_for_each(|node| crew.look(&node))?;
         }
         self.count_snapshots();
         // A node may stop because its disk is full or broken, or because it was removed and then restarted. Anything
@@ -641,6 +653,7 @@ impl World {
         let mut view = self.view(with_logs)?;
         view.grants = self.wires.take_grants();
         view.pushes = self.edges.take_pushes();
+        self.note_reissues(view.pushes.iter().chain(&self.edges.take_pushes_of_crew()));
         self.granted += view.grants.iter().filter(|grant| grant.voter != grant.candidate).count();
         for (_, shard, on_node) in view.shards() {
             if let Some(leader) = on_node.running.filter(|running| running.leads) {
@@ -822,8 +835,6 @@ impl World {
                 checkers::conflict_index::check(&shard.state.store())?;
             }
         }
-        self.check_removals()?;
-        self.check_files()?;
         self.check_queries()
     }
 
@@ -895,6 +906,8 @@ impl World {
         let entries = self.list_clients.history.entries().iter();
         Report {
             faults,
+            excuses: self.findings.counts(),
+            meetings: self.company().map(Company::meetings).unwrap_or_default(),
             transactions: entries.filter(|entry| entry.ending == Ending::Committed && entry.appends.len() > 1).count(),
             answered: self.clients.history.answered(),
             elections: self.leaders.len() as u64,

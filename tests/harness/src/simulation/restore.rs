@@ -9,6 +9,7 @@ use rand::{Rng, RngExt, SeedableRng};
 use skerry_host::archive::restore::{self, Archive, Databases, Moment, Target};
 use skerry_host::env::executor::Inline;
 use skerry_host::lost_quorum::{Choices, Error, Recovered, StoppedNode};
+use skerry_host::node::Node;
 use skerry_model::{RestorePointName, Scn};
 use skerry_store::Mode;
 use skerry_store::simulated::Disk;
@@ -16,9 +17,11 @@ use skerry_store::simulated::Disk;
 use super::World;
 use super::edges::shown_by_node;
 use super::faults::FaultKind;
-use super::machine::{SimulatedClock, SimulatedRandom};
+use super::features::Feature;
+use super::machine::{Machine, SimulatedClock, SimulatedRandom};
 use super::storm::Storm;
 use crate::checkers::Shown;
+use crate::checkers::loss::Loss;
 
 #[derive(Debug, Clone)]
 pub struct Restored {
@@ -56,11 +59,7 @@ impl World {
     pub(super) fn live_with_restore(&mut self, mut storm: Storm, restored: &Restored) -> Result<(), String> {
         self.lose_and_restore(&mut storm, restored)?;
         self.endure(&mut storm, restored.afterwards_us)?;
-        storm.end(self);
-        self.edges.calm();
-        self.heal()?;
-        self.rest()?;
-        self.check_crews(false)
+        self.come_to_rest(&mut storm)
     }
 
     /// Lets faults happen until the core is lost, and restores it.
@@ -68,6 +67,8 @@ impl World {
         self.endure(storm, restored.until_copied_us)?;
         let mut random = StdRng::seed_from_u64(restored.seed);
         let mut copies = self.copy_disks();
+        // An earlier moment may lack a link, which an operator would have to make anew.
+        let linked_since = self.city.as_ref().map(|_| self.highest_scn());
         copies.shuffle(&mut random);
         if self.city.is_some() {
             // The folder of a former member may be older than the link, and an operator would have to link it anew.
@@ -82,7 +83,7 @@ impl World {
             self.hear_all()?;
             self.rest()?;
         }
-        self.end_histories()?;
+        let had_transactions = self.end_histories()?;
         let named = if restored.at_rest && self.is_archived { Some(self.name_moment()?) } else { None };
         self.lose_core();
         let end = self.now_us + restored.without_core_us;
@@ -90,25 +91,22 @@ impl World {
             self.edges.live(self.now_us, &self.machines, &mut self.faults);
             self.tick()?;
         }
-        let from_archive = self.restore_archive(restored, named.as_ref().map(|(name, _)| name), &mut random)?;
-        let is_one_cut = from_archive.is_some();
-        let (at, copy) = match from_archive {
-            Some(restored) => restored,
+        let point = named.as_ref().map(|(name, _)| name);
+        let (at, copy, loss) = match self.restore_archive(restored, point, linked_since, &mut random)? {
+            Some((at, disk)) => (at, disk, if self.city.is_none() { Loss::Restore } else { Loss::Other }),
             None => self.recover_one(copies, restored.replay, &SimulatedRandom::new(random.fork()))?,
         };
         storm.begin_again(self.machines[at].id);
         self.perhaps_cut_off(&mut random);
         self.start_restored(at, copy)?;
-        if is_one_cut {
-            self.check_restored_lists(at)?;
-        }
-        self.check_restored_orders(at, is_one_cut)?;
+        self.check_restored_orders(at, &loss)?;
         let node = self.machines[at].node().ok_or("the restored node does not run")?;
         let shown = shown_by_node(&node).ok_or("the restored node does not show what it holds")?;
         if named.is_some_and(|(_, before)| before != shown) {
             return Err("the restored cluster shows other documents than the lost one at the same moment".to_owned());
         }
-        self.forget_lost_writes();
+        self.note_lost_writes(&loss);
+        self.begin_histories(at, &loss, had_transactions)?;
         self.edges.find_core();
         Ok(())
     }
@@ -116,7 +114,7 @@ impl World {
     /// Loses the core, and recovers it from an older copy of the first machine's disk. Edges send their lost changes again.
     pub(super) fn recover_from(&mut self, copy: Disk, random: StdRng) -> Result<(), String> {
         self.lose_core();
-        let (at, copy) = self.recover_one(vec![(0, copy)], true, &SimulatedRandom::new(random))?;
+        let (at, copy, _) = self.recover_one(vec![(0, copy)], true, &SimulatedRandom::new(random))?;
         self.start_restored(at, copy)?;
         self.edges.find_core();
         Ok(())
@@ -130,7 +128,7 @@ impl World {
 
     /// Starts all machines on older copies of their disks, without `skerry recover`.
     pub(super) fn revert(&mut self, copies: Vec<(usize, Disk)>) -> Result<(), String> {
-        self.end_histories()?;
+        let had_transactions = self.end_histories()?;
         for (at, copy) in copies {
             self.power_off(at);
             self.machines[at].disk = copy;
@@ -138,9 +136,11 @@ impl World {
         self.faults.add(FaultKind::ClusterReverted);
         self.changing.clear();
         self.checkers_of_core = crate::checkers::of_core();
+        self.watch_jobs_anew();
         self.heal()?;
-        self.forget_lost_writes();
-        Ok(())
+        self.note_lost_writes(&Loss::Other);
+        let leader = self.await_leader()?;
+        self.begin_histories(leader, &Loss::Other, had_transactions)
     }
 
     /// How often the whole core has gone back to an earlier state.
@@ -148,20 +148,33 @@ impl World {
         self.faults.of(FaultKind::Restore) + self.faults.of(FaultKind::ClusterReverted)
     }
 
-    /// Checks the histories of the clients for the last time, before the core loses writes.
-    fn end_histories(&mut self) -> Result<(), String> {
-        if self.setbacks() == 0 {
-            self.check_histories()?;
-        }
+    /// Checks the histories of the clients before the core loses writes. Returns whether clients ran transactions.
+    fn end_histories(&mut self) -> Result<bool, String> {
+        self.check_histories()?;
         self.list_clients.leave();
-        self.versions = None;
+        Ok(self.versions.take().is_some())
+    }
+
+    /// Begins new histories with the documents that a loss has left on a node.
+    fn begin_histories(&mut self, at: usize, loss: &Loss, has_transactions: bool) -> Result<(), String> {
+        if has_transactions {
+            self.begin_transactions_anew(at, loss)?;
+        }
+        self.clients.begin_anew(&self.machines[at].node().ok_or("the restored node does not run")?);
         Ok(())
+    }
+
+    /// The highest SCN that a running node has applied.
+    fn highest_scn(&self) -> Scn {
+        let of_node = |node: Node| node.shards().iter().map(|shard| shard.state.progress().scn).max();
+        self.machines.iter().filter_map(Machine::node).filter_map(of_node).max().unwrap_or(Scn::from_bits(u64::MAX))
     }
 
     fn lose_core(&mut self) {
         (0..self.machines.len()).for_each(|at| self.power_off(at));
         self.faults.add(FaultKind::Restore);
         self.edges.lose_core();
+        self.watch_jobs_anew();
         // The lost nodes never answer these requests.
         self.changing.clear();
     }
@@ -201,18 +214,18 @@ impl World {
         &mut self,
         restored: &Restored,
         named: Option<&RestorePointName>,
+        earliest: Option<Scn>,
         random: &mut StdRng,
     ) -> Result<Option<(usize, Disk)>, String> {
         if !self.is_archived {
             return Ok(None);
         }
         self.store.set_fair(true);
-        let builder = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        let runtime = builder.expect("a runtime without I/O needs nothing");
-        let all = runtime.block_on(Archive::all(&self.store.store(), None)).map_err(|error| error.to_string())?;
+        let all = self.archives()?;
         let first = all.iter().filter_map(|archive| archive.bases().first()).map(|base| base.scn.bits()).next();
         let last = all.iter().filter_map(Archive::last).map(Scn::bits).next_back();
-        let Some((first, last)) = first.zip(last) else {
+        let first = first.map(|first| first.max(earliest.map_or(0, Scn::bits)));
+        let Some((first, last)) = first.zip(last).filter(|(first, last)| first <= last) else {
             if named.is_some() {
                 return Err("there is a restore point, but no base backup".to_owned());
             }
@@ -235,17 +248,10 @@ impl World {
                 replay_edges: restored.replay,
                 only_admins: false,
             };
-            let databases = Databases {
-                log: Arc::new(disk.log()),
-                state: Arc::new(disk.state()),
-                executor: Arc::new(Inline),
-                mode: Mode::Inline,
-            };
-            let (clock, seeded) =
-                (self.machines[at].clock(), SimulatedRandom::new(StdRng::seed_from_u64(random.next_u64())));
-            match runtime.block_on(archive.restore_into(to, target, databases, (&clock, &seeded), |_| {})) {
+            match restore_onto(&archive, to, target, &disk, &self.machines[at].clock(), random) {
                 Ok(_) => {
                     self.faults.add(FaultKind::RestoreFromArchive);
+                    self.company().into_iter().for_each(|company| company.touch_all(Feature::Archive));
                     return Ok(Some((at, disk)));
                 }
                 Err(error @ restore::Error::NodeGone(_)) => wrong = error.to_string(),
@@ -255,6 +261,13 @@ impl World {
         Err(format!("the archive was not restored: {wrong}"))
     }
 
+    /// The timelines in the archive, without those of practice restores. The store must have no faults.
+    pub(super) fn archives(&self) -> Result<Vec<Archive>, String> {
+        let mut all = block_on(Archive::all(&self.store.store(), None)).map_err(|error| error.to_string())?;
+        all.retain(|archive| !self.drills.contains(&archive.timeline()));
+        Ok(all)
+    }
+
     /// Recovers the first of these copies that can become a cluster of its own. A copy from before its node was a
     /// member cannot.
     fn recover_one(
@@ -262,13 +275,12 @@ impl World {
         copies: Vec<(usize, Disk)>,
         replay: bool,
         random: &SimulatedRandom,
-    ) -> Result<(usize, Disk), String> {
+    ) -> Result<(usize, Disk, Loss), String> {
         let mut wrong = "there is none".to_owned();
         for (at, copy) in copies {
             match recover(&copy, replay, &self.machines[at].clock(), random) {
                 Ok(report) => {
-                    self.note_partial_transactions(report.partial_transactions.into_iter().flatten());
-                    return Ok((at, copy));
+                    return Ok((at, copy, Loss::Recovery(report.partial_transactions.into_iter().flatten().collect())));
                 }
                 Err(error @ (Error::NoMember { .. } | Error::NoCluster | Error::Empty { .. })) => {
                     wrong = error.to_string()
@@ -278,6 +290,31 @@ impl World {
         }
         Err(format!("no copy was recovered: {wrong}"))
     }
+}
+
+/// Restores a moment of an archive to an empty disk.
+pub(super) fn restore_onto(
+    archive: &Archive,
+    to: Option<Scn>,
+    target: Target,
+    disk: &Disk,
+    clock: &SimulatedClock,
+    random: &mut StdRng,
+) -> Result<Recovered, restore::Error> {
+    let databases = Databases {
+        log: Arc::new(disk.log()),
+        state: Arc::new(disk.state()),
+        executor: Arc::new(Inline),
+        mode: Mode::Inline,
+    };
+    let random = SimulatedRandom::new(StdRng::seed_from_u64(random.next_u64()));
+    block_on(archive.restore_into(to, target, databases, (clock, &random), |_| {}))
+}
+
+/// Runs a command that takes no simulated time.
+fn block_on<T>(command: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime without I/O needs nothing").block_on(command)
 }
 
 /// Makes the copy the only member of its cluster, on a new timeline.
@@ -294,6 +331,5 @@ fn recover(
         let cluster = folder.report()?.cluster;
         folder.make_sole_member(cluster, choices, clock, random).await
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime without I/O needs nothing");
-    runtime.block_on(recovered)
+    block_on(recovered)
 }

@@ -12,7 +12,9 @@ use skerry_host::node::Reads;
 use super::cities::City;
 use super::edges::crews::Company;
 use super::faults::Flaw;
+use super::features::Features;
 use super::restore::Restored;
+use crate::checkers::excuse::Findings;
 
 /// The shape of a world.
 #[derive(Debug, Clone)]
@@ -45,10 +47,7 @@ pub struct Setup {
     pub company: Option<Company>,
     /// Whether the resolver of the articles asks a person, and is rolled back now and then.
     pub has_questions: bool,
-    /// Whether documents are erased and expire.
-    pub has_removals: bool,
-    /// Whether documents have attachments.
-    pub has_files: bool,
+    pub findings: Findings,
 }
 
 impl Setup {
@@ -84,8 +83,7 @@ impl Setup {
             city: None,
             company: None,
             has_questions: false,
-            has_removals: false,
-            has_files: false,
+            findings: Findings::default(),
         }
     }
 
@@ -95,10 +93,10 @@ impl Setup {
         Self { archived: Some(Archived::draw(&mut StdRng::seed_from_u64(!seed))), ..Self::of(seed) }
     }
 
-    /// The same world with technicians.
+    /// The same world with a company.
     #[must_use]
-    pub fn with_crew(self) -> Self {
-        Self { company: Some(Company::default()), ..self }
+    pub fn with_company(self, features: Features) -> Self {
+        Self { company: Some(Company::new(features, self.findings.clone())), ..self }
     }
 
     /// A world for one scenario: one shard, no edges and no spare machines.
@@ -124,8 +122,7 @@ impl Setup {
             city: None,
             company: None,
             has_questions: false,
-            has_removals: false,
-            has_files: false,
+            findings: Findings::default(),
         }
     }
 }
@@ -139,7 +136,7 @@ pub struct Archived {
 }
 
 impl Archived {
-    fn draw(random: &mut StdRng) -> Self {
+    pub(super) fn draw(random: &mut StdRng) -> Self {
         let every = Duration::from_millis(random.random_range(0..2_000));
         Self { every, segment_bytes: [1, 2_000, 100_000][random.random_range(0..3)] }
     }

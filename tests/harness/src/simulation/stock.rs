@@ -37,6 +37,13 @@ static ASKING: LazyLock<[Vec<u8>; 2]> =
 
 pub(super) const RULE: (&str, &[u8]) = ("rule", crate::RULE);
 
+/// The name under which the jobs have the resolver that asks.
+pub(super) const JOB_RESOLVER: &str = "job-resolver";
+
+pub(super) fn asking_resolver() -> &'static [u8] {
+    &ASKING[0]
+}
+
 pub(super) static PLUGINS: LazyLock<Arc<Plugins>> =
     LazyLock::new(|| Arc::new(Plugins::new(Runtime::new(RuntimeProfile::newest()).expect("the runtime starts"))));
 

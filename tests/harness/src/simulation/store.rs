@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, TryStreamExt as _};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
@@ -36,9 +36,9 @@ impl SimulatedStore {
         Self(Arc::new(Faulty { objects, random, is_fair, is_down, faults: Mutex::default() }))
     }
 
-    /// Ends all faults, or lets them happen again.
-    pub fn set_fair(&self, is_fair: bool) {
-        self.0.is_fair.store(is_fair, Ordering::Relaxed);
+    /// Ends all faults, or lets them happen again. Returns the previous setting.
+    pub fn set_fair(&self, is_fair: bool) -> bool {
+        self.0.is_fair.swap(is_fair, Ordering::Relaxed)
     }
 
     /// Whether every request fails.
@@ -52,17 +52,14 @@ impl SimulatedStore {
         Store::new(Arc::clone(&self.0) as _, Path::default())
     }
 
-    /// The objects of attachments that have these bytes at their start, after the byte for their format.
-    pub(super) async fn objects_of(&self, start: &[u8]) -> Vec<String> {
-        let (mut all, mut names) = (self.0.objects.list(None), Vec::new());
-        while let Some(Ok(object)) = all.next().await {
-            if let Ok(found) = self.0.objects.get_opts(&object.location, GetOptions::default()).await
-                && found.bytes().await.is_ok_and(|bytes| bytes.get(1..=start.len()) == Some(start))
-            {
-                names.push(object.location.to_string());
-            }
-        }
-        names
+    /// All objects with their names, without any faults.
+    pub(super) fn objects(&self) -> Vec<(String, bytes::Bytes)> {
+        let read = async |object: ObjectMeta| {
+            let found = self.0.objects.get_opts(&object.location, GetOptions::default()).await?;
+            Ok((object.location.to_string(), found.bytes().await?))
+        };
+        let all = self.0.objects.list(None).and_then(read).try_collect();
+        all.now_or_never().and_then(Result::ok).expect("the objects are in memory")
     }
 
     pub(super) fn faults(&self) -> Counts {

@@ -12,6 +12,7 @@ use skerry_store::simulated::Disk;
 
 use super::World;
 use super::faults::FaultKind;
+use super::features::Feature;
 use super::network::Weather;
 
 /// The average time between two faults, in microseconds.
@@ -308,6 +309,9 @@ impl Storm {
             world.leaving.insert(*old);
         }
         world.faults.add(kind);
+        if let Some(company) = world.company().filter(|_| kind == FaultKind::Replace) {
+            company.touch_all(Feature::NodeReplacement);
+        }
         // The request may fail. Then the spare machine keeps running and waits.
         let changing = Arc::<()>::default();
         world.changing.push((asked, Arc::clone(&changing)));

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
+use skerry_channel::change::Change;
+use skerry_channel::message::Push;
 use skerry_host::api::Services;
 use skerry_host::node::Node;
 use skerry_host::shard::catalog::Catalog;
@@ -20,7 +22,9 @@ use super::super::machine::Machine;
 use super::super::{COMPARE_EVERY, HEAL_US_MAX, World};
 use super::Cities;
 use super::customers::{DOCUMENTS, PAYMENT_DOCUMENTS, read_together};
+use crate::checkers::excuse::Excuse;
 use crate::checkers::ledger::{Listing, ListingCause, Witness};
+use crate::checkers::loss::Loss;
 use crate::checkers::{Shown, orders};
 
 /// Small, so that most lists have several pages.
@@ -35,14 +39,16 @@ impl Cities {
             })
         })?;
         let (shown, listed) = (self.world.await_same_ledger()?, self.world.listed()?);
-        let (mut ledger, mut stranded) = (self.customers.ledger.lock(), Vec::new());
+        let rows = self.world.shared_rows()?.remove(0);
+        let mut ledger = self.customers.ledger.lock();
+        ledger.note_epochs(rows.iter().filter(|(_, row)| row.head.epoch.get() > 0).map(|(at, _)| at.to_string()));
+        let mut stranded = Vec::new();
         for World { edges, .. } in self.world.cities() {
             edges.tills.stored().into_iter().for_each(|order| ledger.acknowledge(&orders::label(order), Witness::Edge));
             stranded.extend(edges.stranded_marks());
         }
-        ledger.check(&shown, &listed, &stranded)?;
-        let renewed =
-            self.world.shared_rows()?.remove(0).into_values().filter(|it| it.head.live && it.head.epoch.get() > 0);
+        ledger.check(&shown, &listed, &stranded, &self.world.findings)?;
+        let renewed = rows.into_values().filter(|it| it.head.live && it.head.epoch.get() > 0);
         renewed.for_each(|_| self.world.faults.add(FaultKind::SharedEpoch));
         self.check_no_suspects()?;
         self.world.check_alerts()
@@ -117,41 +123,54 @@ impl World {
         }
     }
 
-    /// After a loss, forgets the writes of the cores' clients that no node shows any more.
-    pub(in crate::simulation) fn forget_lost_writes(&self) {
+    /// After a loss, tells the ledgers what the remaining nodes have.
+    pub(in crate::simulation) fn note_lost_writes(&self, loss: &Loss) {
         let left: Vec<_> = self.nodes().filter_map(|node| shown_by_node(&node)).collect();
         let losers = || self.cities().filter(|city| city.is_lost() || city.setbacks() > 0);
-        losers().for_each(|city| city.edges.forget_at_core(&left));
-        losers().flat_map(|city| &city.files).for_each(|it| it.forget_lost(&Vec::from_iter(self.nodes())));
-        losers().flat_map(|city| &city.removals).for_each(|it| it.forget_lost(&Vec::from_iter(self.nodes())));
-        self.cities().for_each(|city| city.edges.forget_confirmations());
-        self.note_loss(&losers().map(|city| Witness::Cluster(city.number())).collect::<Vec<_>>());
-    }
-
-    pub(in crate::simulation) fn note_partial_transactions(&self, documents: impl Iterator<Item = String>) {
-        if let Some(city) = &self.city {
-            city.customers.ledger.lock().recover(&documents.collect());
+        for write in losers().flat_map(|city| city.edges.forget_at_core(&left)) {
+            self.findings.excuse(Excuse::LostWithCore, format!("{write:?}"), "no remaining node shows it");
         }
+        self.cities().for_each(|city| city.edges.forget_confirmations());
+        let losers = Vec::from_iter(losers().map(|city| Witness::Cluster(city.number())));
+        self.note_lost_jobs(loss, &losers);
+        self.note_loss(loss, &losers);
     }
 
-    pub(super) fn note_loss(&self, losers: &[Witness]) {
+    pub(super) fn note_loss(&self, loss: &Loss, losers: &[Witness]) {
         if let Some(city) = &self.city {
-            city.customers.ledger.lock().lose(losers, &self.nodes().map(|node| ledger_of(&node)).collect::<Vec<_>>());
+            city.customers.ledger.lock().lose(loss, losers, &Vec::from_iter(self.nodes().map(|node| ledger_of(&node))));
         }
     }
 
     /// The background comparison repairs differences, so it could hide a feed that skips changes.
     fn check_alerts(&self) -> Result<(), String> {
-        if self.cities().any(|city| city.faults.of(FaultKind::ClusterReverted) > 0) {
-            return Ok(());
-        }
-        for Services { links, .. } in self.cities().flat_map(|city| &city.machines).filter_map(Machine::services) {
-            let counts = [&links.counts().differences, &links.counts().reverts].map(|it| it.load(Ordering::Relaxed));
-            if counts != [0, 0] {
-                return Err(format!("no cluster was reverted, but a node counts {counts:?} differences and reverts"));
+        for city in self.cities() {
+            let is_reverted = city.faults.of(FaultKind::ClusterReverted) > 0;
+            for Services { links, .. } in city.machines.iter().filter_map(Machine::services) {
+                let differences = links.counts().differences.load(Ordering::Relaxed);
+                let reverts = links.counts().reverts.load(Ordering::Relaxed);
+                if differences > 0 || (reverts > 0 && !is_reverted) {
+                    return Err(format!(
+                        "cluster {} counts {differences} differences and {reverts} reverts",
+                        city.number()
+                    ));
+                }
             }
         }
         Ok(())
+    }
+
+    /// Tells the ledger of linked clusters which documents get a change that an edge has sent before.
+    pub(in crate::simulation) fn note_reissues<'a>(&self, pushes: impl Iterator<Item = &'a Push>) {
+        let Some(city) = &self.city else { return };
+        let changes = pushes.flat_map(|push| &push.changes).filter_map(|frame| Change::decode(frame).ok());
+        for change in changes.filter(|change| change.original.is_some()) {
+            let name =
+                |node: Node| Some(node.catalog_shard().state.catalog().collection_by_id(change.collection)?.0.clone());
+            if let Some(collection) = self.machines.iter().filter_map(Machine::node).find_map(name) {
+                city.customers.ledger.lock().note_reissue(format!("{collection}/{}", change.key));
+            }
+        }
     }
 }
 

@@ -36,12 +36,11 @@ pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
 use self::operator::Command;
 use super::edges::CHANGING;
-use super::edges::crews::JOBS;
 use super::lines::Lines;
 use super::machine::Machine;
-use super::removals::{GUESTS, RETURNING};
 use super::storm::Storm;
-use super::{COMPARE_EVERY, Failure, HEAL_US_MAX, Report, Setup, World};
+use super::{COMPARE_EVERY, Company, Failure, HEAL_US_MAX, Report, Setup, World};
+use crate::checkers::jobs::JOBS;
 use crate::checkers::ledger::ListingCause;
 use crate::cities::CITIES;
 
@@ -84,16 +83,19 @@ impl City {
 /// # Errors
 /// The first check that failed.
 pub fn run(seed: u64) -> Result<Report, Box<Failure>> {
-    run_with(seed, &|setup| setup)
+    run_with(seed, None, &|setup| setup)
 }
 
-/// The same, with further workloads in each cluster.
-///
-/// # Errors
-/// The first check that failed.
-pub fn run_with(seed: u64, add: &dyn Fn(Setup) -> Setup) -> Result<Report, Box<Failure>> {
+/// Like [`run`]. `add` completes the setup of each cluster, and `has_losses` takes the place of the seed's choice.
+pub(super) fn run_with(
+    seed: u64,
+    has_losses: Option<bool>,
+    add: &dyn Fn(Setup) -> Setup,
+) -> Result<Report, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(!seed);
-    let (count, has_past, has_losses) = (random.random_range(2..=3), random.random_bool(0.5), random.random_bool(0.67));
+    let count = random.random_range(2..=3);
+    let has_past = random.random_bool(0.5);
+    let has_losses = has_losses.unwrap_or(random.random_bool(0.67));
     let has_short_feeds = random.random_ratio(1, 3);
     let commands = Command::draw(&mut random, has_losses, count);
     let mut draw = |_| {
@@ -172,10 +174,12 @@ impl Cities {
         // These documents are deleted while others edit them. Such an edit has no place in a later epoch.
         if self.world.cities().any(World::begins_epochs) {
             self.allow(ListingCause::NotMerged, CHANGING);
-            self.allow(ListingCause::NotMerged, JOBS);
-            self.allow(ListingCause::NotMerged, GUESTS);
         }
-        self.allow(ListingCause::NotMerged, RETURNING);
+        // The erasure of a job's history begins an epoch too.
+        self.allow(ListingCause::NotMerged, JOBS);
+        if self.world.company().is_some_and(Company::may_delete_collection) {
+            self.allow(ListingCause::CollectionDeleted, JOBS);
+        }
         Ok(())
     }
 
@@ -201,17 +205,17 @@ impl Cities {
         }
         self.heal()?;
         self.name_new_nodes()?;
-        // The histories of a restored cluster were checked before the loss.
         self.with_each(|Self { world, .. }| if world.versions.is_some() { world.end_transactions() } else { Ok(()) })?;
-        self.world.cities().filter(|city| city.setbacks() == 0).try_for_each(World::check_histories)?;
+        self.world.cities().filter(|city| !city.is_lost()).try_for_each(World::check_histories)?;
         self.await_answers()?;
         self.await_current_links(has_gap)?;
-        self.world.check_crews(!has_losses)?;
+        self.world.check_company()?;
         self.world.await_same_ledger()?;
         self.world.rest()?;
         self.world.check_still(if self.random.random_ratio(1, 10) { LONG_STILL_FOR } else { STILL_FOR })?;
         self.audit()?;
-        self.world.check_version_vectors()
+        self.world.check_version_vectors()?;
+        self.world.findings.check()
     }
 
     /// A write can wait for a lost leader for seconds, and then still commit.
@@ -399,7 +403,7 @@ impl World {
         }
     }
 
-    fn number(&self) -> usize {
+    pub(super) fn number(&self) -> usize {
         self.city.as_ref().map_or(0, |city| city.number)
     }
 

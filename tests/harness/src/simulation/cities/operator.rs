@@ -26,6 +26,7 @@ use super::audit::shown_under;
 use super::customers::{Purchase, STALLS};
 use super::{BETWEEN_US_MAX, Cities};
 use crate::checkers::ledger::ListingCause;
+use crate::checkers::loss::Loss;
 
 /// How many commands a world with losses has.
 const COMMANDS: usize = 4;
@@ -204,7 +205,7 @@ impl Cities {
         lost.retired.extend(0..lost.machines.len());
         while lost.edges.move_one(&mut world.edges) {}
         world.faults.add(FaultKind::ClusterRemoved);
-        world.forget_lost_writes();
+        world.note_lost_writes(&Loss::Other);
         self.allow_rival_epochs();
         self.remove(cluster)
     }
@@ -217,13 +218,13 @@ impl Cities {
             let catalog = node.catalog_shard().state.catalog();
             if catalog.links.members.get(&cluster).is_some_and(|member| !member.is_linked()) { Ok(()) } else { removed }
         })?;
-        self.world.note_loss(&[]);
+        self.world.note_loss(&Loss::Other, &[]);
         Ok(())
     }
 
     fn remove_and_link_again(&mut self) -> Result<(), String> {
         self.allow(ListingCause::Overwritten, STRICT);
-        self.allow(ListingCause::Repeated, "");
+        self.customers.ledger.lock().link_again();
         self.allow_rival_epochs();
         let new_home = self.world.number();
         let mut pair = [new_home, self.next_number()];

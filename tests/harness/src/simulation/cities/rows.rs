@@ -16,6 +16,7 @@ use skerry_model::request::Address;
 
 use super::super::World;
 use super::STILL_FOR;
+use crate::checkers::excuse::Excuse;
 
 /// The newest version of a shared document, also of a deleted one.
 #[derive(Debug)]
@@ -56,7 +57,14 @@ impl World {
                         // The rejoin window of a deleted document can end just now.
                         Some(old) if new.is_purge_of(old) => has_changed = true,
                         // So can that of a removed value, but only once.
-                        Some(old) if new.is_renewal_of(old) && faded.insert((city, at.clone())) => has_changed = true,
+                        Some(old) if new.is_renewal_of(old) && faded.insert((city, at.clone())) => {
+                            self.findings.excuse(
+                                Excuse::FadedAtRest,
+                                &at,
+                                "its new version only begins the next epoch",
+                            );
+                            has_changed = true;
+                        }
                         old => return Err(format!("the clusters still make versions of {at}: {old:?}, then {new:?}")),
                     }
                 }

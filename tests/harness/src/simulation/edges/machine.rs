@@ -1,14 +1,15 @@
 //! An edge's machine: a disk that outlives the process, a clock that may be wrong by decades, and the real edge on its
 //! own tokio runtime.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use skerry_channel::selection::Selection;
 use skerry_channel::subscription::{Entry, Subscription};
 use skerry_edge::attachments::FileOptions;
 use skerry_edge::replica::Options;
@@ -28,6 +29,7 @@ use super::super::transactions::lists;
 use super::blobs::DiskBlobs;
 use super::wire::EdgeWire;
 use super::writers::documents;
+use crate::checkers::jobs::JOBS;
 
 pub(crate) struct EdgeMachine {
     pub(crate) replica: Origin,
@@ -35,7 +37,8 @@ pub(crate) struct EdgeMachine {
     pub(crate) plugins: EdgePlugins,
     /// Whether two machines run on copies of the same folder.
     pub(crate) has_twin: bool,
-    pub(crate) has_lost_disk: Arc<OnceLock<()>>,
+    /// Takes the place of the subscription.
+    pub(crate) selection: Option<Selection>,
     /// How far the clock is wrong, in milliseconds.
     pub(crate) skew_ms: Arc<AtomicI64>,
     now_us: Arc<AtomicU64>,
@@ -76,7 +79,7 @@ impl EdgeMachine {
             wire: EdgeWire::new(seed ^ 0xed6e),
             plugins: if seed.is_multiple_of(3) { EdgePlugins::None } else { EdgePlugins::Stock },
             has_twin: false,
-            has_lost_disk: Arc::default(),
+            selection: None,
             skew_ms: Arc::default(),
             now_us: Arc::default(),
             disk: Disk::new(seed),
@@ -151,10 +154,10 @@ impl EdgeMachine {
             disk: Arc::new(DiskMonitor::new(Arc::new(self.disk.clone()))),
         };
         let within = runtime.enter();
-        let eager = super::super::files::ALBUMS.parse().into_iter().filter(|_| self.seed.is_multiple_of(2)).collect();
+        let eager = JOBS.parse().into_iter().filter(|_| self.seed.is_multiple_of(2)).collect();
         let files =
             FileOptions { blobs: Some(Arc::new(DiskBlobs::new(self.disk.log()))), eager, cache_bytes: 512 << 10 };
-        let edge = Edge::assemble_selecting(parts, None, None, files);
+        let edge = Edge::assemble_selecting(parts, self.selection.clone(), None, files);
         drop(within);
         self.process = edge.ok().map(|edge| (runtime, edge));
     }
@@ -166,6 +169,10 @@ impl EdgeMachine {
         self.spare();
     }
 
+    pub(crate) const fn disk(&self) -> &Disk {
+        &self.disk
+    }
+
     pub(crate) fn copy_disk(&self) -> Disk {
         self.disk.copy()
     }
@@ -173,7 +180,6 @@ impl EdgeMachine {
     /// Restarts the edge on `disk`, or on an empty disk.
     pub(crate) fn put_back(&mut self, disk: Option<Disk>) {
         self.kill();
-        self.has_lost_disk.get_or_init(|| ());
         self.disk = disk.unwrap_or_else(|| Disk::new(self.seed));
         self.start();
     }

@@ -11,18 +11,21 @@ mod wire;
 mod writers;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skerry_api::access::Principal;
+use skerry_api::attachments::routes::FileService as _;
+use skerry_api::attachments::{FileCall, FileReply};
 use skerry_channel::frame;
 use skerry_channel::message::Push;
 use skerry_channel::push::receiver::Watermark;
 use skerry_edge::Operation;
 use skerry_edge::replica::StrandedChange;
+use skerry_host::api::Services;
 use skerry_host::node::Node;
 use skerry_host::shard::read;
 use skerry_host::sync::SyncService;
@@ -44,8 +47,8 @@ use super::faults::Counts;
 use super::machine::Machine;
 use super::stock::EdgePlugins;
 use super::transactions::lists;
-use crate::checkers::ledger::Listing;
-use crate::checkers::ledger::Mark;
+use crate::checkers::edge_writes_kept::shows;
+use crate::checkers::ledger::{Listing, Mark};
 use crate::checkers::{Added, EdgeView, Shown, StoredWrite};
 
 pub(super) struct Edges {
@@ -59,6 +62,8 @@ pub(super) struct Edges {
     /// How often each node had been started by the last tick.
     runs: Vec<u64>,
     stranded: Arc<Mutex<BTreeMap<usize, Vec<StrandedChange>>>>,
+    /// The views of edges with stranded changes, which take a task to list.
+    late_views: Arc<Mutex<Vec<EdgeView>>>,
 }
 
 impl Edges {
@@ -76,10 +81,11 @@ impl Edges {
             ),
             tills: Tills::new(seed ^ 0x7111, city),
             storm: EdgeStorm::new(seed ^ 0x5707, may_be_restored, setup.city.as_ref().map_or(1, |city| city.rarity)),
-            crew: setup.company.clone().map(|company| Crew::new(company, seed ^ 0xc4e3, city, &cores)),
+            crew: setup.company.clone().map(|company| Crew::new(company, setup, seed ^ 0xc4e3, &cores)),
             runs: vec![0; cores.len()],
             cores,
             stranded: Arc::default(),
+            late_views: Arc::default(),
         }
     }
 
@@ -98,10 +104,6 @@ impl Edges {
 
     pub(super) fn len(&self) -> usize {
         self.machines.len()
-    }
-
-    pub(super) fn running(&self) -> impl Iterator<Item = &skerry_edge::Edge> {
-        self.machines.iter().filter_map(EdgeMachine::edge)
     }
 
     /// Begins a task on the machine of an edge, if that edge runs.
@@ -128,7 +130,7 @@ impl Edges {
         self.writers.ask(&self.machines, nodes);
         self.tills.ask(&self.machines);
         self.writers.try_again(&self.machines);
-        self.crew.iter_mut().for_each(|crew| crew.live(now_us, nodes, counts));
+        self.crew.iter_mut().for_each(|crew| crew.live(now_us, counts));
     }
 
     /// Undoes all faults of edges.
@@ -151,8 +153,8 @@ impl Edges {
     }
 
     /// Writes of the core's clients that none of these nodes shows are no longer expected.
-    pub(super) fn forget_at_core(&self, left: &[Shown]) {
-        self.writers.forget_at_core(left);
+    pub(super) fn forget_at_core(&self, left: &[Shown]) -> Vec<StoredWrite> {
+        self.writers.forget_at_core(left)
     }
 
     /// Confirmed writes need not survive the loss of another cluster.
@@ -195,8 +197,7 @@ impl Edges {
     /// Restarts the last edge and the last device with the URLs of another cluster. Returns `false` if there is none.
     pub(super) fn move_one(&mut self, to: &mut Self) -> bool {
         self.storm.forget(self.machines.len().saturating_sub(1), &mut self.machines);
-        let has_moved =
-            self.crew.as_mut().zip(to.crew.as_mut()).is_some_and(|(from, crew)| from.move_one(crew, &to.cores));
+        let has_moved = self.crew.as_mut().zip(to.crew.as_mut()).is_some_and(|(from, crew)| from.move_one(crew));
         let Some(mut edge) = self.machines.pop() else { return has_moved };
         edge.wire.set_cut(false);
         edge.point_at(to.cores.clone());
@@ -214,23 +215,22 @@ impl Edges {
         self.runs.copy_from_slice(runs);
         for edge in &mut self.machines {
             edge.deliver(now_us, (nodes, &self.cores), |services, request| async move {
-                match super::files::answer(&services, &request).await {
+                match answer_transfer(&services, &request).await {
                     Some(reply) => Ok(reply),
                     None => answer(&services.sync, &request).await,
                 }
             });
             edge.tick(now_us, tick);
         }
-        self.crew.iter_mut().for_each(|crew| crew.tick(now_us, tick, (nodes, &self.cores)));
-    }
-
-    /// Is set once an edge loses its disk, also after its move to another cluster.
-    pub(super) fn has_lost_disk(&self, edge: usize) -> Arc<OnceLock<()>> {
-        Arc::clone(&self.machines[edge].has_lost_disk)
+        self.crew.iter_mut().for_each(|crew| crew.tick(now_us, tick, nodes));
     }
 
     pub(super) fn take_pushes(&self) -> Vec<Push> {
         self.machines.iter().flat_map(|edge| edge.wire.take_pushes()).collect()
+    }
+
+    pub(super) fn take_pushes_of_crew(&self) -> Vec<Push> {
+        self.crew.iter().flat_map(Crew::devices).flat_map(|device| device.wire.take_pushes()).collect()
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -273,14 +273,24 @@ impl Edges {
                 is_load(write) || is_undecided(write) || !status.copied && matches!(write.added, Added::Letter(_))
             };
             let by_this = stored.iter().filter(|write| write.by.as_ref() == Some(&edge.replica) && !may_hide(write));
-            Some(EdgeView {
+            let view = EdgeView {
                 replica: edge.replica.clone(),
                 stored: by_this.cloned().collect(),
-                stranded: status.stranded,
-                shown: shown_by_edge(edge)?,
-            })
+                shown: shown_by_edge(running),
+            };
+            if status.stranded == 0 {
+                return Some(view);
+            }
+            let running = running.clone();
+            let late_views = Arc::clone(&self.late_views);
+            edge.spawn(async move {
+                let view = without_stranded(&running, view).await;
+                late_views.lock().extend(view);
+            });
+            None
         };
-        self.machines.iter().filter_map(view).collect()
+        let late = std::mem::take(&mut *self.late_views.lock());
+        self.machines.iter().filter_map(view).chain(late).collect()
     }
 
     pub(super) fn note_listing(&self, listing: &Listing) {
@@ -313,7 +323,7 @@ impl Edges {
 
     /// The documents that each edge shows, by the edge's name.
     pub(super) fn shown(&self) -> Vec<(String, Shown)> {
-        self.machines.iter().filter_map(|edge| Some((edge.replica.to_string(), shown_by_edge(edge)?))).collect()
+        self.machines.iter().filter_map(|edge| Some((edge.replica.to_string(), shown_by_edge(edge.edge()?)))).collect()
     }
 
     /// Asks every edge for its stranded changes. [`Self::stranded`] returns the answers later.
@@ -353,31 +363,52 @@ impl Edges {
     /// What the stranded changes would have added; `None` until every edge has answered.
     pub(super) fn stranded(&self) -> Option<Vec<(String, Added)>> {
         let answers = self.stranded.lock();
-        let added = answers.values().flatten().flat_map(|change| {
-            if let Some(sale) = sold(change) {
-                return vec![sale];
-            }
-            let fields = match &change.operation {
-                Operation::Patch { patch, .. } => patch,
-                Operation::Operate { operation, .. } => operation,
-                // An edge restates edits of a text as PUTs when its document begins a new epoch.
-                Operation::Put { document, seen } => return added_letters(&change.key, document, seen.as_ref()),
-                Operation::Delete | Operation::Nothing | Operation::Settle { .. } => return Vec::new(),
-            };
-            added(&change.key, fields)
-        });
-        (answers.len() == self.machines.len()).then(|| added.collect())
+        (answers.len() == self.machines.len()).then(|| answers.values().flatten().flat_map(added_by).collect())
     }
+}
+
+/// What a stranded change would have added.
+fn added_by(change: &StrandedChange) -> Vec<(String, Added)> {
+    if let Some(sale) = sold(change) {
+        return vec![sale];
+    }
+    match &change.operation {
+        Operation::Patch { patch: fields, .. } | Operation::Operate { operation: fields, .. } => {
+            added(&change.key, fields)
+        }
+        // An edge restates edits of a text as PUTs when its document begins a new epoch.
+        Operation::Put { document, seen } => added_letters(&change.key, document, seen.as_ref()),
+        Operation::Delete | Operation::Nothing | Operation::Settle { .. } => Vec::new(),
+    }
+}
+
+/// Leaves out the writes that the edge lists. One can be stranded or retried meanwhile, so it may be shown before or after.
+async fn without_stranded(edge: &skerry_edge::Edge, mut view: EdgeView) -> Option<EdgeView> {
+    let stranded = Vec::from_iter(all_stranded(edge).await?.iter().flat_map(added_by));
+    let is_stranded = |write: &StoredWrite| stranded.contains(&(write.document.clone(), write.added.clone()));
+    view.stored.retain(|write| !shows(&view.shown, write) && !is_stranded(write));
+    (!edge.has_stopped()).then(|| EdgeView { shown: shown_by_edge(edge), ..view })
 }
 
 /// The list names a transaction by one of its changes. This has the others too.
 async fn all_stranded(edge: &skerry_edge::Edge) -> Option<Vec<StrandedChange>> {
+    Some(stranded_work(edge).await?.concat())
+}
+
+/// The changes of each stranded write or transaction.
+async fn stranded_work(edge: &skerry_edge::Edge) -> Option<Vec<Vec<StrandedChange>>> {
     let mut all = Vec::new();
     for listed in edge.stranded(None, usize::MAX).await.ok()? {
         let members = edge.stranded_transaction(listed.id).await.ok()?;
-        all.extend(if members.is_empty() { vec![listed] } else { members });
+        all.push(if members.is_empty() { vec![listed] } else { members });
     }
     Some(all)
+}
+
+/// Answers a frame as the route for the transfers of files does. `None` for any other frame.
+pub(super) async fn answer_transfer(services: &Services, frame: &[u8]) -> Option<Bytes> {
+    let call = FileCall::decode(frame).ok()?;
+    Some(FileReply::encode(&services.attachments().call(&Principal::local_operator(), call).await))
 }
 
 /// A node's answer to a frame, as its HTTP route gives it.
@@ -391,11 +422,9 @@ fn name(at: &Address) -> String {
     format!("{}/{}", at.collection, at.key)
 }
 
-/// `None` if the edge does not run or its disk has failed.
-fn shown_by_edge(machine: &EdgeMachine) -> Option<Shown> {
-    let reader = machine.edge()?.reader();
+fn shown_by_edge(edge: &skerry_edge::Edge) -> Shown {
     let shown =
-        |at: Address| Some((name(&at), reader.get(&at).ok().map(|read| (read.view.bytes().clone(), read.conflicts))));
+        |at: Address| (name(&at), edge.reader().get(&at).ok().map(|read| (read.view.bytes().clone(), read.conflicts)));
     documents().chain(lists()).chain(tills::DOCUMENTS.iter().cloned()).map(shown).collect()
 }
 

@@ -22,8 +22,8 @@ impl World {
                 }
                 None => whole_orders(&orders, |order| tills.may_be_torn(order)).map(drop),
             };
-            // The logs in the copy of a folder end at different moments. An edge that moves has the lists of another cluster.
-            let has_whole_lists = self.setbacks() == 0 && self.city.is_none() && self.versions.is_some();
+            // An edge that moves has the lists of another cluster.
+            let has_whole_lists = self.city.is_none() && self.versions.is_some();
             let lists = Vec::from_iter(lists.iter().map(|view| items(view.as_ref())));
             checked
                 .and_then(|()| if has_whole_lists { self.list_clients.history.check_cut(&lists) } else { Ok(()) })

@@ -1,5 +1,6 @@
 //! Edges write the orders of `checkers/orders.rs` as transactions, and the world shows their versions to that ledger.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
@@ -20,6 +21,7 @@ use super::super::World;
 use super::super::transactions::versions_after;
 use super::machine::EdgeMachine;
 use super::{CHANGING, COLLECTING, COUNTING, name, shown_by_node};
+use crate::checkers::loss::Loss;
 use crate::checkers::orders::{ORDERS, OrderVersions, amount, label, members, orders_in, whole_orders};
 
 /// The chance that an edge begins an order in a tick.
@@ -40,8 +42,8 @@ pub(crate) struct Tills {
     has_seats: bool,
     /// The orders that an edge has acknowledged. Cloned by every order under way.
     stored: Arc<Mutex<BTreeSet<u32>>>,
-    /// The orders below this number may be torn by a loss, if their edge has the rest as stranded changes.
-    at_risk: u32,
+    /// The orders of which a recovered node had only a part. Their edges must have the rest as stranded changes.
+    torn: BTreeSet<u32>,
     /// `None` while the core is lost, and in linked clusters, whose orders `checkers/ledger.rs` checks.
     watch: Option<VersionWatch>,
 }
@@ -63,7 +65,7 @@ impl Tills {
             random,
             unused: (0..ORDERS).rev().filter(|order| city.is_none_or(|city| *order as usize % 3 == city)).collect(),
             stored: Arc::default(),
-            at_risk: 0,
+            torn: BTreeSet::new(),
             watch: city.is_none().then(VersionWatch::default),
         }
     }
@@ -106,7 +108,7 @@ impl Tills {
     }
 
     pub(super) fn may_be_torn(&self, order: u32) -> bool {
-        order < self.at_risk
+        self.torn.contains(&order)
     }
 
     pub(super) fn lose_core(&mut self) {
@@ -144,17 +146,19 @@ impl World {
 
     /// Checks the orders of a restored node, and follows their versions from there. The logs in the copy of a folder end at
     /// different moments, unlike those of one cut.
-    pub(in crate::simulation) fn check_restored_orders(&mut self, at: usize, is_one_cut: bool) -> Result<(), String> {
+    pub(in crate::simulation) fn check_restored_orders(&mut self, at: usize, loss: &Loss) -> Result<(), String> {
         if self.city.is_some() {
             return Ok(());
         }
         self.await_no_intents(&[at])?;
         let (node, tills) = (self.machines[at].node().ok_or("the restored node does not run")?, &mut self.edges.tills);
-        if !is_one_cut && node.shards().len() > 1 {
-            tills.at_risk = tills.unused.last().copied().unwrap_or(ORDERS);
-        }
-        whole_orders(&shown_by_node(&node).ok_or("the restored node shows nothing")?, |order| {
-            tills.may_be_torn(order)
+        let shown = shown_by_node(&node).ok_or("the restored node shows nothing")?;
+        let torn = RefCell::new(&mut tills.torn);
+        whole_orders(&shown, |order| {
+            let Some(excuse) = loss.excuse_for_tear(members(order)) else { return false };
+            self.findings.excuse(excuse, label(order), "the recovered node has only a part of it");
+            torn.borrow_mut().insert(order);
+            true
         })?;
         let watch = tills.watch.insert(VersionWatch::default());
         for at in DOCUMENTS.iter() {

@@ -132,11 +132,12 @@ impl Writers {
     }
 
     /// After the loss of a cluster, forgets the writes of the core's clients that no remaining node shows. A write that a
-    /// majority has confirmed must survive the loss, so it is still expected.
-    pub(crate) fn forget_at_core(&self, left: &[Shown]) {
+    /// majority has confirmed must survive the loss, so it is still expected. Returns the forgotten writes.
+    pub(crate) fn forget_at_core(&self, left: &[Shown]) -> Vec<StoredWrite> {
         let confirmed = self.confirmed.lock();
         let must_survive = |write: &StoredWrite| write.by.is_some() || confirmed.contains(write);
-        self.stored.lock().retain(|write| must_survive(write) || left.iter().any(|shown| shows(shown, write)));
+        let is_lost = |write: &mut StoredWrite| !must_survive(write) && !left.iter().any(|shown| shows(shown, write));
+        self.stored.lock().extract_if(.., is_lost).collect()
     }
 
     /// Called after the loss of a cluster. A confirmed write need not survive a second loss, because two of three clusters are

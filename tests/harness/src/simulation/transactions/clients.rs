@@ -99,6 +99,8 @@ impl ListClients {
     /// The clients go away without waiting for their answers.
     pub(crate) fn leave(&mut self) {
         self.scripts.clear();
+        self.only.clear();
+        self.last = None;
     }
 
     fn begin(&mut self, appends: BTreeSet<usize>, requests: Vec<Request>) -> usize {

@@ -39,6 +39,11 @@ pub struct Entry {
 pub struct ListHistory {
     events: i64,
     entries: Vec<Entry>,
+    /// The first entry since the core has last lost data, and the lists as the loss has left them.
+    first: usize,
+    initial: Vec<Items>,
+    /// The transactions of which a loss has left a part.
+    torn: BTreeSet<usize>,
 }
 
 impl ListHistory {
@@ -48,6 +53,16 @@ impl ListHistory {
         let (reads, scns, called) = (Vec::new(), Vec::new(), self.events);
         self.entries.push(Entry { appends, reads, ending: Ending::Unknown, scns, called, answered: called });
         self.entries.len() - 1
+    }
+
+    /// Begins a new history after a loss that has left these lists. Returns the transactions that it has torn, each with the lists
+    /// that have it.
+    pub fn begin_anew(&mut self, lists: Vec<Items>) -> Vec<(usize, BTreeSet<usize>)> {
+        let torn = Vec::from_iter(self.torn_in(&lists));
+        self.torn.extend(torn.iter().map(|(number, _)| number));
+        self.first = self.entries.len();
+        self.initial = lists;
+        torn
     }
 
     /// Records that an answer has arrived. The caller adds what it says.
@@ -69,7 +84,7 @@ impl ListHistory {
     pub fn check(&self) -> Result<(), String> {
         // For each transaction, when its first reader had ended.
         let mut seen: BTreeMap<usize, i64> = BTreeMap::new();
-        for reader in &self.entries {
+        for reader in &self.entries[self.first..] {
             for number in reader.reads.iter().flat_map(|(_, items)| items) {
                 let first = seen.entry(*number).or_insert(reader.answered);
                 *first = reader.answered.min(*first);
@@ -94,7 +109,12 @@ impl ListHistory {
                 metadata: None,
             })
         };
-        let operations: Vec<Operation<Lists>> = self.entries.iter().enumerate().filter_map(operation).collect();
+        let initial = self.initial.iter().enumerate().map(|(list, items)| {
+            let op = Access { reads: Vec::new(), appends: vec![list], item: digest(items) };
+            Operation { client_id: None, call_time: -1, return_time: 0, op, metadata: None }
+        });
+        let entries = self.entries.iter().enumerate().skip(self.first);
+        let operations: Vec<Operation<Lists>> = initial.chain(entries.filter_map(operation)).collect();
         match check_operations_timeout(&operations, SEARCH_MAX) {
             CheckResult::Ok => Ok(()),
             verdict => Err(format!("the transactions are not strictly serializable ({verdict:?}):\n{}", self.lines())),
@@ -106,13 +126,19 @@ impl ListHistory {
     /// # Errors
     /// The first transaction that is there in part.
     pub fn check_cut(&self, lists: &[Items]) -> Result<(), String> {
-        for (number, Entry { appends, .. }) in self.entries.iter().enumerate() {
-            let found: BTreeSet<_> = (0..lists.len()).filter(|list| lists[*list].contains(&number)).collect();
-            if !found.is_empty() && found != *appends {
-                return Err(format!("transaction {number} appends to the lists {appends:?}, but is only in {found:?}"));
-            }
-        }
-        Ok(())
+        self.torn_in(lists).next().map_or(Ok(()), |(number, found)| {
+            let appends = &self.entries[number].appends;
+            Err(format!("transaction {number} appends to the lists {appends:?}, but is only in {found:?}"))
+        })
+    }
+
+    fn torn_in(&self, lists: &[Items]) -> impl Iterator<Item = (usize, BTreeSet<usize>)> {
+        self.entries.iter().enumerate().filter(|(number, _)| !self.torn.contains(number)).filter_map(
+            |(number, entry)| {
+                let found: BTreeSet<_> = (0..lists.len()).filter(|list| lists[*list].contains(&number)).collect();
+                (!found.is_empty() && found != entry.appends).then_some((number, found))
+            },
+        )
     }
 
     /// One line for each transaction. A read is shown as its list, its length and its three highest numbers.
@@ -184,7 +210,7 @@ mod tests {
                 called: 2 * at,
                 answered: 2 * at + if overlap { 101 } else { 1 },
             };
-            ListHistory { events: 0, entries: (0..).zip(lines).map(entry).collect() }.check().is_ok()
+            ListHistory { entries: (0..).zip(lines).map(entry).collect(), ..ListHistory::default() }.check().is_ok()
         })
     }
 

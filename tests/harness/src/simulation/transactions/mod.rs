@@ -19,6 +19,7 @@ use skerry_model::request::{Address, WriteRequest};
 pub(super) use self::clients::ListClients;
 pub(super) use self::versions::{Versions, versions_after};
 use super::{HEAL_US_MAX, REGISTERS, World};
+use crate::checkers::loss::Loss;
 
 const LISTS: usize = 8;
 /// How long intents may stand while a majority of the nodes works: their deadline, and an election with a second round.
@@ -88,10 +89,17 @@ impl World {
         node.is_some_and(|node| node.shards().iter().any(|shard| !shard.state.intents().standing().is_empty()))
     }
 
-    /// Checks that a restored node has each transaction completely or not at all.
-    pub(super) fn check_restored_lists(&mut self, at: usize) -> Result<(), String> {
+    /// Begins a new history of the transactions, with the lists that a loss has left on a node. It must have each transaction
+    /// completely or not at all.
+    pub(super) fn begin_transactions_anew(&mut self, at: usize, loss: &Loss) -> Result<(), String> {
         self.await_no_intents(&[at])?;
-        let node = self.machines[at].node().ok_or("the restored node does not run")?;
-        self.list_clients.history.check_cut(&versions::newest_lists(&node)?)
+        let versions = Versions::after(&self.machines[at].node().ok_or("the restored node does not run")?)?;
+        for (number, found) in self.list_clients.history.begin_anew(versions.lists()) {
+            let evidence = format!("a loss has left transaction {number} only in the lists {found:?}");
+            let excuse = loss.excuse_for_tear(found.into_iter().map(|found| list(found).to_string()));
+            self.findings.excuse(excuse.ok_or_else(|| evidence.clone())?, format!("transaction {number}"), evidence);
+        }
+        self.versions = Some(versions);
+        Ok(())
     }
 }

@@ -25,6 +25,23 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
+    /// Follows the versions after those that a node has now.
+    pub(super) fn after(node: &Node) -> Result<Self, String> {
+        let mut versions = Self::default();
+        for at in lists() {
+            let state = &node.shard_of(&at.collection, &at.key).state;
+            let Some(id) = state.catalog().collection(&at.collection).map(|it| it.id) else { continue };
+            if let Some((_, newest)) = read::newest(&state.store(), id, &at.key).map_err(|error| error.to_string())? {
+                versions.newest.insert(at, (newest.id, items(newest.view.as_ref())));
+            }
+        }
+        Ok(versions)
+    }
+
+    pub(super) fn lists(&self) -> Vec<Items> {
+        lists().map(|at| self.newest.get(&at).map(|(_, items)| items.clone()).unwrap_or_default()).collect()
+    }
+
     pub(crate) fn look(&mut self, node: &Node) -> Result<(), String> {
         for shard in node.shards() {
             let progress = shard.state.progress();
@@ -87,15 +104,4 @@ pub(crate) fn versions_after(shard: &Shard, at: &Address, known: VersionId) -> R
         found.push(version);
     }
     Ok(found)
-}
-
-/// All lists, as a node has them.
-pub(super) fn newest_lists(node: &Node) -> Result<Vec<Items>, String> {
-    let newest = |at: Address| {
-        let state = &node.shard_of(&at.collection, &at.key).state;
-        let Some(id) = state.catalog().collection(&at.collection).map(|it| it.id) else { return Ok(Items::new()) };
-        let newest = read::newest(&state.store(), id, &at.key).map_err(|error| error.to_string())?;
-        Ok(items(newest.and_then(|(_, newest)| newest.view).as_ref()))
-    };
-    lists().map(newest).collect()
 }

@@ -234,7 +234,7 @@ impl Cities {
         if has_cancelled {
             return self.check_count(&at, 1).and(check(listed.is_empty(), "a cancelled duplicate is listed"));
         }
-        self.allow(ListingCause::Repeated, "");
+        self.customers.ledger.lock().link_again();
         check(listed.len() == 4, &format!("two clusters have two duplicates each, but the list is {listed:?}"))
     }
 

@@ -1,0 +1,158 @@
+//! The exceptions that the checks allow. No check is ever switched off: an [`Excuse`] covers one write or one object, and its
+//! user gives the evidence. It is either a limit that the manual states, or a known fault. The fix of a fault deletes its variant.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+/// Why an [`Excuse`] exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Basis {
+    /// A page under `docs/`, and its words.
+    Manual(&'static str, &'static str),
+    /// What the product does wrong.
+    Fault(&'static str),
+}
+
+macro_rules! excuses {
+    ($($name:ident: $basis:expr,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Excuse {
+            $($name,)*
+        }
+
+        impl Excuse {
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            #[must_use]
+            pub const fn basis(self) -> Basis {
+                use Basis::{Fault, Manual};
+                match self {
+                    $(Self::$name => $basis,)*
+                }
+            }
+        }
+    };
+}
+
+excuses! {
+    LostWithCore: Manual("operate/recovery.md", "Writes that only the lost nodes had are gone."),
+    TornByRecovery: Manual("operate/recovery.md", "A recent transaction over several shards may survive in part."),
+    TornByComparison: Manual("operate/multi-cluster.md", "Some backlogs arrive in pieces"),
+    RepeatedAfterRecovery: Manual("operate/recovery.md", "Its idempotency key can be in the lost part"),
+    DoubleIsListed: Manual("operate/multi-cluster.md", "and the second effect could not be cancelled"),
+    NotMergedAcrossEpochs: Manual("operate/multi-cluster.md", "A late write cannot be rebased onto a new epoch."),
+    OverwrittenByOtherHome: Manual("operate/multi-cluster.md", "Two homes have written a strict document"),
+    UnseenByDeletedCollection: Manual("operate/multi-cluster.md", "The home had not seen this write when it deleted the collection."),
+    FadedAtRest: Manual("operate/remove-data.md", "A document fades at most once in that time"),
+    WorkStaysOnDevice: Manual("develop/refused-work.md", "This work stays only on its device"),
+    WorkListedElsewhere: Manual("develop/refused-work.md", "Each linked cluster has its own list."),
+    RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
+    FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
+
+    TornWithoutReport: Fault("`recover` keeps a part of a transaction, and does not report it"),
+    StaleFileRead: Fault("an upload invalidates no read lease, so another node calls the file pending"),
+    StaleWorkList: Fault("a decision about refused work invalidates no read lease, so another node still lists the work"),
+    RestoreForgetsExpiry: Fault("a deleted collection is restored without its expiry"),
+    RestoreSuspendsChecks: Fault("while a deleted collection is restored, writers pass without its rule and schema"),
+    EdgeResponseKeepsErased: Fault("an edge keeps erased content in the response under an idempotency key"),
+    EdgeKeepsErasedChange: Fault("an edge keeps its acknowledged change to an erased document after the sync that clears its status"),
+    ErasureMissesUnknownObject: Fault("an erasure misses the object of a broken upload, or of one whose row the core has lost"),
+    ErasureMissesDeletedCollection: Fault("an erasure misses the copies from before its collection was deleted and restored"),
+    DeletedCollectionDropsErasure: Fault("an erased key takes writes again after its collection was deleted and restored"),
+    DrillErasesInOriginal: Fault("the original repeats an erasure of a practice restore"),
+    CopyDeletesOriginalFiles: Fault("a copy of a cluster deletes files of the original"),
+    WrongClockExpires: Fault("a node that starts with a clock far ahead expires documents early"),
+    CopiedNameStaysPending: Fault("a file whose name a writer copies to another document stays pending"),
+    NameOpensFile: Fault("a writer who names a removed file may read it, although his rights never covered it"),
+    DetourRestoresOldValue: Fault("a retried or applied patch writes the values that its author left alone"),
+    DetourDropsItem: Fault("a retried or applied patch removes the list items that others have added"),
+    SaveAfterLeaving: Fault("an edge takes the save of a document that has left it for a creation"),
+    SpliceCannotBeApplied: Fault("a refused splice cannot be applied once its text has changed"),
+    SpliceAddsLine: Fault("a reapplied splice adds a line break that nobody has typed"),
+    ExpiryEndsQuestion: Fault("an expiry deletes a document whose question waits for a person"),
+    UndoDropsConflict: Fault("the undo of a delete loses the conflicts that waited for a person"),
+    UndoFailsUnderSelector: Fault("a token with a selector cannot undo its own bulk delete"),
+}
+
+impl std::str::FromStr for Excuse {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.iter().find(|excuse| format!("{excuse:?}") == name);
+        found.copied().ok_or_else(|| format!("there is no excuse {name}: name one of {:?}", Self::ALL))
+    }
+}
+
+/// Collects what the checks of one world find, also from tasks that cannot return an error. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Findings(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    withdrawn: BTreeSet<Excuse>,
+    first_failure: Option<String>,
+    /// The writes and objects that each excuse has covered.
+    excused: BTreeMap<Excuse, BTreeSet<String>>,
+}
+
+impl Findings {
+    /// A use of one of these excuses fails the world.
+    #[must_use]
+    pub fn without(withdrawn: BTreeSet<Excuse>) -> Self {
+        Self(Arc::new(Mutex::new(State { withdrawn, ..State::default() })))
+    }
+
+    pub(crate) fn fail(&self, what: impl Display) {
+        self.0.lock().first_failure.get_or_insert_with(|| what.to_string());
+    }
+
+    /// Accepts that a check does not hold for `subject`, which names one write or one object.
+    pub(crate) fn excuse(&self, excuse: Excuse, subject: impl Display, evidence: impl Display) {
+        let state = &mut *self.0.lock();
+        if !state.excused.entry(excuse).or_default().insert(subject.to_string()) {
+            return;
+        }
+        tracing::info!(?excuse, %subject, %evidence, "a finding is excused");
+        if state.withdrawn.contains(&excuse) {
+            state.first_failure.get_or_insert_with(|| format!("without the excuse {excuse:?}: {subject}: {evidence}"));
+        }
+    }
+
+    /// The first failure since the last call.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.0.lock().first_failure.take().map_or(Ok(()), Err)
+    }
+
+    /// How many writes or objects each excuse has covered.
+    #[must_use]
+    pub fn counts(&self) -> BTreeMap<Excuse, usize> {
+        self.0.lock().excused.iter().map(|(excuse, subjects)| (*excuse, subjects.len())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_states_each_limit() {
+        for excuse in Excuse::ALL {
+            let Basis::Manual(page, words) = excuse.basis() else { continue };
+            let text = std::fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            assert!(Vec::from_iter(text.split_whitespace()).join(" ").contains(words), "{excuse:?}: {page}");
+        }
+    }
+
+    #[test]
+    fn only_a_withdrawn_excuse_fails_its_world() {
+        let findings = Findings::without([Excuse::StaleFileRead].into());
+        (0..2).for_each(|_| findings.excuse(Excuse::LostWithCore, "write 1", "no node has it"));
+        assert_eq!(findings.check(), Ok(()));
+        assert_eq!(findings.counts(), [(Excuse::LostWithCore, 1)].into());
+        findings.excuse(Excuse::StaleFileRead, "file 2", "it is pending");
+        assert!(findings.check().unwrap_err().contains("StaleFileRead: file 2: it is pending"));
+    }
+}

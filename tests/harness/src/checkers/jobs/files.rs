@@ -1,0 +1,109 @@
+//! The files of jobs. An acknowledged file can be read while its job names it, and only by those whose rights have covered it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use super::super::excuse::Excuse;
+use super::super::ledger::Witness;
+use super::rights::is_only_for_office;
+use super::versions::JobVersion;
+use super::{JobLedger, Mark, mark_text};
+
+const NAME_PREFIX: &str = "skerry-file:";
+/// The field in which the office keeps a file for itself.
+pub(crate) const INTERNAL: &str = "internal";
+
+#[derive(Debug, Default)]
+pub(crate) struct FileEntry {
+    pub(crate) content: Bytes,
+    /// Who has acknowledged the bytes.
+    pub(crate) witness: Option<Witness>,
+    /// The job from which a writer who could read the bytes has copied the name.
+    pub(crate) copied_from: Option<String>,
+    /// Whether no surviving node had it after a loss.
+    pub(crate) is_lost: bool,
+    /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
+    pub(crate) is_internal: bool,
+    /// The users who have written its name although they could not read it.
+    pub(crate) borrowers: BTreeSet<String>,
+    /// Since when its job does not name it, in milliseconds since 1970. `None` while it does.
+    pub(crate) unnamed_since_ms: Option<i64>,
+    /// The longest time after which it got its name, or got it back.
+    longest_unnamed: Duration,
+}
+
+/// One file in 32 has two parts.
+pub(crate) fn content(job: &str, mark: Mark) -> Bytes {
+    let times = if mark % 32 == 31 { 60_000 } else { 1 + mark as usize % 90 };
+    format!("file {};", mark_text(job, mark)).repeat(times).into()
+}
+
+pub(crate) fn name_of(content: &[u8]) -> String {
+    format!("{NAME_PREFIX}{}:{}", blake3::hash(content), content.len())
+}
+
+/// The names of the files in a job.
+pub(crate) fn names_in(job: &Value) -> impl Iterator<Item = &str> {
+    let values = job.as_object().into_iter().flat_map(serde_json::Map::values);
+    values.filter_map(Value::as_str).filter(|text| text.starts_with(NAME_PREFIX))
+}
+
+impl JobLedger {
+    /// Enters a file before it is sent. Returns its name.
+    pub(crate) fn begin_file(&mut self, job: &str, content: Bytes, now_ms: i64) -> String {
+        let name = name_of(&content);
+        let entry = FileEntry { content, unnamed_since_ms: Some(now_ms), ..FileEntry::default() };
+        self.files.entry((job.to_owned(), name.clone())).or_insert(entry);
+        name
+    }
+
+    pub(crate) fn file(&mut self, job: &str, name: &str) -> &mut FileEntry {
+        self.files.get_mut(&(job.to_owned(), name.to_owned())).expect("each name in a job was entered")
+    }
+
+    pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
+        for name in names_in(before) {
+            self.file(job, name).unnamed_since_ms = Some(version.now_ms);
+        }
+        for name in names_in(&version.content) {
+            let file = self.file(job, name);
+            let unnamed_ms = file.unnamed_since_ms.take().map_or(0, |since_ms| version.now_ms - since_ms);
+            file.longest_unnamed = file.longest_unnamed.max(Duration::from_millis(unnamed_ms.unsigned_abs()));
+            file.is_internal &= version.content[INTERNAL] != name || is_only_for_office(&version.content);
+        }
+    }
+
+    /// Judges that a technician has got the bytes of a file.
+    pub(crate) fn judge_download(&mut self, job: &str, name: &str, reader: &str) {
+        let subject = format!("{name} of job {job}");
+        match self.file(job, name) {
+            file if !file.is_internal => {}
+            file if file.borrowers.is_empty() => self.findings.fail(format!("{reader} has got the internal {subject}")),
+            _ => self.findings.excuse(Excuse::NameOpensFile, subject, format!("{reader} has read it by its name")),
+        }
+    }
+
+    /// Why a named file may be unreadable, although its bytes were acknowledged.
+    pub(crate) fn excuse_for_file(&mut self, job: &str, name: &str) -> Option<Excuse> {
+        let is_erased_in_copy = self.job(job).is_erased_in_copy;
+        let kept = self.unnamed_files_kept;
+        match self.file(job, name) {
+            file if file.copied_from.is_some() => Some(Excuse::CopiedNameStaysPending),
+            file if file.is_lost => Some(Excuse::LostWithCore),
+            file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
+            _ => is_erased_in_copy.then_some(Excuse::CopyDeletesOriginalFiles),
+        }
+    }
+
+    pub(crate) fn judge_unreadable(&mut self, job: &str, name: &str, evidence: &str) {
+        let FileEntry { witness, content, .. } = self.file(job, name);
+        let subject = format!("the file {:.24} of job {job}, from {witness:?}", String::from_utf8_lossy(content));
+        match self.excuse_for_file(job, name) {
+            Some(excuse) => self.findings.excuse(excuse, subject, evidence),
+            None => self.findings.fail(format!("{subject} cannot be read: {evidence}")),
+        }
+    }
+}

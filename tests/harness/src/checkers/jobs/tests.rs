@@ -1,0 +1,131 @@
+//! Each oracle of the ledger accepts a right history, and finds a wrong one.
+
+use serde_json::{Value, json};
+
+use super::super::excuse::Excuse;
+use super::super::ledger::Witness;
+use super::super::loss::Loss;
+use super::versions::{Checks, JobHistory, JobVersion, Writer};
+use super::writes::{Intent, Outcome, Place, Survivors};
+use super::*;
+
+const JOB: &str = "a";
+
+#[derive(Default)]
+struct Story {
+    ledger: JobLedger,
+    history: JobHistory,
+}
+
+impl Story {
+    fn new() -> Self {
+        let mut story = Self::default();
+        story.next(Writer::Office, json!({ "to": "ann", "price": 0 })).unwrap();
+        story
+    }
+
+    fn write(&mut self, witness: Witness, intent: Intent) -> (Mark, String) {
+        let mark = self.ledger.begin(Intent { job: JOB.to_owned(), ..intent });
+        self.ledger.write(mark).witness = Some(witness);
+        (mark, mark_text(JOB, mark))
+    }
+
+    fn next(&mut self, writer: Writer, content: Value) -> Result<(), String> {
+        let version = JobVersion {
+            writer,
+            marks: marks_in(content.to_string().as_bytes()).into_iter().collect(),
+            content,
+            conflicts: 0,
+            waits: false,
+            is_erased: false,
+            checks: Checks::InForce,
+            time_ms: 0,
+            now_ms: 0,
+        };
+        self.ledger.judge(JOB, &mut self.history, version);
+        self.ledger.findings.check()
+    }
+
+    fn end(&self, outcome: &Outcome) -> Result<(), String> {
+        self.ledger.check_outcome(outcome);
+        self.ledger.findings.check()
+    }
+}
+
+fn ann() -> Writer {
+    Writer::Technician("ann".to_owned())
+}
+
+#[track_caller]
+fn finds(checked: Result<(), String>, words: &str) {
+    let wrong = checked.unwrap_err();
+    assert!(wrong.contains(words), "{wrong}");
+}
+
+#[test]
+fn a_write_that_vanishes_or_doubles_is_found() {
+    let mut story = Story::new();
+    let (_, line) = story.write(Witness::Edge, Intent { place: Place::Line, ..Intent::default() });
+    story.next(ann(), json!({ "to": "ann", "price": 0, LINES: [line] })).unwrap();
+    finds(story.next(Writer::Office, json!({ "to": "ann", LINES: [line, line] })), "counts twice");
+    finds(story.next(Writer::Office, json!({ "to": "ann", LINES: [] })), "is missing");
+}
+
+#[test]
+fn a_delete_removes_only_the_writes_that_it_has_seen() {
+    let mut story = Story::new();
+    let (_, seen) = story.write(Witness::Edge, Intent::default());
+    story.next(ann(), json!({ "to": "ann", "price": 0, seen: 0 })).unwrap();
+    story.next(Writer::Office, Value::Null).unwrap();
+    story.end(&Outcome::default()).unwrap();
+    let (unseen, _) = story.write(Witness::Edge, Intent::default());
+    finds(story.end(&Outcome::default()), "is missing at rest");
+    story.end(&Outcome { listed: [unseen].into(), ..Outcome::default() }).unwrap();
+}
+
+#[test]
+fn a_loss_excuses_only_the_writes_of_the_core_that_no_node_has() {
+    for (witness, is_kept, is_excused) in
+        [(Witness::Cluster(0), false, true), (Witness::Cluster(0), true, false), (Witness::Edge, false, false)]
+    {
+        let mut story = Story::new();
+        let (mark, _) = story.write(witness, Intent::default());
+        let marks = is_kept.then_some(mark).into_iter().collect();
+        story.ledger.lose(&Loss::Restore, &[Witness::Cluster(0)], &Survivors { marks, ..Survivors::default() });
+        assert_eq!(story.end(&Outcome::default()).is_ok(), is_excused);
+    }
+}
+
+#[test]
+fn an_hour_without_its_write_is_found() {
+    let mut story = Story::new();
+    let (mark, _) = story.write(Witness::Edge, Intent { hours: Some("ann/1".to_owned()), ..Intent::default() });
+    let outcome = Outcome { listed: [mark].into(), hours: [("ann/1".to_owned(), 1)].into(), ..Outcome::default() };
+    finds(story.end(&outcome), "torn");
+}
+
+#[test]
+fn an_apply_that_changes_another_field_is_found() {
+    for (repeated, excuses) in [(vec![], vec![]), (vec!["price".to_owned()], vec![Excuse::DetourRestoresOldValue])] {
+        let mut story = Story::new();
+        let (mark, field) = story.write(Witness::Edge, Intent { repeated, ..Intent::default() });
+        story.ledger.write(mark).has_detour = true;
+        let checked = story.next(Writer::Dispatcher, json!({ "to": "ann", "price": 7, field: 0 }));
+        assert_eq!(checked.is_ok(), !excuses.is_empty());
+        assert_eq!(Vec::from_iter(story.ledger.findings.counts().into_keys()), excuses);
+    }
+}
+
+#[test]
+fn writes_against_rights_and_rule_are_found() {
+    finds(Story::new().next(ann(), json!({ "to": "bob", "price": 0 })), "handed a job to a colleague");
+    finds(Story::new().next(ann(), json!({ "to": "ann", "price": 1 })), "changed a price");
+    finds(Story::new().next(Writer::Technician("cy".to_owned()), json!({ "to": "cy" })), "the job of another");
+}
+
+#[test]
+fn an_early_expiry_is_found() {
+    let mut story = Story::new();
+    story.next(Writer::Office, json!({ ENDS: "1970-01-01T00:00:05Z" })).unwrap();
+    finds(story.next(Writer::Core, Value::Null), "before its time");
+}

@@ -1,0 +1,213 @@
+//! The first oracle: an acknowledged write is present once, listed for a person, or removed by a known request. The hour that its
+//! transaction books counts exactly if the write has arrived.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::excuse::Excuse;
+use super::super::ledger::Witness;
+use super::super::loss::Loss;
+use super::{HOURS, JOBS, JobLedger, Mark, mark_text};
+
+/// Where a write leaves its mark.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Place {
+    #[default]
+    Field,
+    Line,
+    Note,
+}
+
+/// What the author of a write wants.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Intent {
+    pub(crate) job: String,
+    pub(crate) place: Place,
+    /// The plain fields to which he gives a new value.
+    pub(crate) changed: Vec<String>,
+    /// The plain fields that his request names with the value that he saw.
+    pub(crate) repeated: Vec<String>,
+    /// The marks in the form that he saves as a whole.
+    pub(crate) form: Option<BTreeSet<Mark>>,
+    /// Whether the rule or the schema must refuse it.
+    pub(crate) is_forbidden: bool,
+    /// The counter to which its transaction adds one hour.
+    pub(crate) hours: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct WriteEntry {
+    pub(crate) intent: Intent,
+    pub(crate) witness: Option<Witness>,
+    /// Whether it saves a form whose job had left the device.
+    pub(crate) is_after_leaving: bool,
+    /// Whether somebody has retried or applied it.
+    pub(crate) has_detour: bool,
+    /// The cluster in which the office has applied it. Its device then no longer keeps it.
+    pub(crate) applied_in: Option<usize>,
+    /// Whether its device has retried it after a loss of the core that may have had it.
+    pub(crate) is_retried_after_loss: bool,
+    /// How many losses came before it.
+    pub(crate) losses: u32,
+    /// Whether a version at a core has had it.
+    pub(super) has_arrived: bool,
+    /// Whether a request that has seen it may have removed it: a delete, a discard, an answer or a restore.
+    pub(super) may_be_removed: bool,
+    /// Whether no surviving node had it after a loss.
+    is_lost: bool,
+    /// Why its transaction may be torn: a surviving node had one part alone.
+    torn: Option<Excuse>,
+    /// Whether it was accepted although it is forbidden, and that is excused.
+    pub(super) has_passed_unchecked: bool,
+}
+
+/// What the nodes that have survived a loss have of the jobs and the hours.
+#[derive(Debug, Default)]
+pub(crate) struct Survivors {
+    pub(crate) marks: BTreeSet<Mark>,
+    pub(crate) hours: BTreeSet<String>,
+}
+
+/// A world at rest.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    /// How often each mark is in its job.
+    pub(crate) shown: BTreeMap<Mark, usize>,
+    /// The marks in the candidates of open conflicts.
+    pub(crate) candidates: BTreeSet<Mark>,
+    /// The marks of stranded changes and stranded documents.
+    pub(crate) listed: BTreeSet<Mark>,
+    /// The jobs of which a cluster reports that a write has counted twice.
+    pub(crate) reported_doubles: BTreeSet<String>,
+    pub(crate) hours: BTreeMap<String, u64>,
+}
+
+impl JobLedger {
+    pub(crate) fn next_mark(&self) -> Mark {
+        Mark::try_from(self.writes.len()).expect("a world has some thousand writes")
+    }
+
+    /// Enters a write before it is sent.
+    pub(crate) fn begin(&mut self, intent: Intent) -> Mark {
+        let mark = self.next_mark();
+        self.job(&intent.job).forms.extend(intent.form.as_ref().map(|_| mark));
+        self.writes.push(WriteEntry { intent, losses: self.losses, ..WriteEntry::default() });
+        mark
+    }
+
+    pub(crate) fn write(&mut self, mark: Mark) -> &mut WriteEntry {
+        &mut self.writes[mark as usize]
+    }
+
+    pub(crate) fn counters(&self) -> impl Iterator<Item = &String> {
+        self.writes.iter().filter_map(|write| write.intent.hours.as_ref())
+    }
+
+    /// Notes the writes that a request may remove, before it is sent.
+    pub(crate) fn allow_removal(&mut self, marks: impl IntoIterator<Item = Mark>) {
+        marks.into_iter().for_each(|mark| self.write(mark).may_be_removed = true);
+    }
+
+    /// Notes a loss. `losers` are the clusters that have lost data so far.
+    pub(crate) fn lose(&mut self, loss: &Loss, losers: &[Witness], survivors: &Survivors) {
+        self.losses += 1;
+        for (mark, write) in (0..).zip(&mut self.writes) {
+            let keepers = [write.witness, write.applied_in.map(Witness::Cluster)];
+            let is_kept = survivors.marks.contains(&mark);
+            write.is_lost |= !is_kept && keepers.iter().flatten().any(|keeper| losers.contains(keeper));
+            let Some(counter) = &write.intent.hours else { continue };
+            let has_hour = survivors.hours.contains(counter);
+            // The mark of a deleted job may have left no trace.
+            write.has_arrived = is_kept || (has_hour && write.may_be_removed);
+            if write.has_arrived != has_hour {
+                let part = if has_hour { format!("{HOURS}/{counter}") } else { format!("{JOBS}/{}", write.intent.job) };
+                write.torn = write.torn.or(loss.excuse_for_tear([part]));
+            }
+        }
+    }
+
+    pub(crate) fn check_outcome(&self, outcome: &Outcome) {
+        for (mark, write) in (0..).zip(&self.writes) {
+            let times = outcome.shown.get(&mark).copied().unwrap_or(0);
+            let is_present = times > 0 || outcome.candidates.contains(&mark);
+            if times > 1 && outcome.reported_doubles.contains(&write.intent.job) {
+                self.findings.excuse(Excuse::DoubleIsListed, self.name(mark), "a cluster lists its job as repeated");
+            } else if times > 1 {
+                self.judge_double(mark, "at rest");
+            } else if write.witness.is_some() && !is_present && !outcome.listed.contains(&mark) {
+                self.judge_absence(mark, "at rest, and it is not listed");
+            }
+            self.check_hours(mark, outcome);
+        }
+    }
+
+    fn check_hours(&self, mark: Mark, outcome: &Outcome) {
+        let write = &self.writes[mark as usize];
+        let Some(counter) = &write.intent.hours else { return };
+        let found = outcome.hours.get(counter).copied().unwrap_or(0);
+        // A link lists the job's part of a transaction that it cannot merge, and an erasure drops that part.
+        let may_be_alone = (self.is_linked && outcome.listed.contains(&mark)) || self.may_be_erased(&write.intent.job);
+        if found == u64::from(write.has_arrived) || (found == 1 && may_be_alone) {
+            return;
+        }
+        let evidence = format!("its transaction has added {found} hours; {write:?}");
+        match write.torn {
+            Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
+            _ if found > 1 && write.is_retried_after_loss => {
+                self.findings.excuse(Excuse::RetriedAfterLoss, self.name(mark), evidence);
+            }
+            _ => self.findings.fail(format!("{} is torn or doubled: {evidence}", self.name(mark))),
+        }
+    }
+
+    /// Judges that a write is missing from its job. `when` completes the message.
+    pub(crate) fn judge_absence(&self, mark: Mark, when: &str) {
+        let write = &self.writes[mark as usize];
+        if write.may_be_removed || self.may_be_erased(&write.intent.job) {
+            return;
+        }
+        let lacks_it = |form: &WriteEntry| {
+            write.intent.place != Place::Field && form.intent.form.as_ref().is_some_and(|marks| !marks.contains(&mark))
+        };
+        let overwrites_list = |form: &WriteEntry| {
+            lacks_it(form) && form.has_detour && write.intent.place == Place::Line && !form.intent.repeated.is_empty()
+        };
+        let (excuse, evidence) = if self.jobs[&write.intent.job].is_erased_in_drill {
+            (Excuse::DrillErasesInOriginal, "a practice restore has erased its job".to_owned())
+        } else if write.is_lost {
+            (Excuse::LostWithCore, "no surviving node had it".to_owned())
+        } else if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && lacks_it(form)) {
+            (Excuse::SaveAfterLeaving, format!("{form} has replaced it"))
+        } else if let Some(form) = self.form_beside(mark, overwrites_list) {
+            (Excuse::DetourDropsItem, format!("{form} has a list without it, and took a detour"))
+        } else {
+            return self.findings.fail(format!("{} is missing {when}; {write:?}", self.name(mark)));
+        };
+        self.findings.excuse(excuse, self.name(mark), format!("it is missing {when}: {evidence}"));
+    }
+
+    /// Judges that a write is in its job more than once.
+    pub(super) fn judge_double(&self, mark: Mark, when: &str) {
+        let write = &self.writes[mark as usize];
+        let repeats_it = |form: &WriteEntry| {
+            form.is_after_leaving && form.intent.form.as_ref().is_some_and(|marks| marks.contains(&mark))
+        };
+        let (excuse, evidence) = if let Some(form) = self.form_beside(mark, repeats_it) {
+            (Excuse::SaveAfterLeaving, format!("{form} has it too"))
+        } else if write.is_retried_after_loss {
+            (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
+        } else {
+            return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
+        };
+        self.findings.excuse(excuse, self.name(mark), format!("it counts twice {when}: {evidence}"));
+    }
+
+    /// The name of another write that has saved the same job as a whole.
+    fn form_beside(&self, mark: Mark, is_wanted: impl Fn(&WriteEntry) -> bool) -> Option<String> {
+        let mut forms = self.jobs[&self.writes[mark as usize].intent.job].forms.iter().copied();
+        forms.find(|form| *form != mark && is_wanted(&self.writes[*form as usize])).map(|form| self.name(form))
+    }
+
+    pub(crate) fn name(&self, mark: Mark) -> String {
+        format!("the write {}", mark_text(&self.writes[mark as usize].intent.job, mark))
+    }
+}

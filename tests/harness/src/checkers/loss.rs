@@ -1,0 +1,30 @@
+//! The ways in which a core loses data, and what each one excuses of a transaction.
+
+use std::collections::BTreeSet;
+
+use super::excuse::Excuse;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Loss {
+    /// A cluster without links is restored from its archive, which is one cut through all shards.
+    Restore,
+    /// `skerry recover` has named these documents as parts of transactions.
+    Recovery(BTreeSet<String>),
+    /// A cluster runs on older folders, or is restored or removed while a linked one has a part of its backlog.
+    #[default]
+    Other,
+}
+
+impl Loss {
+    /// Why a transaction may be torn, of which only `survivors` are left.
+    pub(crate) fn excuse_for_tear(&self, survivors: impl IntoIterator<Item = impl AsRef<str>>) -> Option<Excuse> {
+        match self {
+            Self::Restore => None,
+            Self::Recovery(named) if survivors.into_iter().any(|it| named.contains(it.as_ref())) => {
+                Some(Excuse::TornByRecovery)
+            }
+            Self::Recovery(_) => Some(Excuse::TornWithoutReport),
+            Self::Other => Some(Excuse::LostWithCore),
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! What the office does at the core, and how it decides about refused work.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use rand::RngExt as _;
+use serde_json::{Value, json};
+use skerry_api::bodies::Wanted;
+use skerry_api::claims::{Claim, ClaimedWrite};
+use skerry_api::client::{self, Client};
+use skerry_api::transactions::{TransactionBody, WriteBody};
+use skerry_model::engine::Write;
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::{Conditions, Consistency, ETag};
+use skerry_query::Find;
+
+use super::super::super::faults::FaultKind;
+use super::super::super::features::Feature;
+use super::company::{
+    DISPATCHER, FLEETING, HIDDEN, HOURS, JOBS, OPERATOR, TEAMS, TECHNICIANS, address, collection, json_in, object,
+    pick, token_of,
+};
+use super::desk::{Desk, has_kind};
+use super::edits::{Edit, about};
+use super::technicians::added_marks;
+use crate::checkers::excuse::Excuse;
+use crate::checkers::jobs::files::{self, INTERNAL, names_in};
+use crate::checkers::jobs::rights::{OFFICE, Technician};
+use crate::checkers::jobs::writes::Intent;
+use crate::checkers::jobs::{ENDS, Mark, SECRET, marker};
+
+/// A job ends within this time, or after [`LONG_STAY_MS`].
+const SHORT_STAY_MS_MAX: i64 = 2_500;
+const LONG_STAY_MS: i64 = 30 * 24 * 3_600 * 1_000;
+/// More than the refused work of a world.
+const LISTED_MAX: usize = 1_000;
+
+#[derive(Debug, Clone, Copy)]
+enum Task {
+    Decide,
+    Assign,
+    AssignTwo,
+    Lend,
+    SetTeam,
+    SetStatus,
+    SetPrice,
+    CreateFleeting,
+    DeleteFleeting,
+    WriteSecret,
+    BookHourTwice,
+    BreakSchema,
+    Reopen,
+    SetEnd,
+    SaveForm,
+    Type,
+    Sell,
+    Answer,
+    Attach,
+    KeepInternalFile,
+    RemoveFile,
+    Search,
+}
+
+const TASKS: [(u32, Feature, Task); 22] = [
+    (4, Feature::RefusedWork, Task::Decide),
+    (2, Feature::Rights, Task::Assign),
+    (2, Feature::Transactions, Task::AssignTwo),
+    (2, Feature::Rights, Task::Lend),
+    (2, Feature::Rights, Task::SetTeam),
+    (3, Feature::Rule, Task::SetStatus),
+    (2, Feature::Rule, Task::SetPrice),
+    (1, Feature::Rights, Task::CreateFleeting),
+    (1, Feature::Rights, Task::DeleteFleeting),
+    (1, Feature::Rights, Task::WriteSecret),
+    (1, Feature::IdempotencyKeys, Task::BookHourTwice),
+    (1, Feature::Schema, Task::BreakSchema),
+    (2, Feature::Subscriptions, Task::Reopen),
+    (1, Feature::Expiry, Task::SetEnd),
+    (3, Feature::Forms, Task::SaveForm),
+    (1, Feature::Texts, Task::Type),
+    (2, Feature::Questions, Task::Sell),
+    (1, Feature::Questions, Task::Answer),
+    (3, Feature::Files, Task::Attach),
+    (1, Feature::Files, Task::KeepInternalFile),
+    (1, Feature::Files, Task::RemoveFile),
+    (1, Feature::Search, Task::Search),
+];
+
+impl Desk {
+    /// Carries out a random task of the office.
+    pub(super) async fn work(self) {
+        let (feature, task) = self.company.draw(&mut self.random(), &TASKS).expect("some tasks are in every world");
+        let key = match task {
+            Task::CreateFleeting | Task::DeleteFleeting => self.pick(&FLEETING).to_owned(),
+            Task::WriteSecret => self.pick(&HIDDEN).to_owned(),
+            _ => self.pick_job(),
+        };
+        if self.carry_out(task, &key).await {
+            self.company.touch(&key, feature);
+        }
+    }
+
+    pub(super) fn pick<T: Clone>(&self, all: &[T]) -> T {
+        pick(&mut self.random(), all)
+    }
+
+    pub(super) fn pick_job(&self) -> String {
+        self.pick(&self.company.books().lasting)
+    }
+
+    /// Returns whether the task has had an effect on the job.
+    async fn carry_out(&self, task: Task, key: &str) -> bool {
+        let client = &self.client(OFFICE);
+        let number = self.random().random::<u32>();
+        let fields = match task {
+            Task::Assign | Task::CreateFleeting => self.assignment(key),
+            Task::SetTeam => json!({ "team": self.pick(&TEAMS) }),
+            Task::SetStatus => json!({ "status": self.pick(&["open", "open", "closed"]) }),
+            Task::SetPrice => json!({ "price": number }),
+            Task::WriteSecret => json!({ SECRET: number }),
+            Task::Reopen => json!({ "stage": "open" }),
+            Task::SetEnd => {
+                let stay_ms =
+                    if number.is_multiple_of(2) { i64::from(number) % SHORT_STAY_MS_MAX } else { LONG_STAY_MS };
+                let ends = jiff::Timestamp::from_millisecond(self.company.books().now_ms + stay_ms);
+                self.set(client, key, json!({ ENDS: ends.expect("it is near").to_string() })).await;
+                return false;
+            }
+            Task::BreakSchema => {
+                let intent = Intent { is_forbidden: true, ..about(key) };
+                let edit = self.company.patch(intent, json!({ "stage": number }), 0.into());
+                return !self.write(client, key, edit, None).await;
+            }
+            Task::Decide => {
+                self.decide(Some(number)).await;
+                return false;
+            }
+            Task::DeleteFleeting => return client.delete(&address(JOBS, key), &Conditions::default()).await.is_ok(),
+            Task::AssignTwo => return self.assign_two(client, key).await,
+            Task::Lend => return self.lend(client, key, number).await,
+            Task::BookHourTwice => return self.book_hour_twice(client, key, number).await,
+            Task::Answer => return self.answer(client, key).await,
+            Task::Attach => return self.attach(client, key, number.is_multiple_of(2)).await,
+            Task::KeepInternalFile => return self.keep_internal_file(client, key).await,
+            Task::Search => return self.search(key).await,
+            Task::SaveForm | Task::Type | Task::Sell | Task::RemoveFile => {
+                return self.edit_seen(client, key, task).await;
+            }
+        };
+        self.set(client, key, fields).await
+    }
+
+    /// It also creates a job that does not exist.
+    fn assignment(&self, key: &str) -> Value {
+        json!({ "to": self.pick(&TECHNICIANS), "customer": marker(key) })
+    }
+
+    pub(super) async fn set(&self, client: &Client, key: &str, fields: Value) -> bool {
+        self.write(client, key, self.company.patch(about(key), fields, 0.into()), None).await
+    }
+
+    /// Sends an edit, and confirms it at another node.
+    async fn write(&self, client: &Client, key: &str, edit: Edit, base: Option<ETag>) -> bool {
+        let mark = edit.mark;
+        let is_stored = self.send(client, key, edit, base).await;
+        if is_stored {
+            self.confirm_write(client, key, mark).await;
+        }
+        is_stored
+    }
+
+    async fn send(&self, client: &Client, key: &str, Edit { mark, write }: Edit, base: Option<ETag>) -> bool {
+        let is_plain = base.is_none() && self.random().random();
+        let body = WriteBody { base: base.map(|etag| etag.0), ..body_of(key, write.clone()) };
+        let sent = match write {
+            // These pass the fence of a restore, unlike transactions.
+            Write::Patch(patch) if is_plain => {
+                client.patch(&address(JOBS, key), &object(patch), &Conditions::default()).await.map(drop)
+            }
+            _ => client.run(&TransactionBody { read: Vec::new(), write: vec![body.clone()] }, None).await.map(drop),
+        };
+        tracing::info!(key, mark, ?body.value, ?sent, "the office writes");
+        sent.is_ok()
+    }
+
+    /// Edits the job as it was a moment ago.
+    async fn edit_seen(&self, client: &Client, key: &str, task: Task) -> bool {
+        let Some((seen, etag)) = self.read(client, key).await else { return false };
+        let pause = Duration::from_millis(self.random().random_range(0..300));
+        tokio::time::sleep(pause).await;
+        let edit = match task {
+            Task::SaveForm => {
+                let is_put = self.random().random();
+                self.company.save_form(key, &seen, is_put, &mut self.random())
+            }
+            Task::Type => self.company.type_word(key, &seen, &mut self.random()),
+            Task::Sell => self.company.sell(key, &seen),
+            _ => {
+                let Some(name) = names_in(&seen).next() else { return false };
+                let field = seen.as_object().and_then(|fields| fields.iter().find(|(_, value)| *value == name));
+                let (field, _) = field.expect("the name is in a field");
+                self.company.patch(about(key), json!({ field: 0 }), 0.into())
+            }
+        };
+        self.write(client, key, edit, Some(etag)).await
+    }
+
+    async fn assign_two(&self, client: &Client, key: &str) -> bool {
+        let other = self.pick_job();
+        let keys = if other == key { vec![key] } else { vec![key, &other] };
+        let edits =
+            Vec::from_iter(keys.iter().map(|key| self.company.patch(about(key), self.assignment(key), 0.into())));
+        let write = keys.iter().zip(&edits).map(|(key, edit)| body_of(key, edit.write.clone())).collect();
+        let is_committed = client.run(&TransactionBody { read: Vec::new(), write }, None).await.is_ok();
+        for (key, edit) in keys.iter().zip(&edits).filter(|_| is_committed) {
+            self.confirm_write(client, key, edit.mark).await;
+        }
+        is_committed
+    }
+
+    /// Changes a job, gives it away and takes that back, each at once. So pulls meet heads that are later than their cuts.
+    async fn lend(&self, client: &Client, key: &str, price: u32) -> bool {
+        let Some((before, _)) = self.read(client, key).await else { return false };
+        let patches = [
+            json!({ "price": price }),
+            json!({ "to": self.pick(&TECHNICIANS), "team": null }),
+            json!({ "to": before["to"], "team": before["team"] }),
+        ];
+        let mut stored = Vec::new();
+        for patch in patches {
+            let edit = self.company.patch(about(key), patch, 0.into());
+            let mark = edit.mark;
+            stored.extend(self.send(client, key, edit, None).await.then_some(mark));
+        }
+        join_all(stored.iter().map(|mark| self.confirm_write(client, key, *mark))).await;
+        !stored.is_empty()
+    }
+
+    /// The transaction also reads a job, so that its stored response has content.
+    async fn book_hour_twice(&self, client: &Client, key: &str, number: u32) -> bool {
+        let counter = format!("{OFFICE}/{number}");
+        let intent = Intent { hours: Some(counter.clone()), ..about(key) };
+        let Edit { mark, write } = self.company.patch(intent, json!({}), 0.into());
+        let operate = Some(format!("{HOURS}/{counter}"));
+        let hour = WriteBody { operate, value: Some(json!({ "inc": 1 })), ..WriteBody::default() };
+        let read = Some(self.pick_job()).filter(|other| other != key).map(|other| format!("{JOBS}/{other}"));
+        let transaction = TransactionBody { read: read.into_iter().collect(), write: vec![body_of(key, write), hour] };
+        let idempotency_key = mark.to_string().parse().expect("it is a valid key");
+        if client.run(&transaction, Some(&idempotency_key)).await.is_err() {
+            return false;
+        }
+        self.confirm_write(client, key, mark).await;
+        let repeated = self.elsewhere(client, OFFICE).run_marked(&transaction, Some(&idempotency_key)).await;
+        if repeated.is_ok_and(|answer| !answer.is_repeated) && !self.has_met_loss() {
+            self.company.findings.fail(format!("another node does not know the idempotency key {mark}"));
+        }
+        true
+    }
+
+    async fn answer(&self, client: &Client, key: &str) -> bool {
+        let at = address(JOBS, key);
+        let Ok(open) = client.conflicts(&at, Consistency::Linearizable).await else { return false };
+        let Some(settle) = self.company.answer(&open, true, &mut self.random()) else { return false };
+        let settled = client.settle(&at, &settle, open.etag).await.map(drop);
+        tracing::info!(key, ?settle, ?settled, "the office answers");
+        settled.is_ok()
+    }
+
+    /// An application may write the name before the bytes, as an edge does.
+    async fn attach(&self, client: &Client, key: &str, names_first: bool) -> bool {
+        let (mark, text) = self.company.begin(about(key));
+        let content = files::content(key, mark);
+        let name = self.company.begin_file(key, content.clone());
+        let naming = || self.write(client, key, Edit { mark, write: Write::Patch(json!({ &text: name })) }, None);
+        if names_first && !naming().await {
+            return false;
+        }
+        let Some(uploader) = self.upload(key, content).await else { return false };
+        if !names_first && !naming().await {
+            return false;
+        }
+        self.confirm_file(&uploader, key, &name).await;
+        true
+    }
+
+    /// Takes a job away from the technicians, keeps a file in it for a moment, and gives it back without the file.
+    async fn keep_internal_file(&self, client: &Client, key: &str) -> bool {
+        let (mark, text) = self.company.begin(about(key));
+        let content = files::content(key, mark);
+        let name = self.company.begin_file(key, content.clone());
+        self.company.books().ledger.file(key, &name).is_internal = true;
+        let write = Write::Patch(json!({ "to": OFFICE, "team": null, INTERNAL: name, text: 0 }));
+        self.upload(key, content).await.is_some()
+            && self.write(client, key, Edit { mark, write }, None).await
+            && self.set(client, key, json!({ INTERNAL: null })).await
+            && self.set(client, key, json!({ "to": self.pick(&TECHNICIANS), "team": self.pick(&TEAMS) })).await
+    }
+
+    /// A technician searches at the core for a word that all customers begin with. Returns whether he has found the job.
+    async fn search(&self, key: &str) -> bool {
+        let technician = Technician { name: self.pick(&TECHNICIANS).to_owned(), team: self.pick(&TEAMS) };
+        let find = Find::all().search("of", ["customer"]);
+        let answer =
+            self.client(&token_of(&technician)).find(&collection(JOBS), &find, Consistency::Linearizable).await;
+        let Some(page) = answer.ok().and_then(|answer| answer.into_page().ok()) else { return false };
+        if let Some(found) = page.documents.iter().find(|found| !technician.may_read(&json_in(Some(&found.view)))) {
+            self.company.findings.fail(format!("{technician:?} has found job {}, which is {}", found.key, found.view));
+        }
+        page.documents.iter().any(|found| found.key.as_str() == key)
+    }
+
+    /// Decides about one listed entry, or about all. Only the forbidden ones and a few others are discarded.
+    pub(super) async fn decide(&self, choice: Option<u32>) {
+        // Only an administrator sees the entries of a deleted collection.
+        let lister = self.client(if choice.is_some() { DISPATCHER } else { OPERATOR });
+        let Ok(page) = lister.all_stranded(None, LISTED_MAX).await else { return };
+        let entries = page.stranded.into_iter().filter_map(|entry| Some((entry.document.id, entry.claim?)));
+        // Other edges offer their stranded work too.
+        let mut entries = Vec::from_iter(entries.filter(|(_, claim)| claim.writer.starts_with("app:")));
+        if choice.is_some() && !entries.is_empty() {
+            entries = vec![self.pick(&entries)];
+        }
+        for (id, claim) in entries {
+            let marks = Vec::from_iter(claim.writes.iter().flat_map(marks_of));
+            let is_forbidden = |mark: &Mark| self.company.books().ledger.write(*mark).intent.is_forbidden;
+            let is_wanted = !marks.iter().any(is_forbidden) && choice.is_none_or(|choice| choice % 7 > 0);
+            // Two dispatchers can click at the same moment.
+            let clicks = if is_wanted { 1 + choice.unwrap_or(1) % 2 } else { 0 };
+            if clicks == 0 || self.apply(&id, &claim, &marks, clicks).await {
+                tracing::info!(?marks, "the office discards");
+                self.company.books().ledger.allow_removal(marks);
+                if lister.discard_stranded_document(&id).await.is_ok() {
+                    self.confirm_decision(&lister, &id).await;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the core says that the work can only be discarded.
+    async fn apply(&self, id: &str, claim: &Claim, marks: &[Mark], clicks: u32) -> bool {
+        for mark in marks {
+            let books = &mut *self.company.books();
+            let write = books.ledger.write(*mark);
+            write.has_detour = true;
+            write.applied_in = Some(self.city);
+        }
+        let client = &self.client(DISPATCHER);
+        let answers = join_all((0..clicks).map(|_| client.apply_stranded_document(id))).await;
+        tracing::info!(?marks, ?claim, ?answers, "the office applies");
+        let job = claim.writes.iter().find(|write| write.collection.as_str() == JOBS).map(|write| write.key.as_str());
+        if answers.iter().all(Result::is_err) {
+            return answers
+                .iter()
+                .filter_map(|answer| answer.as_ref().err())
+                .any(|error| self.is_final(error, id, job));
+        }
+        self.company.books().counts.add(FaultKind::WorkApplied);
+        self.confirm_decision(client, id).await;
+        // Then its device can retry the work before it hears of this.
+        if let Some(key) = job {
+            self.company.touch(key, Feature::RefusedWork);
+            let back = json!({ "to": claim.writer.trim_start_matches("app:"), "status": "open" });
+            self.set(&self.client(OFFICE), key, back).await;
+        }
+        false
+    }
+
+    /// Whether an apply has failed for a reason that the manual gives, and that stays.
+    fn is_final(&self, error: &client::Error, id: &str, job: Option<&str>) -> bool {
+        let Some(problem) = error.problem() else { return false };
+        if problem.detail.contains("it edits a text that has changed since") {
+            self.company.findings.excuse(Excuse::SpliceCannotBeApplied, format!("the refused work {id}"), problem);
+        }
+        let is_of_deleted_collection = job.is_some_and(|job| self.company.books().in_deleted_collection.contains(job));
+        let is_gone =
+            has_kind(error, ProblemKind::CollectionNotFound) || has_kind(error, ProblemKind::StrandedNotFound);
+        problem.detail.contains("the work cannot be applied")
+            || problem.detail.contains("the resolver cannot decide")
+            || problem.is_erased()
+            || (is_gone && is_of_deleted_collection)
+    }
+}
+
+fn body_of(key: &str, write: Write) -> WriteBody {
+    let at = Some(format!("{JOBS}/{key}"));
+    match write {
+        Write::Put(document) => WriteBody { put: at, value: Some(document.into()), ..WriteBody::default() },
+        Write::Patch(patch) => WriteBody { patch: at, value: Some(patch), ..WriteBody::default() },
+        Write::Operation(operation) => WriteBody { operate: at, value: Some(operation), ..WriteBody::default() },
+        _ => unreachable!("no edit is such a write"),
+    }
+}
+
+/// The marks that refused work would add.
+fn marks_of(write: &ClaimedWrite) -> Vec<Mark> {
+    let base = write.base.clone().map(|base| Value::from(base).to_string());
+    match &write.wanted {
+        Wanted::Put(value) | Wanted::Patch(value) | Wanted::Operation(value) => {
+            added_marks(value.to_string().as_bytes(), base.as_deref().map(str::as_bytes))
+        }
+        Wanted::Delete | Wanted::Settle(_) => Vec::new(),
+    }
+}

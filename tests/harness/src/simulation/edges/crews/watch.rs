@@ -101,6 +101,7 @@ impl ShardWatch {
                 let epoch = if found.id == head.version { head.epoch } else { found.version.epoch };
                 let version =
                     describe(&rows, (id, &at.key), &Head { version: found.id, epoch, ..head }, &found, checks, company);
+                tracing::info!(key, ?version, "a job has a new version");
                 note_features(company, &key, job, &version, &found);
                 job.newest = Some((found.id, epoch));
                 let ledger = &mut company.books().ledger;

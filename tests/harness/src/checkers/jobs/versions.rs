@@ -101,6 +101,9 @@ impl JobLedger {
         self.check_writer(history, &version, &change);
         self.check_forbidden(&shown, version.checks, &change);
         self.check_undo(key, history, &version);
+        if version.content.is_null() && version.conflicts > 0 {
+            new.iter().for_each(|mark| self.write(*mark).has_met_delete = true);
+        }
         if version.is_erased {
             self.check_erasure(key);
         } else if version.content.is_null() && !history.newest.is_null() {

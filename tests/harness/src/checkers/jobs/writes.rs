@@ -52,6 +52,8 @@ pub(crate) struct WriteEntry {
     pub(super) has_arrived: bool,
     /// Whether a request that has seen it may have removed it: a delete, a discard, an answer or a restore.
     pub(super) may_be_removed: bool,
+    /// Whether it has arrived in a conflict of a deleted job, which no read shows. It must still be there at rest.
+    pub(crate) has_met_delete: bool,
     /// Whether no surviving node had it after a loss.
     is_lost: bool,
     /// Why its transaction may be torn: a surviving node had one part alone.

@@ -82,14 +82,10 @@ impl Desk {
         let other = self.elsewhere(client, OFFICE);
         let is_missing = match other.get(&address(JOBS, key), Consistency::Linearizable).await {
             Ok(read) => read.conflicts == 0 && !marks_in(read.view.bytes()).contains(&mark),
-            // A write that has met a delete may wait in a conflict of the deleted job.
-            Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => {
-                match other.conflicts(&address(JOBS, key), Consistency::Linearizable).await {
-                    Ok(open) => open.conflicts.is_empty(),
-                    Err(error) => has_kind(&error, ProblemKind::DocumentNotFound),
-                }
+            Err(error) => {
+                has_kind(&error, ProblemKind::DocumentNotFound)
+                    && !self.company.books().ledger.write(mark).has_met_delete
             }
-            Err(_) => false,
         };
         if is_missing && !self.has_met_loss() {
             let when = format!("at {}, after {} has acknowledged it", other.preferred(), client.preferred());

@@ -15,7 +15,7 @@ use super::requests::{BINARIES, Load, create, read, write};
 use super::resolvers;
 
 fn previous() -> Binaries {
-    Binaries::beside(&std::env::var("SKERRY_PREVIOUS").expect("SKERRY_PREVIOUS names skerry of the previous release"))
+    Binaries::named_by("SKERRY_PREVIOUS")
 }
 
 fn of_shard(cluster: &Cluster, node: usize, name: &str) -> f64 {
@@ -173,20 +173,20 @@ fn a_link_works_before_during_and_after_the_upgrade_of_its_clusters() {
 }
 
 #[test]
-#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+#[ignore = "needs release 0.2.0 as SKERRY_RELEASE_0_2"]
 fn a_sale_that_an_older_edge_has_repeated_is_listed() {
     let (mut mesh, _) = mesh_with::<2>(&[("visitors", "counter")]);
-    mesh.cities[1].set_binaries(Binaries { edge: previous().edge, ..BINARIES });
+    mesh.cities[1].set_binaries(Binaries { edge: Binaries::named_by("SKERRY_RELEASE_0_2").edge, ..BINARIES });
     let _shop = move_from_removed_munich(&mesh);
     link_munich_again(&mesh);
     assert_eq!(until_stranded(&mesh).1["kind"], "repeated");
 }
 
 #[test]
-#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+#[ignore = "needs release 0.3.0 as SKERRY_RELEASE_0_3"]
 fn an_older_edge_answers_no_question() {
     let (mut cluster, url) = resolvers::start(1, ASKING_RESOLVER);
-    cluster.set_binaries(previous());
+    cluster.set_binaries(Binaries::named_by("SKERRY_RELEASE_0_3"));
     let edge = Edge::start(&cluster, "van");
     edge.synced();
     let left = |remaining: u8| json!({ "remaining": remaining });

@@ -226,11 +226,11 @@ fn an_older_edge_gets_only_rights_without_selectors() {
 }
 
 #[test]
-#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+#[ignore = "needs release 0.3.0 as SKERRY_RELEASE_0_3"]
 fn under_mixed_releases_an_edge_gets_no_foreign_document() {
-    let (mut core, previous) =
-        (Guarded::start(), processes::Binaries::beside(&std::env::var("SKERRY_PREVIOUS").unwrap()));
-    core.cluster.set_binaries(processes::Binaries { edge: previous.edge, ..BINARIES });
+    let mut core = Guarded::start();
+    let older = processes::Binaries::named_by("SKERRY_RELEASE_0_3");
+    core.cluster.set_binaries(processes::Binaries { edge: older.edge, ..BINARIES });
     let foreign = json!({ "to": "cy", "note": MARKER });
     put(&core, "orders", "copied", &foreign);
     let start =
@@ -240,7 +240,7 @@ fn under_mixed_releases_an_edge_gets_no_foreign_document() {
     both.synced();
     put(&core, "orders", "later", &foreign);
     put(&core, "items", "rope", &json!({}));
-    until("the item", || processes::run(previous.edge, &both.url(), &["get", "items", "rope"]).ok());
+    until("the item", || processes::run(older.edge, &both.url(), &["get", "items", "rope"]).ok());
     until("the refusal", || selected.status().filter(|status| status["error"].to_string().contains("upgrade it")));
     assert_eq!([&both, &selected].map(|edge| edge.status().unwrap()["documents"].take()), [1, 0]);
     assert!(both.process().stop() && selected.process().stop());

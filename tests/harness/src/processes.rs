@@ -36,6 +36,12 @@ impl Binaries {
         Self::beside(&std::env::var("SKERRY_BINARY").expect("SKERRY_BINARY names a release build of skerry"))
     }
 
+    /// The programs of an earlier release, whose `skerry` an environment variable names.
+    #[must_use]
+    pub fn named_by(variable: &str) -> Self {
+        Self::beside(&std::env::var(variable).unwrap_or_else(|_| panic!("{variable} must name the program skerry")))
+    }
+
     /// These programs, unless SKERRY_BINARY names others, such as a release build or one for another processor.
     #[must_use]
     pub fn or_from_environment(self) -> Self {

@@ -14,7 +14,6 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_api::serve::Client;
-use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use tokio::sync::oneshot;
 
@@ -22,6 +21,7 @@ use super::milliseconds;
 use crate::access::AccessService;
 use crate::access::limits::AUDIT_ENTRIES_MAX;
 use crate::api::limits::AUDIT_LISTED;
+use crate::node::Node;
 use crate::shard::keys::audit;
 
 pub(super) fn routes(access: AccessService) -> Router {
@@ -61,14 +61,15 @@ async fn list(
 
 /// Adds an entry to the audit log.
 pub(super) async fn note(
-    access: &AccessService,
+    (node, access): (&Node, &AccessService),
     (principal, client): (&Principal, Option<Client>),
     method: String,
     path: String,
 ) {
     let from = client.map_or_else(String::new, |client| client.address.to_string());
     tracing::info!(%principal, from, %method, path, "administrative request");
-    let (principal, time_ms) = (principal.to_string(), SystemClock.now_ms());
+    let principal = principal.to_string();
+    let time_ms = node.clock().now_ms();
     if let Err(error) = access.record(audit::AuditEntry { time_ms, principal, from, method, path }).await {
         tracing::warn!(%error, "the audit log lacks this request");
     }
@@ -77,7 +78,7 @@ pub(super) async fn note(
 /// Records each request that has changed the cluster, its collections, plugins, tokens or edges. Also records a request
 /// whose outcome is unknown, because its client has left or the leader has lost its quorum.
 pub(super) async fn record(
-    State(access): State<AccessService>,
+    State((node, access)): State<(Node, AccessService)>,
     Extension(principal): Extension<Principal>,
     request: Request,
     next: Next,
@@ -95,7 +96,7 @@ pub(super) async fn record(
             Ok(false) => return,
             Err(_never_sent) => path + " (outcome unknown)",
         };
-        note(&access, (&principal, client), method, path).await;
+        note((&node, &access), (&principal, client), method, path).await;
     });
     let response = next.run(request).await;
     let outcome = response.extensions().get::<Problem>().and_then(|problem| problem.outcome);

@@ -69,7 +69,7 @@ async fn exchange(
     drop(turn);
     if let Some(cluster) = joins {
         let (client, path) = (client.map(|Extension(client)| client), format!("/v1/link (cluster {cluster} joins)"));
-        audit::note(&access, (&sender, client), "POST".to_owned(), path).await;
+        audit::note((&node, &access), (&sender, client), "POST".to_owned(), path).await;
     }
     let encoded = compute(node.readers(), move || EncodedAnswer::of(&reply)).await.ok_or_else(frames::failed)??;
     let reserved = match encoded.frame.len() {

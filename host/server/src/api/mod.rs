@@ -180,7 +180,7 @@ pub(crate) fn dispatcher(
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
-        .layer(middleware::from_fn_with_state(tokens.clone(), audit::record));
+        .layer(middleware::from_fn_with_state((node.clone(), tokens.clone()), audit::record));
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
     let queries = Arc::new(queries);

@@ -30,6 +30,7 @@ use super::{Services, audit};
 use crate::access::AccessService;
 use crate::api::limits::{STRANDED_LIMIT_DEFAULT, STRANDED_LIMIT_MAX};
 use crate::documents::refused::{WorkPage, not_listed};
+use crate::node::Node;
 use crate::shard::keys::refused::ListedWork;
 use crate::shard::keys::stranded;
 
@@ -40,7 +41,7 @@ pub(super) fn routes(services: Services) -> Router {
         .route("/v1/stranded-documents", get(list))
         .route("/v1/stranded-documents/{entry}", get(show).delete(discard))
         .route(APPLY, post(apply))
-        .route_layer(middleware::from_fn_with_state(services.access.clone(), admit))
+        .route_layer(middleware::from_fn_with_state((services.node.clone(), services.access.clone()), admit))
         .with_state(services)
 }
 
@@ -59,9 +60,14 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 /// The audit log has only administrators, so that other writers cannot fill it.
-async fn admit(access: State<AccessService>, sender: Extension<Principal>, request: Request, next: Next) -> Response {
+async fn admit(
+    state: State<(Node, AccessService)>,
+    sender: Extension<Principal>,
+    request: Request,
+    next: Next,
+) -> Response {
     if sender.rights.are_all() {
-        audit::record(access, sender, request, next).await
+        audit::record(state, sender, request, next).await
     } else if sender.rights.allow_some_writes() {
         next.run(request).await
     } else {

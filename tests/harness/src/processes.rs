@@ -39,7 +39,8 @@ impl Binaries {
     /// The programs of an earlier release, whose `skerry` an environment variable names.
     #[must_use]
     pub fn named_by(variable: &str) -> Self {
-        Self::beside(&std::env::var(variable).unwrap_or_else(|_| panic!("{variable} must name the program skerry")))
+        let skerry = std::env::var(variable).map_err(|error| format!("{variable}: {error}"));
+        Self::beside(&skerry.expect("the variable names the program skerry"))
     }
 
     /// These programs, unless SKERRY_BINARY names others, such as a release build or one for another processor.

@@ -1,6 +1,7 @@
 //! The machine from which people use a cluster: with the real client and the real commands, through the real routes and their
 //! guard. Its tasks outlive the nodes. A request and its response each take one tick.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,9 @@ pub(super) struct Terminal {
     users: Arc<Users>,
     /// Each task holds a clone.
     busy: Rc<()>,
+    /// The requests at the nodes, whose tasks each hold a clone. A node that dies drops its tasks in an order that depends on the
+    /// whole process, so the terminal gives those requests up itself, in the order of their sending.
+    open: RefCell<Vec<Arc<Mutex<Option<Responder>>>>>,
 }
 
 /// The requests that are under way.
@@ -53,6 +57,7 @@ impl Terminal {
             line: Arc::default(),
             users: Arc::new(Users { identify, revocations: watch::Sender::new(0) }),
             busy: Rc::default(),
+            open: RefCell::default(),
         }
     }
 
@@ -74,6 +79,7 @@ impl Terminal {
 
     /// Runs the tasks for one tick, and passes their requests to the nodes with these URLs.
     pub(super) fn tick(&self, tick: Duration, nodes: &[Machine], urls: &[String]) {
+        self.open.borrow_mut().retain(|respond| Arc::strong_count(respond) > 1);
         if !self.is_busy() {
             return;
         }
@@ -86,11 +92,15 @@ impl Terminal {
                 drop(respond.send(unavailable(Outcome::NotProposed)));
                 continue;
             };
+            let respond = Arc::new(Mutex::new(Some(respond)));
+            self.open.borrow_mut().push(Arc::clone(&respond));
             node.spawn(async move {
                 let Ok(response) = router.oneshot(request.map(Body::from)).await;
                 let (head, body) = response.into_parts();
                 // A body that breaks off looks like a node that has stopped.
-                if let Ok(body) = to_bytes(body, usize::MAX).await {
+                if let Ok(body) = to_bytes(body, usize::MAX).await
+                    && let Some(respond) = respond.lock().take()
+                {
                     drop(respond.send(Response::from_parts(head, body)));
                 }
             });

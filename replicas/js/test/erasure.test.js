@@ -78,13 +78,13 @@ for (const [platform, start] of Object.entries(platforms)) {
         assert.deepEqual(new Map(documents.map(({ key, value }) => [key, value])), kept);
       }
       const stranded = await app.follow("stranded");
-      await until(async () => (await stranded())?.map(({ key, kind }) => `${key} ${kind}`).toSorted(), notices);
+      await until(async () => (await stranded())?.map(({ key, kind }) => `${key} ${kind}`).toSorted(), notices.toSorted());
       const lists = [await stranded(), await core.must("GET", "/v1/stranded-documents")];
       assert.doesNotMatch(JSON.stringify(lists), new RegExp(texts.join("|")));
       await assert.rejects(people.put(key, {}), { type: "refused", reason: "erased" });
     }
 
-    for (const key of ["p150", "p250", "p50"]) {
+    for (const key of ["p150", "p250", "p50", "p100", "p200", "p299"]) {
       const unsent = randomText();
       const texts = [kept.get(key).phone, unsent];
       const inFile = async () => (await search(texts)).found;
@@ -110,7 +110,7 @@ for (const [platform, start] of Object.entries(platforms)) {
       await reopen();
       await checkResults(key, texts);
     }
-    assert.ok(sizes.at(-1) <= 4 * sizes[0], `the file had ${sizes.join(", ")} bytes`);
+    assert.ok(Math.max(...sizes) <= 3 * sizes[0], `the file had ${sizes.join(", ")} bytes`);
 
     const { replica } = await app.status();
     await until(async () => (await core.must("GET", "/v1/replicas")).replicas.find(({ name }) => name === replica)?.app, "till 2.1");

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use redb::{
-    BackendError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, StorageBackend, TableDefinition,
-    WriteTransaction,
+    BackendError, CompactionMode, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, StorageBackend,
+    TableDefinition, WriteTransaction,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -129,6 +129,17 @@ impl Storage {
         });
         written.map_err(|error| Error::Write { keyspace: NAME.to_owned(), rows, bytes, source: cause(error) })
     }
+
+    /// Moves the pages in use to the start of the file, and cuts off the rest. There must be no snapshot.
+    fn shrink(&self) -> Result<(), Error> {
+        let compacted = self.database.lock().as_mut().ok_or_else(closed)?.compact(CompactionMode::Balanced);
+        compacted.map(drop).map_err(|error| Error::Write {
+            keyspace: NAME.to_owned(),
+            rows: 0,
+            bytes: 0,
+            source: cause(error),
+        })
+    }
 }
 
 impl OrderedStore for Storage {
@@ -157,7 +168,7 @@ impl LogDb for Storage {
     }
 
     /// A page keeps the bytes of deleted rows, whether it is free or in use. So this moves all rows to new pages, and then fills
-    /// the free ones with zeros.
+    /// the free ones with zeros. Only the growth of the file shows that none is left, so the file must shrink again.
     fn scrub(&self) -> Result<bool, Error> {
         self.committed.lock().take();
         if self.is_full || Arc::strong_count(&self.readers) > 1 {
@@ -183,6 +194,7 @@ impl LogDb for Storage {
             Ok(())
         })?;
         step(&|transaction| drain(transaction, (SPARE, None)))?;
+        self.shrink()?;
         self.set(Setting::UnfinishedScrubs, &0_u32).map(|()| true)
     }
 

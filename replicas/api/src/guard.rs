@@ -24,7 +24,7 @@ use crate::limits::PREFLIGHT_SECONDS;
 use crate::problem::ProblemResponse;
 use crate::reconnect::Reconnecting;
 use crate::serve::{Client, set_anonymous};
-use crate::{conditions, origin, refusals};
+use crate::{conditions, origin, parameters, refusals};
 
 /// Tells whether a page of another site caused the request (Fetch Metadata, W3C).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -115,7 +115,11 @@ impl Guard {
             Ok(_) => {
                 let reconnecting = Reconnecting::of(&request);
                 let admitted = admit(&self.access, self.rule, &mut request, client).await;
-                let admitted = admitted.and_then(|admission| conditions::check_supported(&request).map(|()| admission));
+                let admitted = admitted.and_then(|admission| {
+                    conditions::check_supported(&request)?;
+                    parameters::check_change(request.method(), request.uri())?;
+                    Ok(admission)
+                });
                 let response = match admitted {
                     Ok(admission) => {
                         let of_reader =

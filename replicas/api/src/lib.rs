@@ -43,6 +43,8 @@ pub mod openapi;
 #[cfg(feature = "http")]
 pub mod origin;
 #[cfg(feature = "http")]
+mod parameters;
+#[cfg(feature = "http")]
 pub mod payload;
 #[cfg(feature = "http")]
 #[doc(hidden)]

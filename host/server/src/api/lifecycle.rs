@@ -1,6 +1,7 @@
 //! The routes for erasure, expiry and sizes.
 
 use axum::Router;
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -31,7 +32,7 @@ const SIZE: &str = "/v1/collections/{collection}/size";
 type Done = Result<StatusCode, ProblemResponse>;
 
 pub(super) fn routes(lifecycle: LifecycleService) -> Router {
-    let one = |scope| post(move |service, AtDocument(at)| erase(service, at.collection, vec![at.key], scope));
+    let one = |scope| post(move |service, AtDocument(at), body| erase_one(service, at, body, scope));
     let many =
         |scope| post(move |service, Named(name), JsonBody(ErasedKeys { keys })| erase(service, name, keys, scope));
     let set = |service, Named(name), JsonBody(rule)| set_expiry(service, name, Some(rule));
@@ -68,6 +69,15 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.get(SIZE, "Counts the documents, index entries and bytes")
         .answers::<CollectionSize>(200)
         .problems(&[CollectionNotFound]);
+}
+
+/// An option in the body would be ignored, and nothing undoes an erasure.
+async fn erase_one(service: State<LifecycleService>, at: Address, body: Bytes, scope: ErasureScope) -> Done {
+    if !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
+        let detail = "the erasure of one document takes no body, so nothing was erased";
+        return Err(Problem::new(ProblemKind::Malformed, detail).into());
+    }
+    erase(service, at.collection, vec![at.key], scope).await
 }
 
 async fn erase(

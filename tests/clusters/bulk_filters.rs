@@ -2,12 +2,14 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::process::{Command, Stdio};
 
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, http_client};
+use skerry_tests::processes::{Cluster, http, http_client};
 
 use super::requests::BINARIES;
 
@@ -166,5 +168,66 @@ fn a_filter_that_repeats_a_field_is_refused() {
     for refusal in refusals.iter().map(String::as_str).chain(problem["detail"].as_str()) {
         assert!(refusal.contains(r#"the field "year" is repeated"#), "{refusal}");
     }
+    let refusal = cluster.cli(&["bulk", "patch", "people", "{}", r#"{"year": 0, "year": null}"#]).unwrap_err();
+    assert!(refusal.contains(r#"the patch is not valid: the field "year" is repeated"#), "{refusal}");
     assert!(cluster.cli(&["get", "people", "ann"]).unwrap().contains("2010"));
+}
+
+#[test]
+fn an_erasure_spares_the_documents_that_change_during_its_question() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let put =
+        |key, status: &str| cluster.cli(&["put", "people", key, &json!({ "status": status }).to_string()]).unwrap();
+    cluster.cli(&["collection", "create", "people"]).unwrap();
+    put("ann", "former");
+    put("bo", "former");
+    // `script` gives the command a terminal.
+    let mut erasure = Command::new("script")
+        .args(["--quiet", "--return", "--command", r#""$SKERRY" erase people --where "$FILTER""#, "/dev/null"])
+        .envs([("SKERRY", BINARIES.skerry), ("SKERRY_URL", &cluster.url(0)), ("FILTER", r#"{"status": "former"}"#)])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut screen = BufReader::new(erasure.stdout.take().unwrap());
+    let mut shown = Vec::new();
+    while !shown.ends_with(b"[y/N]") {
+        assert_ne!(screen.read_until(b']', &mut shown).unwrap(), 0, "{}", String::from_utf8_lossy(&shown));
+    }
+    put("ann", "active");
+    put("cy", "former");
+    erasure.stdin.as_mut().unwrap().write_all(b"y\n").unwrap();
+    let mut report = String::new();
+    screen.read_to_string(&mut report).unwrap();
+    assert_eq!(erasure.wait().unwrap().code(), Some(1), "{report}");
+    assert!(report.contains(r#""ann" no longer matches"#), "{report}");
+    let exists = |key| cluster.cli(&["get", "people", key]).is_ok();
+    assert_eq!(["ann", "bo", "cy"].map(exists), [true, false, true]);
+}
+
+#[test]
+fn a_dry_run_that_a_route_lacks_changes_nothing() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "people"]).unwrap();
+    cluster.cli(&["put", "people", "ann", r#"{"left": "2010-01-01T00:00:00Z"}"#]).unwrap();
+    let requests = [
+        ("POST", "/erase?dry_run=true", Some(json!({ "keys": ["ann"] }))),
+        ("POST", "/documents/ann/erase?history=true", None),
+        ("POST", "/documents/ann/erase", Some(json!({ "dry_run": true }))),
+        ("PUT", "/expiry?dry_run=true", Some(json!({ "field": "left", "after_seconds": 0 }))),
+        ("DELETE", "?dry_run=true", None),
+    ];
+    for (method, path, body) in requests {
+        let url = format!("{}/v1/collections/people{path}", cluster.url(0));
+        assert_eq!(http(&url, method, body.as_ref()).unwrap().0, 400, "{method} {path}");
+    }
+    assert!(cluster.cli(&["get", "people", "ann"]).unwrap().contains("2010"));
+}
+
+#[test]
+fn a_dry_run_promises_no_patch_of_counters() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "visits", "--policy", "counter"]).unwrap();
+    let refusal = cluster.cli(&["bulk", "patch", "visits", "{}", r#"{"value": 1}"#, "--dry-run"]).unwrap_err();
+    assert!(refusal.contains("visits cannot be patched"), "{refusal}");
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
-use skerry_api::bodies::CollectionSpec;
+use skerry_api::bodies::{Collection, CollectionSpec};
 use skerry_api::cli::transfer::bulk::{BulkChange, BulkMode};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, complete, transfer};
@@ -56,8 +56,10 @@ pub(super) enum Error {
     FilterIsNoObject,
     #[error("the patch is not valid: {0}")]
     Patch(#[source] document::Error),
-    #[error("{0} cannot be copied, because its policy changes documents only by operations")]
-    OnlyOperations(CollectionName),
+    #[error("the patch is not valid: {0}")]
+    RepeatedField(String),
+    #[error("{name} cannot be {verb}, because its policy changes documents only by operations")]
+    OnlyOperations { name: CollectionName, verb: &'static str },
     #[error("the collection {0} already exists with other settings: choose another name")]
     OtherSettings(CollectionName),
     #[error("a patch has no operators such as {0:?}: give the new fields themselves")]
@@ -76,18 +78,35 @@ impl Bulk {
             Self::Delete(selected) => (selected, BulkChange::Delete),
             Self::Patch { selected, patch } => (selected, BulkChange::Patch(merge_patch(patch, output)?)),
         };
-        Ok(change
-            .run(Matches { client, collection }, &read_filter(filter)?, BulkMode::of_user(*dry_run), output)
-            .await?)
+        let filter = read_filter(filter)?;
+        if matches!(change, BulkChange::Patch(_)) {
+            check_takes_documents(&client.collection(collection).await?, "patched")?;
+        }
+        Ok(change.run(Matches { client, collection }, &filter, BulkMode::of_user(*dry_run), output).await?)
+    }
+}
+
+fn check_takes_documents(collection: &Collection, verb: &'static str) -> Result<(), Error> {
+    match collection.spec.policy.engine(collection.world) {
+        EngineKind::State => Err(Error::OnlyOperations { name: collection.name.clone(), verb }),
+        _ => Ok(()),
     }
 }
 
 /// Other databases read operators and paths here, which would become fields of every document.
 fn merge_patch(source: &Source, output: Output) -> Result<Map<String, Value>, Error> {
-    let patch = document::parse(&source.read_json(DOCUMENT_BYTES_MAX)?).map_err(Error::Patch)?;
+    let text = source.read_json(DOCUMENT_BYTES_MAX)?;
+    if let Some(found) = skerry_query::repeated_field(&text) {
+        return Err(Error::RepeatedField(found));
+    }
+    let patch = document::parse(&text).map_err(Error::Patch)?;
     for (name, value) in &patch {
         if name.starts_with('$') && value.is_object() {
             return Err(Error::Operator(name.clone()));
+        }
+        let mut names = value.as_object().into_iter().flat_map(Map::keys).chain([name]);
+        if let Some(operator) = names.find(|name| name.starts_with('$')) {
+            output.warn(&format!("{operator:?} becomes the name of a field: a patch has no operators"));
         }
         if name.contains('.') {
             output
@@ -114,9 +133,7 @@ pub(super) async fn copy(
         return Err(Error::SameName(to.clone()));
     }
     let original = client.collection(from).await?;
-    if original.spec.policy.engine(original.world) == EngineKind::State {
-        return Err(Error::OnlyOperations(original.name));
-    }
+    check_takes_documents(&original, "copied")?;
     // The new documents of Automerge clients must still go to the original.
     let spec = CollectionSpec { inbox: None, ..original.spec };
     let target = match client.collection(to).await {

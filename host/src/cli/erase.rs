@@ -1,10 +1,12 @@
 //! `skerry erase`.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 
 use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
+use skerry_api::cli::transfer;
 use skerry_api::cli::transfer::bulk::{count_example, counter};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, Table, complete, patiently, utc};
@@ -70,19 +72,24 @@ impl Erase {
             return Ok(output.show(&patiently("asking", client.erasure_status(at.as_ref())).await?, describe)?);
         }
         let collection = self.collection.as_ref().expect("the command line requires it");
-        // Exactly the documents that the question counts are erased.
-        let keys = self.keys(Matches { client, collection }, output).await?;
-        let count = keys.len();
-        let what = format!(
-            "{}{count} document{}",
-            if self.history { "the history of " } else { "" },
-            if count == 1 { "" } else { "s" }
-        );
+        let matches = Matches { client, collection };
+        let filter = match &self.filter {
+            Some(filter) => read_filter(filter)?,
+            None => json!({ "$key": self.key }),
+        };
+        let mut keys = self.keys(matches, &filter, output).await?;
         if self.dry_run {
-            return Ok(output.show(&json!({ "would_erase": count }), |_| format!("would erase {what}"))?);
+            let sentence = format!("would erase {}", self.name(keys.len()));
+            return Ok(output.show(&json!({ "would_erase": keys.len() }), |_| sentence)?);
         }
-        if count > 0 && !self.yes && !is_confirmed(&format!("Erase {what} of {collection} for good?"))? {
-            return Err(Error::NotConfirmed);
+        let counted = keys.len();
+        if counted > 0 && !self.yes {
+            if !is_confirmed(&format!("Erase {} of {collection} for good?", self.name(counted)))? {
+                return Err(Error::NotConfirmed);
+            }
+            if self.filter.is_some() {
+                keys = still_matching(keys, matches, &filter, output).await?;
+            }
         }
         let bar = counter();
         // A request without keys finishes an interrupted erasure, whose documents no filter finds any more.
@@ -91,17 +98,25 @@ impl Erase {
             bar.inc(keys.len() as u64);
         }
         bar.finish_and_clear();
-        Ok(output.show(&json!({ "erased": count }), |_| {
-            format!("erased {what}: `skerry erase status` says where copies may remain")
-        })?)
+        output.show(&json!({ "erased": keys.len() }), |_| {
+            format!("erased {}: `skerry erase status` says where copies may remain", self.name(keys.len()))
+        })?;
+        match counted - keys.len() {
+            0 => Ok(()),
+            count => Err(transfer::Error::LeftOut { count: count as u64 }.into()),
+        }
     }
 
-    async fn keys(&self, matches: Matches<'_>, output: Output) -> Result<Vec<DocumentKey>, Error> {
-        let filter = match &self.filter {
-            Some(filter) => read_filter(filter)?,
-            None => json!({ "$key": self.key }),
-        };
-        let (mut pages, bar, mut keys) = (pin!(matches.pages(&filter, Some(&[]))), counter(), Vec::new());
+    /// What is erased of so many documents.
+    fn name(&self, count: usize) -> String {
+        let part = if self.history { "the history of " } else { "" };
+        format!("{part}{count} document{}", if count == 1 { "" } else { "s" })
+    }
+
+    async fn keys(&self, matches: Matches<'_>, filter: &Value, output: Output) -> Result<Vec<DocumentKey>, Error> {
+        let mut pages = pin!(matches.pages(filter, Some(&[])));
+        let bar = counter();
+        let mut keys = Vec::new();
         while let Some(page) = pages.try_next().await? {
             for found in page {
                 if self.yes && !self.dry_run {
@@ -126,6 +141,20 @@ impl Erase {
         }
         Ok(keys)
     }
+}
+
+/// A question can wait for hours. Only the documents that it has counted are erased, and only if they still match.
+async fn still_matching(
+    counted: Vec<DocumentKey>,
+    matches: Matches<'_>,
+    filter: &Value,
+    output: Output,
+) -> Result<Vec<DocumentKey>, Error> {
+    let found = matches.pages(filter, Some(&[])).try_concat().await?;
+    let matching = BTreeSet::from_iter(found.into_iter().map(|found| found.key));
+    let (kept, changed): (Vec<_>, Vec<_>) = counted.into_iter().partition(|key| matching.contains(key));
+    changed.iter().for_each(|key| output.warn(&format!("{:?} no longer matches, and is not erased", key.as_str())));
+    Ok(kept)
 }
 
 fn describe(ErasureStatus { erased, copies, further_edges }: &ErasureStatus) -> String {

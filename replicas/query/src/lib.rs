@@ -49,7 +49,7 @@ pub use selector::{Selector, SelectorIndex};
 use skerry_model::problem::{Problem, ProblemKind};
 pub use source::{KeyRange, Scanned, Source};
 #[doc(hidden)]
-pub use unique::check_unique_fields;
+pub use unique::{check_unique_fields, repeated_field};
 
 fn malformed(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Malformed, detail)

@@ -16,10 +16,14 @@ const ADVICE: &str = r#"name it once, as in {"year": {"$gt": 2017, "$lt": 2019}}
 /// # Errors
 /// `malformed`, with the name of the first repeated field.
 pub fn check_unique_fields(text: &[u8]) -> Result<(), Problem> {
-    match serde_json::from_slice::<UniqueValue>(text) {
-        Err(error) if error.is_data() => Err(malformed(format!("{error}: {ADVICE}"))),
-        _ => Ok(()),
-    }
+    repeated_field(text).map_or(Ok(()), |found| Err(malformed(format!("{found}: {ADVICE}"))))
+}
+
+/// Says which field of a JSON text is the first to be repeated, and where.
+#[must_use]
+pub fn repeated_field(text: &[u8]) -> Option<String> {
+    let error = serde_json::from_slice::<UniqueValue>(text).err()?;
+    error.is_data().then(|| error.to_string())
 }
 
 /// For `deserialize_with`.

@@ -20,6 +20,8 @@ const SEEDS: u64 = 6;
 const MINUTES: u64 = 2;
 /// A run of so many seeds must have every kind of fault.
 const SEEDS_WITH_ALL_FAULTS: u64 = 60;
+/// A run of so many seeds names the pairs of features that have not met.
+const SEEDS_WITH_MOST_MEETINGS: u64 = 20;
 /// In a run of so many seeds, each pair of features must meet on a document.
 const SEEDS_WITH_ALL_MEETINGS: u64 = 200;
 /// After this number of seeds a long run prints how far it is.
@@ -70,8 +72,13 @@ impl Total {
              {} pairs of features that have not met; {faults}",
             self.meetings.missing().len()
         );
+        if self.held >= SEEDS_WITH_MOST_MEETINGS {
+            for [one, other] in self.meetings.missing() {
+                write!(text, "\n{one:?} has not met {other:?}").unwrap();
+            }
+        }
         for (excuse, seeds) in &self.excuses {
-            let kind = if matches!(excuse.basis(), Basis::Fault(_)) { "known fault" } else { "limit" };
+            let kind = if matches!(excuse.basis(), Basis::Bug(_)) { "known bug" } else { "limit" };
             let uses: usize = seeds.values().sum();
             let first = Vec::from_iter(seeds.keys().take(3));
             write!(text, "\n{kind} {excuse:?}: {uses} uses in {} seeds, first in {first:?}", seeds.len()).unwrap();

@@ -1,5 +1,5 @@
 //! The exceptions that the checks allow. No check is ever switched off: an [`Excuse`] covers one write or one object, and its
-//! user gives the evidence. It is either a limit that the manual states, or a known fault. The fix of a fault deletes its variant.
+//! user gives the evidence. It is either a limit that the manual states, or a known bug. The fix of a bug deletes its variant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -13,7 +13,7 @@ pub enum Basis {
     /// A page under `docs/`, and its words.
     Manual(&'static str, &'static str),
     /// What the product does wrong.
-    Fault(&'static str),
+    Bug(&'static str),
 }
 
 macro_rules! excuses {
@@ -28,7 +28,7 @@ macro_rules! excuses {
 
             #[must_use]
             pub const fn basis(self) -> Basis {
-                use Basis::{Fault, Manual};
+                use Basis::{Bug, Manual};
                 match self {
                     $(Self::$name => $basis,)*
                 }
@@ -48,33 +48,41 @@ excuses! {
     UnseenByDeletedCollection: Manual("operate/multi-cluster.md", "The home had not seen this write when it deleted the collection."),
     FadedAtRest: Manual("operate/remove-data.md", "A document fades at most once in that time"),
     WorkStaysOnDevice: Manual("develop/refused-work.md", "This work stays only on its device"),
-    WorkListedElsewhere: Manual("develop/refused-work.md", "Each linked cluster has its own list."),
+    WorkOfDeletedCollection: Manual("develop/refused-work.md", "Only administrators see the entries of a deleted collection"),
+    WorkOfErasedJob: Manual("operate/remove-data.md", "An erased key takes no write again"),
+    WorkInDoubt: Manual("develop/refused-work.md", "work from before a restore or recovery can be neither applied nor retried"),
+    ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
-    TornWithoutReport: Fault("`recover` keeps a part of a transaction, and does not report it"),
-    StaleFileRead: Fault("an upload invalidates no read lease, so another node calls the file pending"),
-    StaleWorkList: Fault("a decision about refused work invalidates no read lease, so another node still lists the work"),
-    RestoreForgetsExpiry: Fault("a deleted collection is restored without its expiry"),
-    RestoreSuspendsChecks: Fault("while a deleted collection is restored, writers pass without its rule and schema"),
-    EdgeResponseKeepsErased: Fault("an edge keeps erased content in the response under an idempotency key"),
-    EdgeKeepsErasedChange: Fault("an edge keeps its acknowledged change to an erased document after the sync that clears its status"),
-    ErasureMissesUnknownObject: Fault("an erasure misses the object of a broken upload, or of one whose row the core has lost"),
-    ErasureMissesDeletedCollection: Fault("an erasure misses the copies from before its collection was deleted and restored"),
-    DeletedCollectionDropsErasure: Fault("an erased key takes writes again after its collection was deleted and restored"),
-    DrillErasesInOriginal: Fault("the original repeats an erasure of a practice restore"),
-    CopyDeletesOriginalFiles: Fault("a copy of a cluster deletes files of the original"),
-    WrongClockExpires: Fault("a node that starts with a clock far ahead expires documents early"),
-    CopiedNameStaysPending: Fault("a file whose name a writer copies to another document stays pending"),
-    NameOpensFile: Fault("a writer who names a removed file may read it, although his rights never covered it"),
-    DetourRestoresOldValue: Fault("a retried or applied patch writes the values that its author left alone"),
-    DetourDropsItem: Fault("a retried or applied patch removes the list items that others have added"),
-    SaveAfterLeaving: Fault("an edge takes the save of a document that has left it for a creation"),
-    SpliceCannotBeApplied: Fault("a refused splice cannot be applied once its text has changed"),
-    SpliceAddsLine: Fault("a reapplied splice adds a line break that nobody has typed"),
-    ExpiryEndsQuestion: Fault("an expiry deletes a document whose question waits for a person"),
-    UndoDropsConflict: Fault("the undo of a delete loses the conflicts that waited for a person"),
-    UndoFailsUnderSelector: Fault("a token with a selector cannot undo its own bulk delete"),
+    TornWithoutReport: Bug("`recover` keeps a part of a transaction, and does not report it"),
+    StaleFileRead: Bug("an upload invalidates no read lease, so another node calls the file pending"),
+    StaleWorkList: Bug("a decision about refused work invalidates no read lease, so another node still lists the work"),
+    RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
+    RestoreForgetsExpiry: Bug("a deleted collection is restored without its expiry"),
+    RepeatedRestoreForgetsSettings: Bug("an interrupted restore of a deleted collection continues without its rule, schema and indexes"),
+    RestoreSuspendsChecks: Bug("while a deleted collection is restored, writers pass without its rule and schema"),
+    EdgeResponseKeepsErased: Bug("an edge keeps erased content in the response under an idempotency key"),
+    EdgeKeepsErasedChange: Bug("an edge keeps its acknowledged change to an erased document after the sync that clears its status"),
+    ErasureMissesUnknownObject: Bug("an erasure misses the object of a broken upload, or of one whose row the core has lost"),
+    ErasureMissesDeletedCollection: Bug("an erasure misses the copies from before its collection was deleted and restored"),
+    DeletedCollectionDropsErasure: Bug("an erased key takes writes again after its collection was deleted and restored"),
+    DrillErasesInOriginal: Bug("the original repeats an erasure of a practice restore"),
+    CopyDeletesOriginalFiles: Bug("a copy of a cluster deletes files of the original"),
+    WrongClockExpires: Bug("a node that starts with a clock far ahead expires documents early"),
+    CopiedNameStaysPending: Bug("a file whose name a writer copies to another document stays pending"),
+    NameOpensFile: Bug("a writer who names a removed file may read it, although his rights never covered it"),
+    DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),
+    DetourDropsItem: Bug("a retried or applied patch removes the list items that others have added"),
+    DetourWritesItsBase: Bug("a retry or an apply that creates its document also writes the refused writes that its author saw"),
+    SaveAfterLeaving: Bug("an edge takes the save of a document that has left it for a creation"),
+    SpliceCannotBeApplied: Bug("a refused splice cannot be applied once its text has changed"),
+    PatchNeedsDocument: Bug("a refused patch cannot be applied once the core has no content of its deleted document"),
+    SpliceAddsLine: Bug("a reapplied splice adds a line break that nobody has typed"),
+    AnswerDropsLaterWrite: Bug("the answer to a question about a whole document drops the writes that no candidate has"),
+    ExpiryEndsQuestion: Bug("an expiry deletes a document whose question waits for a person"),
+    UndoDropsConflict: Bug("the undo of a delete loses the conflicts that waited for a person"),
+    UndoFailsUnderSelector: Bug("a token with a selector cannot undo its own bulk delete"),
 }
 
 impl std::str::FromStr for Excuse {

@@ -104,6 +104,10 @@ impl Touches {
         self.0.entry(document.to_owned()).or_default().insert(feature);
     }
 
+    pub(crate) fn has(&self, document: &str, feature: Feature) -> bool {
+        self.0.get(document).is_some_and(|features| features.contains(&feature))
+    }
+
     pub(crate) fn meetings(&self) -> Meetings {
         Meetings(self.0.values().flat_map(pairs).collect())
     }

@@ -806,16 +806,11 @@ impl World {
     pub fn rest(&mut self) -> Result<(), String> {
         let end = self.now_us + HEAL_US_MAX;
         loop {
+            self.await_edges(end)?;
             // Without a leader the voters are unknown. Documents are compared last, because that takes longest.
-            let are_in_step = self.cities().all(|city| city.edges.are_in_step());
             let knows_voters = self.cities().all(|city| city.is_lost() || !city.voters().is_empty());
-            let converge = are_in_step && knows_voters && self.show_the_same();
-            if converge || (self.now_us > end && are_in_step) {
+            if (knows_voters && self.show_the_same()) || self.now_us > end {
                 break;
-            }
-            if self.now_us > end {
-                let states: Vec<_> = self.cities().map(|city| city.edges.states()).collect();
-                return Err(format!("edges and core have not exchanged all changes: {}", states.join("; ")));
             }
             self.pass(COMPARE_EVERY)?;
         }
@@ -836,6 +831,18 @@ impl World {
             }
         }
         self.check_queries()
+    }
+
+    /// Waits until all edges are connected and have sent their changes. That must happen by the time `end`.
+    fn await_edges(&mut self, end: u64) -> Result<(), String> {
+        while !self.cities().all(|city| city.edges.are_in_step()) {
+            if self.now_us > end {
+                let states: Vec<_> = self.cities().map(|city| city.edges.states()).collect();
+                return Err(format!("edges and core have not exchanged all changes: {}", states.join("; ")));
+            }
+            self.pass(COMPARE_EVERY)?;
+        }
+        Ok(())
     }
 
     fn show_the_same(&self) -> bool {

@@ -23,6 +23,10 @@ pub(crate) struct FileEntry {
     pub(crate) witness: Option<Witness>,
     /// The job from which a writer who could read the bytes has copied the name.
     pub(crate) copied_from: Option<String>,
+    /// Since when a node has it, in milliseconds since 1970.
+    pub(crate) stored_ms: Option<i64>,
+    /// Whether the delete of its collection may have removed it for good.
+    may_be_removed: bool,
     /// Whether no surviving node had it after a loss.
     pub(crate) is_lost: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
@@ -64,6 +68,19 @@ impl JobLedger {
         self.files.get_mut(&(job.to_owned(), name.to_owned())).expect("each name in a job was entered")
     }
 
+    /// Notes the delete of the collection. Its restore must bring back only the files that were stored by `restored_ms`.
+    pub(crate) fn allow_removal_of_files(&mut self, restored_ms: i64) {
+        let later = self.files.values_mut().filter(|file| file.stored_ms.is_none_or(|ms| ms > restored_ms));
+        later.for_each(|file| file.may_be_removed = true);
+    }
+
+    /// Whether a file is acknowledged, and no known request may have removed it. A job can outlast its erasure in a loss, but its
+    /// files may be deleted by then.
+    pub(crate) fn must_have_file(&mut self, job: &str, name: &str) -> bool {
+        let file = self.file(job, name);
+        file.witness.is_some() && !file.may_be_removed && !self.may_be_erased(job)
+    }
+
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
         for name in names_in(before) {
             self.file(job, name).unnamed_since_ms = Some(version.now_ms);
@@ -100,7 +117,7 @@ impl JobLedger {
 
     pub(crate) fn judge_unreadable(&mut self, job: &str, name: &str, evidence: &str) {
         let FileEntry { witness, content, .. } = self.file(job, name);
-        let subject = format!("the file {:.24} of job {job}, from {witness:?}", String::from_utf8_lossy(content));
+        let subject = format!("the {:.24}… of job {job}, from {witness:?}", String::from_utf8_lossy(content));
         match self.excuse_for_file(job, name) {
             Some(excuse) => self.findings.excuse(excuse, subject, evidence),
             None => self.findings.fail(format!("{subject} cannot be read: {evidence}")),

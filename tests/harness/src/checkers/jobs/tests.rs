@@ -84,6 +84,29 @@ fn a_delete_removes_only_the_writes_that_it_has_seen() {
 }
 
 #[test]
+fn a_discard_removes_no_write_that_has_arrived() {
+    let mut story = Story::new();
+    let (discarded, _) = story.write(Witness::Edge, Intent::default());
+    let (applied, field) = story.write(Witness::Edge, Intent::default());
+    story.ledger.allow_discard([discarded, applied]);
+    story.next(Writer::Dispatcher, json!({ "to": "ann", "price": 0, field: 0 })).unwrap();
+    story.end(&Outcome { shown: [(applied, 1)].into(), ..Outcome::default() }).unwrap();
+    finds(story.end(&Outcome::default()), "is missing at rest");
+}
+
+#[test]
+fn a_deleted_collection_has_no_later_write() {
+    let mut story = Story::new();
+    let (earlier, _) = story.write(Witness::Edge, Intent::default());
+    assert!(!story.ledger.is_of_deleted_collection(JOB, &[earlier]));
+    story.ledger.note_deleted_collection();
+    let (later, _) = story.write(Witness::Edge, Intent::default());
+    assert!(story.ledger.is_of_deleted_collection(JOB, &[earlier]));
+    assert!(!story.ledger.is_of_deleted_collection(JOB, &[earlier, later]));
+    assert!(!story.ledger.is_of_deleted_collection("other", &[]));
+}
+
+#[test]
 fn a_loss_excuses_only_the_writes_of_the_core_that_no_node_has() {
     for (witness, is_kept, is_excused) in
         [(Witness::Cluster(0), false, true), (Witness::Cluster(0), true, false), (Witness::Edge, false, false)]

@@ -99,6 +99,9 @@ impl JobLedger {
         let shown = marks_in(version.content.to_string().as_bytes());
         let new = &version.marks - &history.arrived;
         self.check_writer(history, &version, &change);
+        if history.newest.is_null() {
+            self.note_creation(&new, &version.writer);
+        }
         self.check_forbidden(&shown, version.checks, &change);
         self.check_undo(key, history, &version);
         if version.content.is_null() && version.conflicts > 0 {
@@ -130,10 +133,24 @@ impl JobLedger {
         }
     }
 
+    /// If a detour creates a job, the other `new` writes are those that its author saw.
+    fn note_creation(&mut self, new: &BTreeSet<Mark>, writer: &Writer) {
+        let Some(&own) = new.last().filter(|own| self.write(**own).has_detour) else { return };
+        for &mark in new.range(..own) {
+            let is_in_form = self.write(own).intent.form.as_ref().is_some_and(|form| form.contains(&mark));
+            self.write(mark).has_come_with_base |= is_in_form || *writer == Writer::Dispatcher;
+        }
+    }
+
     fn check_forbidden(&mut self, shown: &[Mark], checks: Checks, change: &str) {
         for &mark in shown {
             let write = self.write(mark);
-            if write.intent.is_forbidden && !std::mem::replace(&mut write.has_passed_unchecked, true) {
+            if !write.intent.is_forbidden || std::mem::replace(&mut write.has_passed_unchecked, true) {
+                continue;
+            }
+            if write.has_come_with_base {
+                self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), change);
+            } else {
                 self.judge_unchecked(checks, &format!("the core has accepted {}: {change}", self.name(mark)));
             }
         }

@@ -47,13 +47,21 @@ pub(crate) struct WriteEntry {
     /// Whether its device has retried it after a loss of the core that may have had it.
     pub(crate) is_retried_after_loss: bool,
     /// How many losses came before it.
-    pub(crate) losses: u32,
+    losses: u32,
     /// Whether a version at a core has had it.
     pub(super) has_arrived: bool,
-    /// Whether a request that has seen it may have removed it: a delete, a discard, an answer or a restore.
+    /// Whether a request that has seen it may have removed it from its job: a delete, an answer or a restore.
     pub(super) may_be_removed: bool,
+    /// Whether somebody has asked to discard it as refused work. That removes nothing from its job.
+    may_be_discarded: bool,
+    /// Whether it was meant for a collection of the jobs that is deleted by now.
+    pub(crate) is_of_deleted_collection: bool,
     /// Whether it has arrived in a conflict of a deleted job, which no read shows. It must still be there at rest.
     pub(crate) has_met_delete: bool,
+    /// Whether its job showed it when somebody answered a question about the whole job.
+    pub(crate) has_met_answer: bool,
+    /// Whether it has arrived only because the author of another write saw it.
+    pub(super) has_come_with_base: bool,
     /// Whether no surviving node had it after a loss.
     is_lost: bool,
     /// Why its transaction may be torn: a surviving node had one part alone.
@@ -109,6 +117,27 @@ impl JobLedger {
         marks.into_iter().for_each(|mark| self.write(mark).may_be_removed = true);
     }
 
+    /// Notes the refused work that a request may discard, before it is sent.
+    pub(crate) fn allow_discard(&mut self, marks: impl IntoIterator<Item = Mark>) {
+        marks.into_iter().for_each(|mark| self.write(mark).may_be_discarded = true);
+    }
+
+    /// Notes that a shard has deleted the collection of the jobs.
+    pub(crate) fn note_deleted_collection(&mut self) {
+        self.writes.iter_mut().for_each(|write| write.is_of_deleted_collection = true);
+    }
+
+    /// Whether content of a job with these marks can be from a deleted collection.
+    pub(crate) fn is_of_deleted_collection(&self, job: &str, marks: &[Mark]) -> bool {
+        self.writes.iter().any(|write| write.is_of_deleted_collection && write.intent.job == job)
+            && marks.iter().all(|mark| self.writes[*mark as usize].is_of_deleted_collection)
+    }
+
+    /// Whether a core has lost data since the write began.
+    pub(crate) fn has_met_loss(&self, mark: Mark) -> bool {
+        self.writes[mark as usize].losses < self.losses
+    }
+
     /// Notes a loss. `losers` are the clusters that have lost data so far.
     pub(crate) fn lose(&mut self, loss: &Loss, losers: &[Witness], survivors: &Survivors) {
         self.losses += 1;
@@ -116,10 +145,11 @@ impl JobLedger {
             let keepers = [write.witness, write.applied_in.map(Witness::Cluster)];
             let is_kept = survivors.marks.contains(&mark);
             write.is_lost |= !is_kept && keepers.iter().flatten().any(|keeper| losers.contains(keeper));
+            write.has_arrived = is_kept;
             let Some(counter) = &write.intent.hours else { continue };
             let has_hour = survivors.hours.contains(counter);
             // The mark of a deleted job may have left no trace.
-            write.has_arrived = is_kept || (has_hour && write.may_be_removed);
+            write.has_arrived |= has_hour && write.may_be_removed;
             if write.has_arrived != has_hour {
                 let part = if has_hour { format!("{HOURS}/{counter}") } else { format!("{JOBS}/{}", write.intent.job) };
                 write.torn = write.torn.or(loss.excuse_for_tear([part]));
@@ -154,6 +184,9 @@ impl JobLedger {
         let evidence = format!("its transaction has added {found} hours; {write:?}");
         match write.torn {
             Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
+            _ if found == 0 && write.has_come_with_base => {
+                self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), evidence);
+            }
             _ if found > 1 && write.is_retried_after_loss => {
                 self.findings.excuse(Excuse::RetriedAfterLoss, self.name(mark), evidence);
             }
@@ -164,7 +197,11 @@ impl JobLedger {
     /// Judges that a write is missing from its job. `when` completes the message.
     pub(crate) fn judge_absence(&self, mark: Mark, when: &str) {
         let write = &self.writes[mark as usize];
-        if write.may_be_removed || self.may_be_erased(&write.intent.job) {
+        let is_discarded = write.may_be_discarded && !write.has_arrived;
+        // A shard can delete the collection before it has made the versions of a committed transaction.
+        let is_overtaken =
+            write.is_of_deleted_collection && !write.has_arrived && matches!(write.witness, Some(Witness::Cluster(_)));
+        if write.may_be_removed || is_discarded || is_overtaken || self.may_be_erased(&write.intent.job) {
             return;
         }
         let lacks_it = |form: &WriteEntry| {
@@ -177,6 +214,8 @@ impl JobLedger {
             (Excuse::DrillErasesInOriginal, "a practice restore has erased its job".to_owned())
         } else if write.is_lost {
             (Excuse::LostWithCore, "no surviving node had it".to_owned())
+        } else if write.has_met_answer {
+            (Excuse::AnswerDropsLaterWrite, "it was in no candidate of an answered question".to_owned())
         } else if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && lacks_it(form)) {
             (Excuse::SaveAfterLeaving, format!("{form} has replaced it"))
         } else if let Some(form) = self.form_beside(mark, overwrites_list) {
@@ -195,6 +234,8 @@ impl JobLedger {
         };
         let (excuse, evidence) = if let Some(form) = self.form_beside(mark, repeats_it) {
             (Excuse::SaveAfterLeaving, format!("{form} has it too"))
+        } else if write.has_come_with_base {
+            (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
         } else if write.is_retried_after_loss {
             (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
         } else {

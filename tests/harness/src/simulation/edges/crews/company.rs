@@ -56,17 +56,16 @@ pub(in crate::simulation) struct Books {
     pub(in crate::simulation) lasting: Vec<String>,
     /// The keys of all jobs, also of erased ones.
     pub(super) keys: BTreeSet<String>,
-    /// How often the operator has begun to delete the collection, and the jobs that it had.
+    /// How often the operator has begun to delete the collection.
     pub(super) collection_deletions: u32,
-    pub(super) in_deleted_collection: BTreeSet<String>,
     /// Whether linking again could refuse because a collection was deleted.
     pub(in crate::simulation) keeps_collection: bool,
     /// Whether a core is lost, and the ledger does not know yet what has survived.
     pub(super) is_losing: bool,
     /// The team of each device's user, by the name of the device.
     pub(super) teams: BTreeMap<String, &'static str>,
-    /// For each device that has moved to another cluster, the first write after its last move.
-    pub(super) moves: BTreeMap<String, Mark>,
+    /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] until then.
+    pub(super) caught_up: BTreeMap<String, Mark>,
     /// How many pulls of each device have offered a comparison since its last hello.
     pub(super) comparisons: BTreeMap<Origin, u32>,
     /// How many pulls of each device in a row have asked for whole documents.
@@ -109,6 +108,12 @@ impl Company {
     pub(in crate::simulation) fn touch_all(&self, feature: Feature) {
         let books = &mut *self.books();
         books.lasting.iter().for_each(|job| books.touches.note(job, feature));
+    }
+
+    /// A lasting job that has expired at least once.
+    pub(super) fn expired_job(&self) -> Option<String> {
+        let books = self.books();
+        books.lasting.iter().find(|job| books.touches.has(job, Feature::Expiry)).cloned()
     }
 
     pub(in crate::simulation) fn meetings(&self) -> Meetings {

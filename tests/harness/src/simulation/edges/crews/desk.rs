@@ -118,13 +118,17 @@ impl Desk {
         Ok(())
     }
 
-    /// Looks at another node for a file that is named, and whose upload the core has acknowledged to `client`.
-    pub(super) async fn confirm_file(&self, client: &Client, key: &str, name: &str) {
-        let deletions = self.company.books().collection_deletions;
+    /// Looks at another node for a file that the write `mark` has named, and whose upload the core has acknowledged to `client`.
+    pub(super) async fn confirm_file(&self, client: &Client, key: &str, name: &str, mark: Mark) {
         let other = self.elsewhere(client, OFFICE);
         let Err(problem) = self.download(&other, key, name).await else { return };
-        let has_lost_row = self.has_met_loss() || self.company.books().ledger.may_be_erased(key) || deletions > 0;
-        if !problem.is_attachment_pending() || has_lost_row {
+        let may_lack_row = || {
+            self.has_met_loss() || {
+                let ledger = &self.company.books().ledger;
+                ledger.may_be_erased(key) || ledger.is_of_deleted_collection(key, &[mark])
+            }
+        };
+        if !problem.is_attachment_pending() || may_lack_row() {
             return;
         }
         let evidence =
@@ -132,7 +136,8 @@ impl Desk {
         // A node that only lags behind has the file a moment later.
         tokio::time::sleep(Duration::from_secs(1)).await;
         match self.download(&self.client(OFFICE), key, name).await {
-            Err(problem) if problem.is_attachment_pending() && !self.has_met_loss() => {
+            _ if may_lack_row() => {}
+            Err(problem) if problem.is_attachment_pending() => {
                 self.company.books().ledger.judge_unreadable(key, name, &evidence);
             }
             _ => self.company.findings.excuse(Excuse::StaleFileRead, format!("{name} of job {key}"), evidence),

@@ -11,7 +11,7 @@ use skerry_model::problem::ProblemKind;
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, StateDb as _};
 
-use super::super::super::World;
+use super::super::super::{HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
 use super::desk::{Desk, has_kind};
 use super::watch::content;
@@ -23,8 +23,11 @@ use crate::checkers::jobs::{Erasure, marker, marks_in};
 const DELETION_TIME: Duration = Duration::from_secs(2);
 /// The first byte in the key of an edge's response under an idempotency key.
 const RESPONSE_ROW: u8 = 0x48;
-/// The first byte in the key of an edge's own change.
+/// The first byte in the key of an edge's own change that is not stranded. At rest, the core has acknowledged all of them.
 const CHANGE_ROW: u8 = 0x44;
+
+/// How much of a row a failure shows.
+const CONTENT_CHARS_MAX: usize = 1_000;
 
 /// The holders that `erase status` names for each erased job.
 type Named = BTreeMap<String, Vec<RemainingCopy>>;
@@ -55,6 +58,8 @@ impl World {
             return company.findings.check();
         }
         let named = self.ask_each_cluster("erase status", async move |desk| status(desk, &erased).await)?;
+        // The status lacks the edges that a cluster does not know, as after a loss.
+        self.await_edges(self.now_us + HEAL_US_MAX)?;
         self.pass(DELETION_TIME)?;
         for city in self.cities().filter(|city| !city.is_lost()) {
             for (key, named) in &named[&city.number()] {
@@ -73,19 +78,19 @@ impl World {
             if named.iter().any(|copy| copy.kind == kind && copy.name == name) {
                 continue;
             }
-            for (row, _) in rows(disk).into_iter().filter(|(row, value)| has_marker(row, key) || has_marker(value, key))
-            {
+            let is_of_job = |(row, value): &Row| has_marker(row, key) || has_marker(value, key);
+            for (row, value) in rows(disk).into_iter().filter(is_of_job) {
                 let subject = format!("the row {:02x} of {name} with job {key}", row[0]);
                 let excuse = if kind == Holder::Edge && row[0] == RESPONSE_ROW {
                     Excuse::EdgeResponseKeepsErased
                 } else if kind == Holder::Edge && row[0] == CHANGE_ROW {
                     Excuse::EdgeKeepsErasedChange
-                } else if company.books().in_deleted_collection.contains(key) {
+                } else if company.books().ledger.is_of_deleted_collection(key, &marks_in(&value)) {
                     Excuse::ErasureMissesDeletedCollection
                 } else {
-                    return company
-                        .findings
-                        .fail(format!("erased content is in {subject}, but the status has {named:?}"));
+                    let content = format!("{row:?}: {:.CONTENT_CHARS_MAX$}", format!("{value:?}"));
+                    let wrong = format!("erased content is in {subject}, but the status has {named:?}; {content}");
+                    return company.findings.fail(wrong);
                 };
                 company.findings.excuse(excuse, subject, "`erase status` does not name the holder");
             }
@@ -100,13 +105,13 @@ impl World {
             }
             let books = &mut *company.books();
             let mark = *marks_in(&bytes).first().expect("each file has a mark");
-            let is_before_loss = books.ledger.write(mark).losses < books.ledger.losses;
+            let is_before_loss = books.ledger.has_met_loss(mark);
             let is_broken = |((job, _), file): (&(String, String), &FileEntry)| {
                 job == key && file.witness.is_none() && marks_in(&file.content).first() == Some(&mark)
             };
             let excuse = if kind == Holder::Store && (is_before_loss || books.ledger.files.iter().any(is_broken)) {
                 Excuse::ErasureMissesUnknownObject
-            } else if books.in_deleted_collection.contains(key) {
+            } else if books.ledger.is_of_deleted_collection(key, &[mark]) {
                 Excuse::ErasureMissesDeletedCollection
             } else {
                 return company

@@ -35,6 +35,7 @@ use super::super::stock::EdgePlugins;
 use super::super::terminal::Terminal;
 use super::machine::EdgeMachine;
 use super::storm::EdgeStorm;
+use crate::checkers::jobs::Mark;
 
 /// The chances that something begins in a tick.
 const CLAIM_CHANCE: f64 = 0.000_4;
@@ -143,8 +144,7 @@ impl Crew {
         self.storm.forget(self.devices.len().saturating_sub(1), &mut self.devices);
         let Some(mut device) = self.devices.pop() else { return false };
         device.point_at(to.urls.to_vec());
-        let books = &mut *self.company.books();
-        books.moves.insert(device.replica.to_string(), books.ledger.next_mark());
+        self.company.books().caught_up.insert(device.replica.to_string(), Mark::MAX);
         to.devices.push(device);
         true
     }

@@ -7,10 +7,11 @@ use rand::RngExt as _;
 use serde_json::{Value, json};
 use skerry_api::bodies::Wanted;
 use skerry_api::claims::{Claim, ClaimedWrite};
-use skerry_api::client::{self, Client};
+use skerry_api::client::Client;
 use skerry_api::transactions::{TransactionBody, WriteBody};
+use skerry_host::evaluate::refused::IN_DOUBT;
 use skerry_model::engine::Write;
-use skerry_model::problem::ProblemKind;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Consistency, ETag};
 use skerry_query::Find;
 
@@ -20,7 +21,7 @@ use super::company::{
     DISPATCHER, FLEETING, HIDDEN, HOURS, JOBS, OPERATOR, TEAMS, TECHNICIANS, address, collection, json_in, object,
     pick, token_of,
 };
-use super::desk::{Desk, has_kind};
+use super::desk::Desk;
 use super::edits::{Edit, about};
 use super::technicians::added_marks;
 use crate::checkers::excuse::Excuse;
@@ -246,13 +247,21 @@ impl Desk {
         let read = Some(self.pick_job()).filter(|other| other != key).map(|other| format!("{JOBS}/{other}"));
         let transaction = TransactionBody { read: read.into_iter().collect(), write: vec![body_of(key, write), hour] };
         let idempotency_key = mark.to_string().parse().expect("it is a valid key");
-        if client.run(&transaction, Some(&idempotency_key)).await.is_err() {
-            return false;
-        }
+        let Ok(first) = client.run(&transaction, Some(&idempotency_key)).await else { return false };
         self.confirm_write(client, key, mark).await;
         let repeated = self.elsewhere(client, OFFICE).run_marked(&transaction, Some(&idempotency_key)).await;
-        if repeated.is_ok_and(|answer| !answer.is_repeated) && !self.has_met_loss() {
-            self.company.findings.fail(format!("another node does not know the idempotency key {mark}"));
+        match repeated {
+            Ok(answer) if answer.is_repeated || self.has_met_loss() => {}
+            Ok(answer) if answer.result.scn == first.scn => {
+                let evidence = format!("the repeated request has got the commit {}", first.scn);
+                self.company.findings.excuse(
+                    Excuse::RepeatIsNotMarked,
+                    format!("the idempotency key {mark}"),
+                    evidence,
+                );
+            }
+            Ok(_) => self.company.findings.fail(format!("another node does not know the idempotency key {mark}")),
+            Err(_) => {}
         }
         true
     }
@@ -279,7 +288,7 @@ impl Desk {
         if !names_first && !naming().await {
             return false;
         }
-        self.confirm_file(&uploader, key, &name).await;
+        self.confirm_file(&uploader, key, &name, mark).await;
         true
     }
 
@@ -328,7 +337,7 @@ impl Desk {
             let clicks = if is_wanted { 1 + choice.unwrap_or(1) % 2 } else { 0 };
             if clicks == 0 || self.apply(&id, &claim, &marks, clicks).await {
                 tracing::info!(?marks, "the office discards");
-                self.company.books().ledger.allow_removal(marks);
+                self.company.books().ledger.allow_discard(marks);
                 if lister.discard_stranded_document(&id).await.is_ok() {
                     self.confirm_decision(&lister, &id).await;
                 }
@@ -349,10 +358,11 @@ impl Desk {
         tracing::info!(?marks, ?claim, ?answers, "the office applies");
         let job = claim.writes.iter().find(|write| write.collection.as_str() == JOBS).map(|write| write.key.as_str());
         if answers.iter().all(Result::is_err) {
-            return answers
-                .iter()
-                .filter_map(|answer| answer.as_ref().err())
-                .any(|error| self.is_final(error, id, job));
+            let mut problems = answers.iter().filter_map(|answer| answer.as_ref().err()?.problem());
+            let found = problems.find_map(|problem| Some((self.excuse_for_refusal(problem, job, marks)?, problem)));
+            let Some((excuse, problem)) = found else { return false };
+            self.company.findings.excuse(excuse, format!("the refused work {id}"), problem);
+            return true;
         }
         self.company.books().counts.add(FaultKind::WorkApplied);
         self.confirm_decision(client, id).await;
@@ -365,19 +375,25 @@ impl Desk {
         false
     }
 
-    /// Whether an apply has failed for a reason that the manual gives, and that stays.
-    fn is_final(&self, error: &client::Error, id: &str, job: Option<&str>) -> bool {
-        let Some(problem) = error.problem() else { return false };
-        if problem.detail.contains("it edits a text that has changed since") {
-            self.company.findings.excuse(Excuse::SpliceCannotBeApplied, format!("the refused work {id}"), problem);
+    /// Why work can never be applied. After any other problem the office tries again, so that the world fails if the problem stays.
+    fn excuse_for_refusal(&self, problem: &Problem, job: Option<&str>, marks: &[Mark]) -> Option<Excuse> {
+        let ledger = &self.company.books().ledger;
+        let job = job?;
+        // Only the words tell these refusals apart, also for a person.
+        let says = |words| problem.detail.contains(words);
+        if matches!(problem.kind, ProblemKind::CollectionNotFound | ProblemKind::StrandedNotFound) {
+            ledger.is_of_deleted_collection(job, marks).then_some(Excuse::WorkOfDeletedCollection)
+        } else if problem.is_erased() {
+            Some(Excuse::WorkOfErasedJob)
+        } else if says("it edits a text that has changed since") {
+            Some(Excuse::SpliceCannotBeApplied)
+        } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
+            self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
+        } else if says("it changes a document that does not exist") {
+            Some(Excuse::PatchNeedsDocument)
+        } else {
+            (says(IN_DOUBT) && ledger.is_linked && ledger.losses > 0).then_some(Excuse::WorkInDoubt)
         }
-        let is_of_deleted_collection = job.is_some_and(|job| self.company.books().in_deleted_collection.contains(job));
-        let is_gone =
-            has_kind(error, ProblemKind::CollectionNotFound) || has_kind(error, ProblemKind::StrandedNotFound);
-        problem.detail.contains("the work cannot be applied")
-            || problem.detail.contains("the resolver cannot decide")
-            || problem.is_erased()
-            || (is_gone && is_of_deleted_collection)
     }
 }
 

@@ -72,8 +72,13 @@ impl Desk {
         tracing::info!(?command, key, "the operator begins");
         match command {
             Command::SetUp => drop(self.set_up(client).await),
-            Command::Erase => self.erase(client, key).await,
-            Command::EraseHistory => drop(client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await),
+            // An expired job keeps its history, so an operator erases those first.
+            Command::Erase => self.erase(client, self.company.expired_job().as_ref().unwrap_or(key)).await,
+            Command::EraseHistory => {
+                if client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await.is_ok() {
+                    self.company.touch(key, Feature::Erasure);
+                }
+            }
             Command::DeleteAndUndo => self.delete_and_undo(key).await,
             Command::DeleteAndRestore if self.company.may_delete_collection() => self.delete_and_restore(client).await,
             Command::Restore | Command::DeleteAndRestore => {
@@ -242,21 +247,21 @@ impl Desk {
         Moment(time.expect("it is near").to_string())
     }
 
-    /// Returns whether the restore has finished.
-    async fn restore(&self, client: &Client, moment: &Moment) -> bool {
+    /// Returns the number of the attempt that has finished the restore.
+    async fn restore(&self, client: &Client, moment: &Moment) -> Option<usize> {
         let random = SimulatedRandom::new(StdRng::seed_from_u64(self.random().random()));
         let surroundings = Surroundings { client, output: Output::traced(), random: &random };
         let wanted = Wanted { names: vec![collection(JOBS)], into: None, is_preview: false };
-        for _ in 0..ATTEMPTS {
+        for attempt in 1..=ATTEMPTS {
             let past = Past { client, moment: Some(moment.clone()) };
             let restored = Box::pin(collection_restore::restore(surroundings, &wanted, past)).await;
             tracing::info!(?moment, ?restored, "the operator restores the jobs");
             if restored.is_ok() {
-                return true;
+                return Some(attempt);
             }
             sleep(PAUSE).await;
         }
-        false
+        None
     }
 
     /// Deletes the collection by mistake. If it cannot be restored, the operator creates it anew.
@@ -264,26 +269,27 @@ impl Desk {
         let name = &collection(JOBS);
         let Ok(before) = self.set_up(client).await.and(self.settings(client).await) else { return };
         // Clocks differ, so the moment needs some distance from the settings and from the delete.
+        let surely_restored_ms = self.company.books().now_ms;
         sleep(CLOCKS_APART).await;
         let moment = self.moment_ago(0);
         sleep(CLOCKS_APART).await;
-        {
-            let books = &mut *self.company.books();
-            books.collection_deletions += 1;
-            books.in_deleted_collection.extend(books.keys.clone());
-        }
+        self.company.books().collection_deletions += 1;
         let deleted = client.delete_collection(name).await;
         tracing::info!(?deleted, "the operator deletes the jobs");
+        self.company.books().ledger.allow_removal_of_files(surely_restored_ms);
         if deleted.is_ok()
-            && self.restore(client, &moment).await
+            && let Some(attempt) = self.restore(client, &moment).await
             && let Ok(after) = self.settings(client).await
             && after != before
             && !self.has_met_loss()
         {
             let evidence = format!("it had {before:?}, and has {after:?}");
+            let subject = format!("the jobs at {moment:?}");
+            let has_same_spec = after.spec == before.spec;
             if after == (Settings { expiry: None, ..before }) {
-                let subject = format!("the jobs at {moment:?}");
                 self.company.findings.excuse(Excuse::RestoreForgetsExpiry, subject, evidence);
+            } else if has_same_spec && attempt > 1 {
+                self.company.findings.excuse(Excuse::RepeatedRestoreForgetsSettings, subject, evidence);
             } else {
                 self.company.findings.fail(format!("a restored collection has other settings: {evidence}"));
             }

@@ -11,11 +11,13 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use skerry_api::attachments::bodies::StoreChange;
 use skerry_api::client;
+use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_edge::Operation;
 use skerry_edge::replica::StrandedChange;
 use skerry_host::node::Node;
 use skerry_host::shard::keys::refused;
-use skerry_model::problem::ProblemKind;
+use skerry_model::Origin;
+use skerry_model::problem::{ERASED, ProblemKind};
 use skerry_model::request::Consistency;
 use skerry_query::Find;
 use tokio::time::{Instant, sleep};
@@ -187,9 +189,8 @@ impl World {
         }
         for (device, all) in stranded.lock().iter() {
             for work in all {
-                let excuse = excuse_for_staying(company, device, work).expect("the crews are at rest");
                 let subject = format!("the change {} of {device}", work[0].id);
-                company.findings.excuse(excuse, subject, &work[0].refusal.detail);
+                company.findings.excuse(Excuse::WorkStaysOnDevice, subject, &work[0].refusal.detail);
             }
         }
         Ok(stranded)
@@ -202,10 +203,19 @@ impl World {
             for device in crew.devices.iter().filter(|_| are_devices_idle) {
                 let Some(edge) = device.edge().cloned() else { continue };
                 let stranded = Arc::clone(stranded);
+                let company = crew.company.clone();
                 let name = device.replica.to_string();
                 device.spawn(async move {
                     drop(edge.sync_now().await);
                     let found = stranded_work(&edge).await.unwrap_or_default();
+                    // A device goes on writing to a deleted collection until it hears of the delete.
+                    let is_gone = |change: &&StrandedChange| {
+                        matches!(&*change.refusal.kind, "collection-gone" | "collection-not-found")
+                    };
+                    for mark in found.iter().flatten().filter(is_gone).flat_map(marks_of) {
+                        let books = &mut *company.books();
+                        books.ledger.write(mark).is_of_deleted_collection |= books.collection_deletions > 0;
+                    }
                     stranded.lock().insert(name, found);
                 });
             }
@@ -237,7 +247,7 @@ impl World {
         let differing = all.windows(2).find_map(|pair| pair[0].iter().zip(&pair[1]).find(|(one, other)| one != other));
         differing.map(|pair| format!("the clusters differ: {pair:?}")).or_else(|| {
             stranded.lock().iter().find_map(|(device, all)| {
-                let work = all.iter().find(|work| excuse_for_staying(company, device, work).is_none())?;
+                let work = all.iter().find(|work| !may_stay(company, device, work))?;
                 Some(format!("work stays stranded at {device}: {work:?}"))
             })
         })
@@ -308,6 +318,11 @@ impl Desk {
             Err(error) if self.company.books().ledger.is_linked && has_kind(&error, ProblemKind::NotWritableHere) => {
                 Ok(())
             }
+            // A cluster that was lost during a restore of the jobs stays lost, so the operator follows the advice to retire it.
+            Err(error) if let Some(lost) = cluster_to_retire(&error) => {
+                client.retire_cluster(&lost).await?;
+                self.set_up(&client).await
+            }
             done => done,
         }
     }
@@ -336,7 +351,7 @@ impl Desk {
                 Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => continue,
                 read => json_in(Some(&read?.view)),
             };
-            for name in names_in(&job).filter(|name| self.company.books().ledger.file(key, name).witness.is_some()) {
+            for name in names_in(&job).filter(|name| self.company.books().ledger.must_have_file(key, name)) {
                 while let Err(problem) = self.download(&client, key, name).await {
                     if Instant::now() > end || self.company.books().ledger.excuse_for_file(key, name).is_some() {
                         self.company.books().ledger.judge_unreadable(key, name, &problem.to_string());
@@ -364,6 +379,11 @@ impl Desk {
         }
         Ok(())
     }
+}
+
+fn cluster_to_retire(error: &client::Error) -> Option<Origin> {
+    let (_, rest) = error.problem()?.detail.split_once("`skerry replica retire ")?;
+    rest.split_once('`')?.0.parse().ok()
 }
 
 /// Why a device does not hold exactly the jobs of its user, if it does not.
@@ -406,19 +426,21 @@ fn unexpired_job(company: &Company, node: &Node) -> Option<String> {
     Some(format!("a job does not expire: {job}"))
 }
 
-/// Why the manual lets a write or transaction stay stranded on its device. All other work must reach the office.
-fn excuse_for_staying(company: &Company, device: &str, work: &[StrandedChange]) -> Option<Excuse> {
+/// Whether the manual lets a write or transaction stay stranded on its device. All other work must reach the office.
+fn may_stay(company: &Company, device: &str, work: &[StrandedChange]) -> bool {
     let books = &*company.books();
     let is_never_offered = |change: &StrandedChange| {
         let key = change.key.as_str();
+        let marks = marks_of(change);
+        // After a loss or a move, another cluster may list a write or bring it back, whatever has stranded it.
+        let is_elsewhere = books.ledger.is_linked && marks.iter().any(|mark| Some(mark) < books.caught_up.get(device));
+        let is_in_doubt = change.refusal.kind == "restored" || change.refusal.detail.contains(CHECK_BEFORE_RETRY);
         matches!(change.operation, Operation::Settle { .. })
             || books.ledger.may_be_erased(key)
-            || books.in_deleted_collection.contains(key)
-            || (books.ledger.losses > 0 && change.refusal.kind == "restored")
+            || change.refusal.kind == ERASED
+            || books.ledger.is_of_deleted_collection(key, &marks)
+            || is_elsewhere
+            || (books.ledger.losses > 0 && is_in_doubt)
     };
-    if work.iter().any(is_never_offered) {
-        return Some(Excuse::WorkStaysOnDevice);
-    }
-    let first_after_move = books.moves.get(device)?;
-    work.iter().flat_map(marks_of).any(|mark| mark < *first_after_move).then_some(Excuse::WorkListedElsewhere)
+    work.iter().any(is_never_offered)
 }

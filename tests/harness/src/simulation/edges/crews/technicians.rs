@@ -310,17 +310,17 @@ impl Visit {
         }
         let marks = self.marks_with_members(&entry).await;
         tracing::info!(self.name, ?marks, ?entry, "a technician discards");
-        self.company.books().ledger.allow_removal(marks);
+        self.company.books().ledger.allow_discard(marks);
         drop(self.edge.discard_stranded(entry.id).await);
     }
 
     async fn retry(&self, entry: &StrandedChange) {
         for mark in self.marks_with_members(entry).await {
             let ledger = &mut self.company.books().ledger;
-            let losses = ledger.losses;
+            let has_met_loss = ledger.has_met_loss(mark);
             let write = ledger.write(mark);
             write.has_detour = true;
-            write.is_retried_after_loss |= write.losses < losses;
+            write.is_retried_after_loss |= has_met_loss;
         }
         let retried = self.edge.retry_stranded(entry.id).await;
         tracing::info!(self.name, ?entry, ?retried, "a technician retries");

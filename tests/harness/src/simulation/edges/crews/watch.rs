@@ -14,6 +14,7 @@ use skerry_store::OrderedStore;
 
 use super::super::super::World;
 use super::super::super::features::Feature;
+use super::super::super::machine::Machine;
 use super::company::{
     CLEANER, Company, DISPATCHER, FOREMAN, HOURS, JOBS, OPERATOR, TECHNICIANS, address, collection, json_in,
 };
@@ -52,6 +53,7 @@ impl VersionWatch {
             let index = shard.state.progress().index;
             if index > watch.reached {
                 watch.look(node, shard, company);
+                note_stored_files(node, company);
                 watch.reached = index;
             }
         }
@@ -78,7 +80,9 @@ impl ShardWatch {
             for job in std::mem::take(&mut self.jobs).values() {
                 company.books().ledger.allow_removal(job.history.arrived());
             }
-            self.collection = present;
+            if std::mem::replace(&mut self.collection, present).is_some() {
+                company.books().ledger.note_deleted_collection();
+            }
         }
         self.follow_jobs(node, shard, checks, company);
     }
@@ -94,7 +98,12 @@ impl ShardWatch {
             let Ok(Some(head)) = read::head(&rows, id, &at.key) else { continue };
             let job = self.jobs.entry(key.clone()).or_default();
             let known = job.newest.map(|(version, _)| version);
-            let (versions, is_complete) = versions_after(&rows, (id, &at.key), head.version, known);
+            let is_new = |version: VersionId| Some(version) > known;
+            if !is_new(head.version) {
+                continue;
+            }
+            let versions = Vec::from_iter(versions(&rows, (id, &at.key), &head).take_while(|found| is_new(found.id)));
+            let is_complete = versions.last().and_then(previous).is_none_or(|missing| !is_new(missing));
             // After a restore, the earlier versions were judged on the lost timeline.
             let mut adopts = !is_complete || self.reached == 0;
             for found in versions.into_iter().rev() {
@@ -116,21 +125,21 @@ impl ShardWatch {
     }
 }
 
-/// The versions after `known`, the newest first, and whether none of them is deleted yet.
-fn versions_after(
+fn note_stored_files(node: &Node, company: &Company) {
+    let books = &mut *company.books();
+    for ((job, name), file) in books.ledger.files.iter_mut().filter(|(_, file)| file.stored_ms.is_none()) {
+        file.stored_ms = has_file(node, &address(JOBS, job), name).then_some(books.now_ms);
+    }
+}
+
+/// The versions of a document from its head backwards, until one is deleted.
+fn versions(
     rows: &dyn OrderedStore,
     (id, key): (CollectionId, &DocumentKey),
-    newest: VersionId,
-    known: Option<VersionId>,
-) -> (Vec<VersionedView>, bool) {
-    let mut found = Vec::new();
-    let mut next = Some(newest);
-    while let Some(version) = next.filter(|version| Some(*version) > known) {
-        let Ok(version) = read::version(rows, id, key, version) else { return (found, false) };
-        next = previous(&version);
-        found.push(version);
-    }
-    (found, true)
+    head: &Head,
+) -> impl Iterator<Item = VersionedView> {
+    let read = move |version| read::version(rows, id, key, version).ok();
+    std::iter::successors(read(head.version), move |found| read(previous(found)?))
 }
 
 /// An erased version reads like the first one after the erasure, so the history ends there.
@@ -214,9 +223,7 @@ pub(super) fn content(node: &Node, at: &Address) -> Value {
 pub(super) fn last_content(node: &Node, at: &Address) -> Value {
     let Some((id, head)) = head(node, at) else { return Value::Null };
     let rows = node.shard_of(&at.collection, &at.key).state.store();
-    let read = |version| read::version(&rows, id, &at.key, version).ok();
-    let mut versions = std::iter::successors(read(head.version), |found| read(previous(found)?));
-    json_in(versions.find_map(|found| found.view).as_ref())
+    json_in(versions(&rows, (id, &at.key), &head).find_map(|found| found.view).as_ref())
 }
 
 /// The marks in a job and in the changes of its epoch.
@@ -246,7 +253,11 @@ impl World {
     pub(in crate::simulation) fn note_lost_jobs(&self, loss: &Loss, losers: &[Witness]) {
         let Some(company) = self.edges.crew.as_ref().map(|crew| &crew.company) else { return };
         company.touch_all(Feature::ClusterRestore);
-        company.books().is_losing = false;
+        {
+            let books = &mut *company.books();
+            books.is_losing = false;
+            books.caught_up = books.teams.keys().map(|device| (device.clone(), Mark::MAX)).collect();
+        }
         let nodes = Vec::from_iter(self.nodes());
         let jobs = Vec::from_iter(company.keys().iter().map(|key| address(JOBS, key)));
         let ledger = &mut company.books().ledger;
@@ -263,11 +274,12 @@ impl World {
         for at in &jobs {
             let job = ledger.job(at.key.as_str());
             let Erasure::Acknowledged { city, is_marked, .. } = job.erasure else { continue };
-            let is_kept = |node: &Node| {
-                let has_archive = node.catalog_shard().state.catalog().archive.is_some();
-                (is_marked && has_archive) || head(node, at).is_some_and(|(_, head)| head.is_erased())
-            };
-            if losers.contains(&Witness::Cluster(city)) && !nodes.iter().any(is_kept) {
+            let has_archive = |node: Node| node.catalog_shard().state.catalog().archive.is_some();
+            let eraser = self.cities().filter(|it| it.number() == city).flat_map(|it| &it.machines);
+            let has_marker = is_marked && eraser.filter_map(Machine::node).any(has_archive);
+            let is_kept =
+                has_marker || nodes.iter().any(|node| head(node, at).is_some_and(|(_, head)| head.is_erased()));
+            if losers.contains(&Witness::Cluster(city)) && !is_kept {
                 job.erasure = Erasure::Requested;
                 company.findings.excuse(
                     Excuse::LostWithCore,

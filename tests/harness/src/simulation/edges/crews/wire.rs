@@ -8,8 +8,8 @@ use skerry_channel::envelope::RequestEnvelope;
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
 use skerry_host::api::Services;
-use skerry_model::cbor;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{Origin, cbor};
 
 use super::company::{Company, JOBS, address, json_in, principal_of};
 use super::watch::last_content;
@@ -40,12 +40,14 @@ pub(super) async fn answer(
     count_comparisons(&request, &company);
     count_whole_pulls(&request.message, &company);
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
+    let puller = if let Request::Pull(pull) = &request.message { Some(pull.replica.clone()) } else { None };
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(request), &sender)).await?.into_whole();
     if memmem::find(&cbor::encode(&answer), SECRET.as_bytes()).is_some() {
         company.findings.fail(format!("{technician:?} has heard of a secret job"));
     }
-    if let Answer::Pulled(pulled) = &answer.message {
+    if let (Answer::Pulled(pulled), Some(device)) = (&answer.message, puller) {
+        note_pull(&device, &company);
         let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);
         let has_fold = documents().filter_map(|document| document.merge.as_ref()).any(|merge| merge.saved.is_some());
         for document in documents().filter(|document| company.books().keys.contains(document.key.as_str())) {
@@ -71,6 +73,13 @@ async fn transfer(services: &Services, call: FileCall, technician: &Technician, 
         company.books().ledger.judge_download(file.at.key.as_str(), &file.name.to_string(), &technician.name);
     }
     FileReply::encode(&reply)
+}
+
+fn note_pull(device: &Origin, company: &Company) {
+    let books = &mut *company.books();
+    if let Some(first) = books.caught_up.get_mut(device.as_str()) {
+        *first = books.ledger.next_mark().min(*first);
+    }
 }
 
 /// A device that gets only the latest changes of a document that it lacks would ask for ever.

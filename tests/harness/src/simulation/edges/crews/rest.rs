@@ -318,7 +318,7 @@ impl Desk {
             Err(error) if self.company.books().ledger.is_linked && has_kind(&error, ProblemKind::NotWritableHere) => {
                 Ok(())
             }
-            // A cluster that was lost during a restore of the jobs stays lost, so the operator follows the advice to retire it.
+            // The former home of the jobs is lost for good, so the operator follows the advice to retire it.
             Err(error) if let Some(lost) = cluster_to_retire(&error) => {
                 client.retire_cluster(&lost).await?;
                 self.set_up(&client).await

@@ -3,20 +3,19 @@
 use axum::http::{Method, Uri};
 use skerry_model::problem::{Problem, ProblemKind};
 
-/// Refuses a change that asks for a dry run which its route lacks. A change that cannot be undone takes no parameter at all.
+/// These names ask for less than the whole change. They are compared without `-`, `_` and case.
+const LIMITING: [&str; 3] = ["dryrun", "preview", "history"];
+
+/// Refuses a change with a parameter that should limit it, but would have no effect.
 pub(crate) fn check_change(method: &Method, uri: &Uri) -> Result<(), Problem> {
     let Some(query) = uri.query().filter(|_| !method.is_safe()) else { return Ok(()) };
     let path = uri.path();
-    let names = query.split('&').filter_map(|parameter| parameter.split('=').next());
-    let mut names = names.filter(|name| !matches!(*name, "" | "ticket"));
-    let is_dry_run = |name: &&str| name.replace(['-', '_'], "").eq_ignore_ascii_case("dryrun");
-    let refused = match (method, &path.split('/').skip(1).collect::<Vec<_>>()[..]) {
-        (&Method::PUT, ["v1", "plugins", _]) => None,
-        (&Method::DELETE, ["v1", "collections", _])
-        | (_, ["v1", "collections", _, "erase" | "erase-history"])
-        | (_, ["v1", "collections", _, "documents", _, "erase" | "erase-history"]) => names.next(),
-        _ => names.find(is_dry_run),
-    };
+    // The deployment of a plugin has a dry run, and checks its parameters itself.
+    if method == Method::PUT && path.starts_with("/v1/plugins/") {
+        return Ok(());
+    }
+    let mut names = query.split('&').filter_map(|parameter| parameter.split('=').next());
+    let refused = names.find(|name| LIMITING.contains(&name.replace(['-', '_'], "").to_ascii_lowercase().as_str()));
     refused.map_or(Ok(()), |name| {
         let detail = format!("{method} {path} has no parameter {name:?}, so nothing was changed");
         Err(Problem::new(ProblemKind::Malformed, detail))
@@ -42,11 +41,10 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_cannot_be_undone_takes_no_parameter() {
+    fn an_erasure_refuses_only_the_parameters_that_should_limit_it() {
         assert!(!is_taken("POST /v1/collections/c/documents/k/erase?history=true"));
         assert!(!is_taken("POST /v1/collections/c/erase-history?preview"));
-        assert!(!is_taken("DELETE /v1/collections/c?if_empty=true"));
-        assert!(is_taken("POST /v1/collections/c/erase?"));
-        assert!(is_taken("PUT /v1/collections/c/documents/erase?wait=synced"));
+        assert!(is_taken("POST /v1/collections/c/erase?trace=1"));
+        assert!(is_taken("DELETE /v1/collections/c?"));
     }
 }

@@ -231,3 +231,25 @@ fn a_dry_run_promises_no_patch_of_counters() {
     let refusal = cluster.cli(&["bulk", "patch", "visits", "{}", r#"{"value": 1}"#, "--dry-run"]).unwrap_err();
     assert!(refusal.contains("visits cannot be patched"), "{refusal}");
 }
+
+#[test]
+fn slips_on_the_command_line_are_understood_or_explained() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    cluster.cli(&["collection", "create", "people"]).unwrap();
+    cluster.cli(&["put", "people", "ann", r#"{"visits": 1}"#]).unwrap();
+    let cases: [(&[&str], &str); 6] = [
+        (&["bulk", "patch", "people", "{}", r#"{"visits": {"$inc": 1}}"#, "--dry-run"], "a patch has no operators"),
+        (&["bulk", "delete", "people", "--where", "{}", "--dry-run"], "would delete 1 document"),
+        (&["undo", "no-such-id"], "`skerry undo` lists the ids"),
+        (&["erase", "people", "--where", r#"{"visits": 2}"#], "no document matches"),
+        (&["erase", "people", "ann"], "nobody has answered yes"),
+        (&["erase", "peeple", "ann", "--yes"], "peeple"),
+    ];
+    for (arguments, words) in cases {
+        let mut command = Command::new(BINARIES.skerry);
+        let ended = command.args(arguments).env("SKERRY_URL", cluster.url(0)).output().unwrap();
+        let shown = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
+        assert!(shown.contains(words), "{arguments:?}: {shown}");
+    }
+    assert!(cluster.cli(&["get", "people", "ann"]).unwrap().contains("visits"));
+}

@@ -37,6 +37,9 @@ pub(super) struct Selected {
     collection: CollectionName,
     /// A filter as for `find`: JSON, @FILE, or - for standard input. '{}' matches all documents
     filter: Source,
+    /// May stand before the filter, as in `erase`
+    #[arg(long = "where", hide = true)]
+    _where: bool,
     /// Write nothing: count the documents, and show the first ones
     #[arg(long)]
     dry_run: bool,
@@ -66,7 +69,7 @@ pub(super) enum Error {
     Operator(String),
     #[error("the copy needs another name than {0}")]
     SameName(CollectionName),
-    #[error("nothing was erased: use --yes to erase without a question")]
+    #[error("nothing was erased, because nobody has answered yes: a script can pass --yes")]
     NotConfirmed,
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
@@ -74,7 +77,7 @@ pub(super) enum Error {
 
 impl Bulk {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        let (Selected { collection, filter, dry_run }, change) = match self {
+        let (Selected { collection, filter, dry_run, .. }, change) = match self {
             Self::Delete(selected) => (selected, BulkChange::Delete),
             Self::Patch { selected, patch } => (selected, BulkChange::Patch(merge_patch(patch, output)?)),
         };

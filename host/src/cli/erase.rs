@@ -98,8 +98,9 @@ impl Erase {
             bar.inc(keys.len() as u64);
         }
         bar.finish_and_clear();
-        output.show(&json!({ "erased": keys.len() }), |_| {
-            format!("erased {}: `skerry erase status` says where copies may remain", self.name(keys.len()))
+        output.show(&json!({ "erased": keys.len() }), |_| match keys.len() {
+            0 => "no document matches the filter, so nothing was erased".to_owned(),
+            count => format!("erased {}: `skerry erase status` says where copies may remain", self.name(count)),
         })?;
         match counted - keys.len() {
             0 => Ok(()),

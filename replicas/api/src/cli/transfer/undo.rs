@@ -2,6 +2,7 @@
 //! that again if the document is still as the write has left it.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 
 use clap::Args;
@@ -19,7 +20,8 @@ use crate::cli::Output;
 use crate::client::{self, Client};
 
 const CHANGED: &str = "it was changed since";
-const FORGOTTEN: &str = "the core does not have its earlier version, or hides it from this token";
+const FORGOTTEN: &str = "its earlier version is erased, older than the history window, or hidden from this token";
+const UNKNOWN_ID: &str = "this user has no such id on this machine: `skerry undo` lists the ids";
 
 /// Undo one import or bulk change, and keep all later writes
 ///
@@ -48,7 +50,12 @@ impl Undo {
             let ids: BTreeSet<_> = files.filter_map(|file| file.file_name().into_string().ok()).collect();
             return output.show(&Vec::from_iter(ids), |ids| ids.join("\n")).map_err(Error::Output);
         };
-        undo(client, &journal::folder().join(id), self.dry_run, output).await
+        let path = journal::folder().join(id);
+        if matches!(path.try_exists(), Ok(false)) {
+            let source = io::Error::new(io::ErrorKind::NotFound, UNKNOWN_ID);
+            return Err(Error::Read { from: format!("the change {id:?}"), source });
+        }
+        undo(client, &path, self.dry_run, output).await
     }
 }
 

@@ -10,7 +10,9 @@ pub(crate) enum Loss {
     Restore,
     /// `skerry recover` has named these documents as parts of transactions.
     Recovery(BTreeSet<String>),
-    /// A cluster runs on older folders, or is restored or removed while a linked one has a part of its backlog.
+    /// A cluster runs on older folders.
+    Revert,
+    /// A cluster is restored or removed while a linked one has a part of its backlog.
     #[default]
     Other,
 }
@@ -24,7 +26,7 @@ impl Loss {
                 Some(Excuse::TornByRecovery)
             }
             Self::Recovery(_) => Some(Excuse::TornWithoutReport),
-            Self::Other => Some(Excuse::LostWithCore),
+            Self::Revert | Self::Other => Some(Excuse::LostWithCore),
         }
     }
 }

@@ -138,9 +138,9 @@ impl World {
         self.checkers_of_core = crate::checkers::of_core();
         self.watch_jobs_anew();
         self.heal()?;
-        self.note_lost_writes(&Loss::Other);
+        self.note_lost_writes(&Loss::Revert);
         let leader = self.await_leader()?;
-        self.begin_histories(leader, &Loss::Other, had_transactions)
+        self.begin_histories(leader, &Loss::Revert, had_transactions)
     }
 
     /// How often the whole core has gone back to an earlier state.

@@ -10,7 +10,7 @@ use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::rights::is_only_for_office;
 use super::versions::JobVersion;
-use super::{JobLedger, Mark, mark_text};
+use super::{JobEntry, JobLedger, Mark, mark_text};
 
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
@@ -27,7 +27,9 @@ pub(crate) struct FileEntry {
     pub(crate) stored_ms: Option<i64>,
     /// Whether the delete of its collection may have removed it for good.
     may_be_removed: bool,
-    /// Whether no surviving node had it after a loss.
+    /// Whether a node had it before a loss, and no surviving node had it afterwards.
+    pub(crate) has_left_core: bool,
+    /// Whether it has left the core, and no device can upload it again.
     pub(crate) is_lost: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
     pub(crate) is_internal: bool,
@@ -74,13 +76,6 @@ impl JobLedger {
         later.for_each(|file| file.may_be_removed = true);
     }
 
-    /// Whether a file is acknowledged, and no known request may have removed it. A job can outlast its erasure in a loss, but its
-    /// files may be deleted by then.
-    pub(crate) fn must_have_file(&mut self, job: &str, name: &str) -> bool {
-        let file = self.file(job, name);
-        file.witness.is_some() && !file.may_be_removed && !self.may_be_erased(job)
-    }
-
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
         for name in names_in(before) {
             self.file(job, name).unnamed_since_ms = Some(version.now_ms);
@@ -105,10 +100,13 @@ impl JobLedger {
 
     /// Why a named file may be unreadable, although its bytes were acknowledged.
     pub(crate) fn excuse_for_file(&mut self, job: &str, name: &str) -> Option<Excuse> {
-        let is_erased_in_copy = self.job(job).is_erased_in_copy;
+        let JobEntry { is_erased_in_copy, was_erased, .. } = *self.job(job);
         let kept = self.unnamed_files_kept;
         match self.file(job, name) {
             file if file.copied_from.is_some() => Some(Excuse::CopiedNameStaysPending),
+            // A job can outlast its erasure in a loss, but its files may be deleted by then.
+            _ if was_erased => Some(Excuse::FileOfErasedJob),
+            file if file.may_be_removed => Some(Excuse::DeletedWithCollection),
             file if file.is_lost => Some(Excuse::LostWithCore),
             file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
             _ => is_erased_in_copy.then_some(Excuse::CopyDeletesOriginalFiles),

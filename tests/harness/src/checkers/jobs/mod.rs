@@ -88,6 +88,12 @@ pub(crate) struct JobEntry {
     pub(crate) is_erased_in_drill: bool,
     /// Whether another cluster on the same store has erased the job, and was told to delete files.
     pub(crate) is_erased_in_copy: bool,
+    /// Whether a core has listed refused work that puts the job as its author saw it. No write of the workload does that.
+    pub(crate) has_empty_work: bool,
+    /// Whether only the archive knew of its erasure after a cluster was started on older folders.
+    pub(crate) is_erasure_reverted: bool,
+    /// Whether some cluster has applied its erasure.
+    pub(crate) was_erased: bool,
     /// Whether a request or an expiry has deleted it in some cluster.
     was_deleted: bool,
     /// The writes that save the list as a whole.

@@ -31,24 +31,27 @@ impl Story {
     }
 
     fn next(&mut self, writer: Writer, content: Value) -> Result<(), String> {
-        let version = JobVersion {
-            writer,
-            marks: marks_in(content.to_string().as_bytes()).into_iter().collect(),
-            content,
-            conflicts: 0,
-            waits: false,
-            is_erased: false,
-            checks: Checks::InForce,
-            time_ms: 0,
-            now_ms: 0,
-        };
-        self.ledger.judge(JOB, &mut self.history, version);
+        self.ledger.judge(JOB, &mut self.history, version(writer, content));
         self.ledger.findings.check()
     }
 
     fn end(&self, outcome: &Outcome) -> Result<(), String> {
         self.ledger.check_outcome(outcome);
         self.ledger.findings.check()
+    }
+}
+
+fn version(writer: Writer, content: Value) -> JobVersion {
+    JobVersion {
+        writer,
+        marks: marks_in(content.to_string().as_bytes()).into_iter().collect(),
+        content,
+        conflicts: 0,
+        waits: false,
+        is_erased: false,
+        checks: Checks::InForce,
+        time_ms: 0,
+        now_ms: 0,
     }
 }
 
@@ -84,6 +87,21 @@ fn a_delete_removes_only_the_writes_that_it_has_seen() {
 }
 
 #[test]
+fn only_a_vanished_question_excuses_an_edit_beside_a_delete() {
+    let created = json!({ "to": "ann" });
+    for (content, conflicts, is_excused) in [(Value::Null, 1, false), (Value::Null, 0, true), (created, 1, true)] {
+        let mut story = Story::new();
+        story.next(Writer::Office, Value::Null).unwrap();
+        let (edit, _) = story.write(Witness::Edge, Intent::default());
+        let asked = JobVersion { marks: [edit].into(), conflicts: 1, waits: true, ..version(ann(), Value::Null) };
+        story.ledger.judge(JOB, &mut story.history, asked);
+        let next = JobVersion { conflicts, ..version(Writer::Office, content) };
+        story.ledger.judge(JOB, &mut story.history, next);
+        assert_eq!(story.end(&Outcome::default()).is_ok(), is_excused);
+    }
+}
+
+#[test]
 fn a_discard_removes_no_write_that_has_arrived() {
     let mut story = Story::new();
     let (discarded, _) = story.write(Witness::Edge, Intent::default());
@@ -104,6 +122,17 @@ fn a_deleted_collection_has_no_later_write() {
     assert!(story.ledger.is_of_deleted_collection(JOB, &[earlier]));
     assert!(!story.ledger.is_of_deleted_collection(JOB, &[earlier, later]));
     assert!(!story.ledger.is_of_deleted_collection("other", &[]));
+}
+
+#[test]
+fn only_an_applied_erasure_excuses_a_missing_file() {
+    let mut story = Story::new();
+    let name = story.ledger.begin_file(JOB, files::content(JOB, 0), 0);
+    story.ledger.job(JOB).erasure = Erasure::Requested;
+    assert_eq!(story.ledger.excuse_for_file(JOB, &name), None);
+    let erased = JobVersion { is_erased: true, ..version(Writer::Core, Value::Null) };
+    story.ledger.judge(JOB, &mut story.history, erased);
+    assert_eq!(story.ledger.excuse_for_file(JOB, &name), Some(Excuse::FileOfErasedJob));
 }
 
 #[test]

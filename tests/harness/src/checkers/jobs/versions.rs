@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::super::excuse::Excuse;
 use super::rights::{against_rights, against_rule};
+use super::writes::Place;
 use super::{ENDS, Erasure, JobLedger, Mark, NOTES, UNSURE, marks_in};
 
 /// The plain fields that people set. The resolver sets others.
@@ -84,6 +85,7 @@ impl JobLedger {
     pub(crate) fn adopt(&mut self, key: &str, history: &mut JobHistory, version: JobVersion) {
         version.marks.iter().for_each(|mark| self.write(*mark).has_arrived = true);
         self.follow_files(key, &history.newest, &version);
+        self.job(key).was_erased |= version.is_erased;
         history.arrived.extend(version.marks);
         history.waits = version.waits;
         if !version.content.is_null() {
@@ -101,11 +103,15 @@ impl JobLedger {
         self.check_writer(history, &version, &change);
         if history.newest.is_null() {
             self.note_creation(&new, &version.writer);
+            shown.iter().for_each(|mark| self.write(*mark).was_undeleted |= version.writer == Writer::Bulk);
         }
         self.check_forbidden(&shown, version.checks, &change);
         self.check_undo(key, history, &version);
         if version.content.is_null() && version.conflicts > 0 {
             new.iter().for_each(|mark| self.write(*mark).has_met_delete = true);
+        }
+        if history.newest.is_null() && history.waits {
+            self.note_lost_question(history, &version, &shown);
         }
         if version.is_erased {
             self.check_erasure(key);
@@ -115,6 +121,7 @@ impl JobLedger {
             self.allow_removal(history.arrived().filter(|mark| !shown.contains(mark)));
         } else if !version.content.is_null() {
             self.check_detour(&new, &history.newest, &version, &change);
+            self.note_replaced_text(&new, &history.newest, &shown);
             self.check_notes(key, &version.content);
             self.check_marks(&shown, history.arrived().chain(new), version.conflicts, &change);
         }
@@ -139,6 +146,15 @@ impl JobLedger {
         for &mark in new.range(..own) {
             let is_in_form = self.write(own).intent.form.as_ref().is_some_and(|form| form.contains(&mark));
             self.write(mark).has_come_with_base |= is_in_form || *writer == Writer::Dispatcher;
+        }
+    }
+
+    /// The question about a deleted job ends, or a creation replaces it by another question.
+    fn note_lost_question(&mut self, history: &JobHistory, version: &JobVersion, shown: &[Mark]) {
+        for mark in history.arrived().filter(|mark| !shown.contains(mark)) {
+            let write = self.write(mark);
+            let is_replaced = write.has_met_delete && !version.content.is_null();
+            write.has_lost_question |= version.conflicts == 0 || is_replaced;
         }
     }
 
@@ -225,6 +241,17 @@ impl JobLedger {
             };
             let excuse = if write.is_after_leaving { Excuse::SaveAfterLeaving } else { Excuse::DetourRestoresOldValue };
             self.findings.excuse(excuse, self.name(*mark), format!("its author left {field} alone, but {change}"));
+        }
+    }
+
+    fn note_replaced_text(&mut self, new: &BTreeSet<Mark>, before: &Value, shown: &[Mark]) {
+        let mut writes = new.iter().map(|mark| &self.writes[*mark as usize]);
+        if writes.any(|write| write.has_detour && write.intent.place == Place::Note) {
+            let typed = marks_in(before[NOTES].to_string().as_bytes());
+            typed
+                .into_iter()
+                .filter(|mark| !shown.contains(mark))
+                .for_each(|mark| self.write(mark).is_typed_over = true);
         }
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct Intent {
     pub(crate) repeated: Vec<String>,
     /// The marks in the form that he saves as a whole.
     pub(crate) form: Option<BTreeSet<Mark>>,
+    /// Whether that form has a mark twice, as his device has shown it.
+    pub(crate) has_double: bool,
     /// Whether the rule or the schema must refuse it.
     pub(crate) is_forbidden: bool,
     /// The counter to which its transaction adds one hour.
@@ -44,6 +46,8 @@ pub(crate) struct WriteEntry {
     pub(crate) has_detour: bool,
     /// The cluster in which the office has applied it. Its device then no longer keeps it.
     pub(crate) applied_in: Option<usize>,
+    /// Whether a linked cluster had accepted it before the office first applied it.
+    pub(super) is_applied_after_arrival: bool,
     /// Whether its device has retried it after a loss of the core that may have had it.
     pub(crate) is_retried_after_loss: bool,
     /// How many losses came before it.
@@ -60,6 +64,12 @@ pub(crate) struct WriteEntry {
     pub(crate) has_met_delete: bool,
     /// Whether its job showed it when somebody answered a question about the whole job.
     pub(crate) has_met_answer: bool,
+    /// Whether its deleted job had a question, which a later version lacked.
+    pub(super) has_lost_question: bool,
+    /// Whether it has left the text of its job when a splice arrived by a detour.
+    pub(super) is_typed_over: bool,
+    /// Whether the undo of a delete has written it again.
+    pub(super) was_undeleted: bool,
     /// Whether it has arrived only because the author of another write saw it.
     pub(super) has_come_with_base: bool,
     /// Whether no surviving node had it after a loss.
@@ -120,6 +130,14 @@ impl JobLedger {
     /// Notes the refused work that a request may discard, before it is sent.
     pub(crate) fn allow_discard(&mut self, marks: impl IntoIterator<Item = Mark>) {
         marks.into_iter().for_each(|mark| self.write(mark).may_be_discarded = true);
+    }
+
+    /// Notes that the office applies a write in a cluster, before the request is sent.
+    pub(crate) fn note_apply(&mut self, mark: Mark, city: usize) {
+        let write = &mut self.writes[mark as usize];
+        write.is_applied_after_arrival |= self.is_linked && write.has_arrived && !write.has_detour;
+        write.has_detour = true;
+        write.applied_in = Some(city);
     }
 
     /// Notes that a shard has deleted the collection of the jobs.
@@ -184,8 +202,14 @@ impl JobLedger {
         let evidence = format!("its transaction has added {found} hours; {write:?}");
         match write.torn {
             Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
+            _ if found == 1 && self.jobs[&write.intent.job].is_erased_in_drill => {
+                self.findings.excuse(Excuse::DrillErasesInOriginal, self.name(mark), evidence);
+            }
             _ if found == 0 && write.has_come_with_base => {
                 self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), evidence);
+            }
+            _ if found == 2 && write.is_applied_after_arrival => {
+                self.findings.excuse(Excuse::MovedWorkCountsTwice, self.name(mark), evidence);
             }
             _ if found > 1 && write.is_retried_after_loss => {
                 self.findings.excuse(Excuse::RetriedAfterLoss, self.name(mark), evidence);
@@ -201,7 +225,7 @@ impl JobLedger {
         // A shard can delete the collection before it has made the versions of a committed transaction.
         let is_overtaken =
             write.is_of_deleted_collection && !write.has_arrived && matches!(write.witness, Some(Witness::Cluster(_)));
-        if write.may_be_removed || is_discarded || is_overtaken || self.may_be_erased(&write.intent.job) {
+        if write.may_be_removed || is_discarded || self.may_be_erased(&write.intent.job) {
             return;
         }
         let lacks_it = |form: &WriteEntry| {
@@ -210,12 +234,21 @@ impl JobLedger {
         let overwrites_list = |form: &WriteEntry| {
             lacks_it(form) && form.has_detour && write.intent.place == Place::Line && !form.intent.repeated.is_empty()
         };
-        let (excuse, evidence) = if self.jobs[&write.intent.job].is_erased_in_drill {
+        let job = &self.jobs[&write.intent.job];
+        let (excuse, evidence) = if job.is_erased_in_drill {
             (Excuse::DrillErasesInOriginal, "a practice restore has erased its job".to_owned())
+        } else if is_overtaken {
+            (Excuse::DeletedWithCollection, "its collection was deleted before it had a version".to_owned())
         } else if write.is_lost {
             (Excuse::LostWithCore, "no surviving node had it".to_owned())
         } else if write.has_met_answer {
             (Excuse::AnswerDropsLaterWrite, "it was in no candidate of an answered question".to_owned())
+        } else if !write.has_arrived && write.witness == Some(Witness::Edge) && job.has_empty_work {
+            (Excuse::RebasedWorkIsEmpty, "the core has listed work for its job that changes nothing".to_owned())
+        } else if write.is_typed_over {
+            (Excuse::DetourReplacesText, "it has left the text when a splice was retried or applied".to_owned())
+        } else if write.has_lost_question {
+            (Excuse::QuestionAboutDeleteVanishes, "the question about its deleted job has vanished".to_owned())
         } else if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && lacks_it(form)) {
             (Excuse::SaveAfterLeaving, format!("{form} has replaced it"))
         } else if let Some(form) = self.form_beside(mark, overwrites_list) {
@@ -229,18 +262,25 @@ impl JobLedger {
     /// Judges that a write is in its job more than once.
     pub(super) fn judge_double(&self, mark: Mark, when: &str) {
         let write = &self.writes[mark as usize];
-        let repeats_it = |form: &WriteEntry| {
-            form.is_after_leaving && form.intent.form.as_ref().is_some_and(|marks| marks.contains(&mark))
-        };
-        let (excuse, evidence) = if let Some(form) = self.form_beside(mark, repeats_it) {
-            (Excuse::SaveAfterLeaving, format!("{form} has it too"))
-        } else if write.has_come_with_base {
-            (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
-        } else if write.is_retried_after_loss {
-            (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
-        } else {
-            return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
-        };
+        let has_it = |form: &WriteEntry| form.intent.form.as_ref().is_some_and(|marks| marks.contains(&mark));
+        let builds_on_refused_work =
+            |form: &WriteEntry| form.has_detour && has_it(form) && (write.has_detour || form.intent.has_double);
+        let (excuse, evidence) =
+            if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && has_it(form)) {
+                (Excuse::SaveAfterLeaving, format!("{form} has it too"))
+            } else if let Some(form) = self.form_beside(mark, builds_on_refused_work) {
+                (Excuse::DetourRepeatsItem, format!("{form} builds on refused work, and took a detour"))
+            } else if write.has_come_with_base {
+                (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
+            } else if write.is_applied_after_arrival {
+                (Excuse::MovedWorkCountsTwice, "a cluster had it before the office applied it".to_owned())
+            } else if write.was_undeleted && self.is_linked {
+                (Excuse::UndoRepeatsItem, "the undo of a delete has written it again".to_owned())
+            } else if write.is_retried_after_loss {
+                (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
+            } else {
+                return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
+            };
         self.findings.excuse(excuse, self.name(mark), format!("it counts twice {when}: {evidence}"));
     }
 

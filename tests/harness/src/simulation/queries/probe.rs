@@ -10,7 +10,7 @@ use skerry_api::documents::Documents;
 use skerry_api::queries::{LiveQuery, Queries};
 use skerry_model::document::View;
 use skerry_model::index::IndexDefinition;
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, Listed, SCAN_LIMIT_MAX, Scan};
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::{Find, Found, Grouping, Groups, Query};
@@ -91,15 +91,20 @@ impl Probe {
         let unindexed = self.pages(queries, self.without_index(), &consistency).await?;
         let request =
             Find::matching(self.find().filter).group(Grouping::default().count("count").sum("sum", self.fields[0]));
-        let totals = queries.query(Query::grouped(&self.collection, &request)?, consistency.clone()).await?;
-        let totals = json!(Groups::of(&totals.into_page()?)?.groups);
+        let totals = queries.query(Query::grouped(&self.collection, &request)?, consistency.clone()).await;
+        let totals = match totals.and_then(|answer| answer.into_page()) {
+            Err(problem) if problem.kind == ProblemKind::Refused => Value::Null,
+            page => json!(Groups::of(&page?)?.groups),
+        };
         if listed != documents.scan(self.collection.clone(), scan).await?.documents {
             return Err(ProbeError::Overtaken);
         }
         let expected = self.oracle(listed);
         let rows: Rows = indexed.iter().map(|found| (found.key.clone(), found.view.clone())).collect();
         let sum: i64 = expected.iter().filter_map(|(_, view)| view.object().ok()?.get(self.fields[0])?.as_i64()).sum();
-        if indexed == unindexed && rows == expected && totals == json!([{ "count": expected.len(), "sum": sum }]) {
+        // A sum that JSON cannot hold exactly must be refused.
+        let expected_totals = json!((sum < 1 << 53).then(|| [json!({ "count": expected.len(), "sum": sum })]));
+        if indexed == unindexed && rows == expected && totals == expected_totals {
             return Ok(rows);
         }
         Err(ProbeError::Wrong(format!(

@@ -122,25 +122,27 @@ impl Desk {
     pub(super) async fn confirm_file(&self, client: &Client, key: &str, name: &str, mark: Mark) {
         let other = self.elsewhere(client, OFFICE);
         let Err(problem) = self.download(&other, key, name).await else { return };
-        let may_lack_row = || {
-            self.has_met_loss() || {
-                let ledger = &self.company.books().ledger;
-                ledger.may_be_erased(key) || ledger.is_of_deleted_collection(key, &[mark])
-            }
-        };
-        if !problem.is_attachment_pending() || may_lack_row() {
-            return;
-        }
+        let subject = format!("{name} of job {key}");
         let evidence =
             format!("{} has acknowledged it, but {} calls it pending", client.preferred(), other.preferred());
+        if !problem.is_attachment_pending() || self.has_met_loss() {
+            return;
+        }
         // A node that only lags behind has the file a moment later.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        match self.download(&self.client(OFFICE), key, name).await {
-            _ if may_lack_row() => {}
-            Err(problem) if problem.is_attachment_pending() => {
-                self.company.books().ledger.judge_unreadable(key, name, &evidence);
-            }
-            _ => self.company.findings.excuse(Excuse::StaleFileRead, format!("{name} of job {key}"), evidence),
+        let again = self.download(&self.client(OFFICE), key, name).await;
+        if self.has_met_loss() {
+            return;
+        }
+        let ledger = &mut self.company.books().ledger;
+        if ledger.job(key).was_erased {
+            ledger.findings.excuse(Excuse::FileOfErasedJob, subject, evidence);
+        } else if ledger.is_of_deleted_collection(key, &[mark]) {
+            ledger.findings.excuse(Excuse::DeletedWithCollection, subject, evidence);
+        } else if again.is_err_and(|problem| problem.is_attachment_pending()) {
+            ledger.judge_unreadable(key, name, &evidence);
+        } else {
+            ledger.findings.excuse(Excuse::StaleFileRead, subject, evidence);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The edits that people make to a job that they see. Each one is entered in the ledger before it is sent.
 
+use std::collections::BTreeSet;
+
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
@@ -36,11 +38,14 @@ impl Company {
             form["status"] = pick(random, &["open", "closed"]).into();
         }
         let (repeated, changed) = FORM_FIELDS.map(str::to_owned).into_iter().partition(|it| form[it] == seen[it]);
+        let marks = marks_in(form.to_string().as_bytes());
+        let distinct = BTreeSet::from_iter(marks.iter().copied());
         let intent = Intent {
             place: Place::Line,
             changed,
             repeated: if is_put { Vec::new() } else { repeated },
-            form: Some(marks_in(form.to_string().as_bytes()).into_iter().collect()),
+            has_double: distinct.len() < marks.len(),
+            form: Some(distinct),
             ..about(job)
         };
         let (mark, text) = self.begin(intent);

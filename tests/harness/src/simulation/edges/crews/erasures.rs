@@ -45,14 +45,15 @@ impl World {
                 erased.push(key);
                 continue;
             };
-            if company.books().collection_deletions == collection {
+            let books = &mut *company.books();
+            let excuse = if books.collection_deletions != collection {
+                Excuse::DeletedCollectionDropsErasure
+            } else if books.ledger.job(&key).is_erasure_reverted {
+                Excuse::OlderFoldersDropErasure
+            } else {
                 return Err(format!("the erased job {key} is {shown}"));
-            }
-            company.findings.excuse(
-                Excuse::DeletedCollectionDropsErasure,
-                format!("job {key}"),
-                format!("it is {shown}"),
-            );
+            };
+            company.findings.excuse(excuse, format!("job {key}"), format!("it is {shown}"));
         }
         if erased.is_empty() {
             return company.findings.check();
@@ -142,7 +143,7 @@ fn has_marker(bytes: &Bytes, job: &str) -> bool {
 }
 
 /// All rows on a disk, of any kind.
-fn rows(disk: &Disk) -> Vec<Row> {
+pub(super) fn rows(disk: &Disk) -> Vec<Row> {
     let all = |rows: &dyn OrderedStore| {
         rows.scan(&KeyRange::all(), Limit::rows(usize::MAX), Direction::Forward).expect("no disk fails at rest")
     };

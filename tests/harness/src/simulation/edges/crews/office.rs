@@ -331,6 +331,9 @@ impl Desk {
         }
         for (id, claim) in entries {
             let marks = Vec::from_iter(claim.writes.iter().flat_map(marks_of));
+            for write in claim.writes.iter().filter(|write| is_empty(write)) {
+                self.company.books().ledger.job(write.key.as_str()).has_empty_work = true;
+            }
             let is_forbidden = |mark: &Mark| self.company.books().ledger.write(*mark).intent.is_forbidden;
             let is_wanted = !marks.iter().any(is_forbidden) && choice.is_none_or(|choice| choice % 7 > 0);
             // Two dispatchers can click at the same moment.
@@ -347,12 +350,7 @@ impl Desk {
 
     /// Returns whether the core says that the work can only be discarded.
     async fn apply(&self, id: &str, claim: &Claim, marks: &[Mark], clicks: u32) -> bool {
-        for mark in marks {
-            let books = &mut *self.company.books();
-            let write = books.ledger.write(*mark);
-            write.has_detour = true;
-            write.applied_in = Some(self.city);
-        }
+        marks.iter().for_each(|mark| self.company.books().ledger.note_apply(*mark, self.city));
         let client = &self.client(DISPATCHER);
         let answers = join_all((0..clicks).map(|_| client.apply_stranded_document(id))).await;
         tracing::info!(?marks, ?claim, ?answers, "the office applies");
@@ -405,6 +403,10 @@ fn body_of(key: &str, write: Write) -> WriteBody {
         Write::Operation(operation) => WriteBody { operate: at, value: Some(operation), ..WriteBody::default() },
         _ => unreachable!("no edit is such a write"),
     }
+}
+
+fn is_empty(write: &ClaimedWrite) -> bool {
+    matches!(&write.wanted, Wanted::Put(value) if write.base.is_some() && value.as_object() == write.base.as_ref())
 }
 
 /// The marks that refused work would add.

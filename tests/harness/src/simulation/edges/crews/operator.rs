@@ -32,6 +32,7 @@ use crate::checkers::jobs::{ENDS, Erasure, LINES, NOTES, marker};
 /// How often the operator repeats a command that fails, and how long he waits before.
 const ATTEMPTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(200);
+/// Clocks differ, so the moment of a restore needs this distance from the requests before and after it.
 const CLOCKS_APART: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy)]
@@ -74,11 +75,7 @@ impl Desk {
             Command::SetUp => drop(self.set_up(client).await),
             // An expired job keeps its history, so an operator erases those first.
             Command::Erase => self.erase(client, self.company.expired_job().as_ref().unwrap_or(key)).await,
-            Command::EraseHistory => {
-                if client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await.is_ok() {
-                    self.company.touch(key, Feature::Erasure);
-                }
-            }
+            Command::EraseHistory => drop(client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await),
             Command::DeleteAndUndo => self.delete_and_undo(key).await,
             Command::DeleteAndRestore if self.company.may_delete_collection() => self.delete_and_restore(client).await,
             Command::Restore | Command::DeleteAndRestore => {
@@ -268,7 +265,6 @@ impl Desk {
     async fn delete_and_restore(&self, client: &Client) {
         let name = &collection(JOBS);
         let Ok(before) = self.set_up(client).await.and(self.settings(client).await) else { return };
-        // Clocks differ, so the moment needs some distance from the settings and from the delete.
         let surely_restored_ms = self.company.books().now_ms;
         sleep(CLOCKS_APART).await;
         let moment = self.moment_ago(0);

@@ -1,7 +1,7 @@
 //! Founds the company, and checks it once all faults have ended.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ use super::super::stranded_work;
 use super::Crew;
 use super::company::{Company, HOURS, JOBS, OPERATOR, TEAMS, address, collection, json_in};
 use super::desk::{Desk, has_kind};
+use super::erasures::rows;
 use super::technicians::marks_of;
 use super::watch::content;
 use crate::checkers::excuse::Excuse;
@@ -145,6 +146,7 @@ impl World {
         let mut outcome = self.outcome(&company)?;
         outcome.listed.extend(stranded.lock().values().flatten().flatten().flat_map(marks_of));
         company.books().ledger.check_outcome(&outcome);
+        self.note_dropped_files(&company);
         self.ask_each_cluster("reading all files", async |desk| desk.check_files().await)?;
         if company.has(Feature::Search) {
             self.ask_each_cluster("searching", async |desk| desk.check_search().await)?;
@@ -278,6 +280,15 @@ impl World {
         Ok(outcome)
     }
 
+    /// A device drops a sent file after a day by its own clock. Then it cannot bring the file back after a loss.
+    fn note_dropped_files(&self, company: &Company) {
+        let devices = self.crews().flat_map(Crew::devices);
+        let held = BTreeSet::from_iter(devices.flat_map(|device| rows(device.disk())).map(|(_, value)| value));
+        for file in company.books().ledger.files.values_mut() {
+            file.is_lost |= file.has_left_core && !held.contains(&file.content);
+        }
+    }
+
     /// Where the windows are short and no archive needs them, the files that have lost their names must leave the store.
     fn await_collected_files(&mut self, company: &Company) -> Result<(), String> {
         let is_short = company.books().ledger.unnamed_files_kept.is_some_and(|kept| kept < FILE_TIME_MAX);
@@ -351,7 +362,7 @@ impl Desk {
                 Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => continue,
                 read => json_in(Some(&read?.view)),
             };
-            for name in names_in(&job).filter(|name| self.company.books().ledger.must_have_file(key, name)) {
+            for name in names_in(&job).filter(|name| self.company.books().ledger.file(key, name).witness.is_some()) {
                 while let Err(problem) = self.download(&client, key, name).await {
                     if Instant::now() > end || self.company.books().ledger.excuse_for_file(key, name).is_some() {
                         self.company.books().ledger.judge_unreadable(key, name, &problem.to_string());

@@ -53,7 +53,9 @@ impl VersionWatch {
             let index = shard.state.progress().index;
             if index > watch.reached {
                 watch.look(node, shard, company);
-                note_stored_files(node, company);
+                if company.has(Feature::CollectionRestore) || company.has(Feature::ClusterRestore) {
+                    note_stored_files(node, company);
+                }
                 watch.reached = index;
             }
         }
@@ -268,8 +270,9 @@ impl World {
         };
         ledger.lose(loss, losers, &survivors);
         for ((job, name), file) in &mut ledger.files {
-            let is_kept = || nodes.iter().any(|node| has_file(node, &address(JOBS, job), name));
-            file.is_lost |= file.witness.is_some_and(|witness| losers.contains(&witness)) && !is_kept();
+            let is_kept = nodes.iter().any(|node| has_file(node, &address(JOBS, job), name));
+            file.has_left_core |= file.stored_ms.is_some() && !is_kept;
+            file.is_lost |= file.witness.is_some_and(|witness| losers.contains(&witness)) && !is_kept;
         }
         for at in &jobs {
             let job = ledger.job(at.key.as_str());
@@ -277,9 +280,9 @@ impl World {
             let has_archive = |node: Node| node.catalog_shard().state.catalog().archive.is_some();
             let eraser = self.cities().filter(|it| it.number() == city).flat_map(|it| &it.machines);
             let has_marker = is_marked && eraser.filter_map(Machine::node).any(has_archive);
-            let is_kept =
-                has_marker || nodes.iter().any(|node| head(node, at).is_some_and(|(_, head)| head.is_erased()));
-            if losers.contains(&Witness::Cluster(city)) && !is_kept {
+            let is_at_node = nodes.iter().any(|node| head(node, at).is_some_and(|(_, head)| head.is_erased()));
+            job.is_erasure_reverted |= matches!(loss, Loss::Revert) && !is_at_node;
+            if losers.contains(&Witness::Cluster(city)) && !has_marker && !is_at_node {
                 job.erasure = Erasure::Requested;
                 company.findings.excuse(
                     Excuse::LostWithCore,

@@ -13,8 +13,8 @@ use skerry_model::{Origin, cbor};
 
 use super::company::{Company, JOBS, address, json_in, principal_of};
 use super::watch::last_content;
-use crate::checkers::jobs::SECRET;
 use crate::checkers::jobs::rights::Technician;
+use crate::checkers::jobs::{Mark, SECRET};
 
 /// A device offers one comparison after a hello, but the line repeats and delays frames.
 const COMPARISONS_MAX: u32 = 16;
@@ -41,13 +41,17 @@ pub(super) async fn answer(
     count_whole_pulls(&request.message, &company);
     let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
     let puller = if let Request::Pull(pull) = &request.message { Some(pull.replica.clone()) } else { None };
+    // A pull that began before a move or a loss brings no news of it.
+    let was_behind = puller.as_ref().is_some_and(|it| company.books().caught_up.get(it.as_str()) == Some(&Mark::MAX));
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(request), &sender)).await?.into_whole();
     if memmem::find(&cbor::encode(&answer), SECRET.as_bytes()).is_some() {
         company.findings.fail(format!("{technician:?} has heard of a secret job"));
     }
     if let (Answer::Pulled(pulled), Some(device)) = (&answer.message, puller) {
-        note_pull(&device, &company);
+        if was_behind {
+            note_pull(&device, &company);
+        }
         let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);
         let has_fold = documents().filter_map(|document| document.merge.as_ref()).any(|merge| merge.saved.is_some());
         for document in documents().filter(|document| company.books().keys.contains(document.key.as_str())) {
